@@ -55,7 +55,9 @@ use dispatch::Subsystems;
 use table::Entry;
 
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-pub use command::{Command, Effects, Notification, QueryAnswer, QueryToken, ReceivedQuery};
+pub use command::{
+    Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery,
+};
 pub use config::{Config, ConfigError, Schedule, Spreading};
 pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use coordinates::Coordinates;

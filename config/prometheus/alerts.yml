@@ -139,6 +139,16 @@ groups:
             `GET /v1/events?kind=gap` on the member lists the ranges. Resynchronise its consumers, and
             raise `event_retention` or `event_retention_size` if members stay away this long.
 
+      - alert: RumordEventsStalled
+        expr: rumord_event_stalls > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has a stalled {{ $labels.transfer }} of events"
+          description: Later events of the same origin wait, and may be lost in the end.
+          runbook: "`rumord doctor` on the member names the peers and tests the paths to them."
+
       - alert: RumordCallsParked
         expr: max by (job, instance) (rumord_queue_length{queue="parked-calls"}) > 0
         for: 5m

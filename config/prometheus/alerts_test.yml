@@ -281,3 +281,18 @@ tests:
               summary: Voter a finds no lock group
               description: The voters have lost their data, or the group was never formed.
               runbook: Run `rumord voters`, which names the command that forms or replaces the group.
+
+  # The fetches of a stay stalled, and the delivery of b recovers in time.
+  - interval: 1m
+    input_series:
+      - {series: 'rumord_event_stalls{job="rumord", instance="a", transfer="fetch"}', values: 1x5}
+      - {series: 'rumord_event_stalls{job="rumord", instance="b", transfer="delivery"}', values: 1 0x4}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RumordEventsStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a, transfer: fetch}
+            exp_annotations:
+              summary: a has a stalled fetch of events
+              description: Later events of the same origin wait, and may be lost in the end.
+              runbook: "`rumord doctor` on the member names the peers and tests the paths to them."

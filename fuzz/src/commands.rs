@@ -33,10 +33,14 @@ pub enum Opcode {
     ForceForget,
     /// The number is the timeout in seconds.
     AnnounceRestart,
+    /// Offers the events of the member with the number.
+    OfferEventsOf,
+    /// The number is the first start in seconds, and the length of the text is the age.
+    SetFirstStart,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 10] = [
+pub const OPCODES: [Opcode; 12] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -47,6 +51,8 @@ pub const OPCODES: [Opcode; 10] = [
     Opcode::EndWatch,
     Opcode::ForceForget,
     Opcode::AnnounceRestart,
+    Opcode::OfferEventsOf,
+    Opcode::SetFirstStart,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -85,6 +91,11 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
             end: [WatchEnd::Refused, WatchEnd::Failed, WatchEnd::Closed][payload.len() % 3],
         }),
         Opcode::ForceForget => execute(Command::ForceForget(&name(number.into()))),
+        Opcode::OfferEventsOf => execute(Command::OfferEventsOf(&[name(number.into())])),
+        Opcode::SetFirstStart => execute(Command::SetFirstStart {
+            unix_ms: 1000 * u64::from(number),
+            age: Duration::from_secs(payload.len() as u64),
+        }),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),
         }),

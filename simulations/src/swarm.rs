@@ -24,6 +24,7 @@ mod queries;
 mod reports;
 mod run;
 mod shrink;
+mod turnover;
 mod verdicts;
 
 use std::collections::BTreeSet;

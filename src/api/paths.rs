@@ -20,6 +20,15 @@ pub(crate) struct Paths {
     pub(crate) datagram_bytes: usize,
     /// The members tested, sorted by name.
     pub(crate) paths: Vec<Path>,
+    /// The tested members with which small TCP messages pass, but full segments do not.
+    #[serde(default)]
+    pub(crate) segments_lost: Vec<String>,
+    /// The alive members that have stopped acknowledging this node's events.
+    #[serde(default)]
+    pub(crate) stalled_deliveries: Vec<String>,
+    /// The origins whose events this node keeps failing to fetch.
+    #[serde(default)]
+    pub(crate) stalled_fetches: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]

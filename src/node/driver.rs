@@ -143,6 +143,7 @@ impl Driver {
         self.execute(Command::AttachEventStore {
             gaps: &self.store.load_gaps(),
         });
+        self.execute(Command::OfferEventsOf(&self.store.load_origins()));
         self.events.log_initial_health();
         self.execute(Command::ServeQueries);
         let mut is_flooded = false;

@@ -3,6 +3,7 @@
 //! [`Input`], [`Outbox`] and [`Event`](super::Event) are exhaustive, so they cannot grow without
 //! breaking callers. New operations are added to [`Command`] and new results to [`Notification`].
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +86,17 @@ pub enum Command<'a> {
         /// The gaps that earlier runs reported.
         gaps: &'a [EventRange],
     },
+    /// Names the origins of the unexpired events in the attached store. Their events are offered to
+    /// peers even if the table does not list them.
+    OfferEventsOf(&'a [NodeName]),
+    /// Sets the time of this member's first start, so that it skips earlier events however it learns
+    /// of them. Pass this at startup.
+    SetFirstStart {
+        /// The time on the scale of [`UserEvent::unix_ms`].
+        unix_ms: u64,
+        /// The time that has passed since.
+        age: Duration,
+    },
     /// Answers a [`Notification::ReadEvents`].
     EventsRead {
         /// The stream named in the notification.
@@ -144,6 +156,29 @@ pub enum Notification {
     MetadataPatched,
     /// A member's metadata was fetched whole, because no patch applied.
     MetadataFetched,
+    /// The set of stalled transfers of events has changed to this.
+    EventStalls(Vec<EventStall>),
+}
+
+/// A transfer of at-least-once events that makes no progress.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum EventStall {
+    /// This alive member does not acknowledge the local events.
+    Delivery(NodeName),
+    /// Fetches of this origin's events fail.
+    Fetch(NodeName),
+}
+
+impl fmt::Display for EventStall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            EventStall::Delivery(member) => {
+                write!(f, "{member} does not acknowledge this node's events")
+            }
+            EventStall::Fetch(origin) => write!(f, "the events of {origin} cannot be fetched"),
+        }
+    }
 }
 
 /// Identifies a [`ReceivedQuery`].

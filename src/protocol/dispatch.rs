@@ -81,6 +81,14 @@ impl Subsystems {
             Command::ServeQueries => self.queries.responder.enable(),
             Command::AnswerQuery { token, answer } => self.queries.answer(cx, token, answer),
             Command::AttachEventStore { gaps } => self.piggyback.events.attach_store(gaps),
+            Command::OfferEventsOf(origins) => {
+                for origin in origins {
+                    self.piggyback.events.retain_origin(cx, origin);
+                }
+            }
+            Command::SetFirstStart { unix_ms, age } => {
+                self.piggyback.events.set_first_start(cx, unix_ms, age);
+            }
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }

@@ -5,7 +5,8 @@
 //!
 //! 1. `broadcast` gossips it over UDP, and `acks` aggregates acknowledgements on the way back.
 //! 2. `retry` has the origin contact every alive member that has not acknowledged it.
-//! 3. `anti_entropy` compares heads between any two members, which also works without the origin.
+//! 3. `anti_entropy` compares heads between any two members, which also works without the origin,
+//!    even after it has `departed` from the table.
 //! 4. `fetch` requests whatever those reveal as missing over TCP. `serve` answers from the `cache`
 //!    or from the node's store.
 //!
@@ -22,7 +23,7 @@
 //!
 //! - A node delivers each event at most once, in the origin's (generation, sequence) order.
 //! - After joining, a node's head passes another member's event only by delivering it or by
-//!   reporting a gap (`gaps`).
+//!   reporting a gap (`gaps`), unless the event precedes the node's `first_start`.
 //! - A node acknowledges an event only when it is durable, and a gap only when the origin has
 //!   confirmed the gap report. An acknowledgement therefore also covers all earlier series.
 //!
@@ -35,8 +36,10 @@ mod at_most_once;
 mod broadcast;
 mod broadcast_queue;
 mod cache;
+mod departed;
 mod fetch;
 mod fetch_queue;
+mod first_start;
 mod gaps;
 mod pending_acks;
 mod receive;
@@ -45,6 +48,7 @@ mod retry;
 mod sequencer;
 mod series;
 mod serve;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod write_window;
@@ -61,16 +65,20 @@ use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{EventHead, EventSpan, HEADER_BYTES};
 use acks::Collection;
+use anti_entropy::Checksums;
 use at_most_once::AtMostOnce;
 use broadcast_queue::BroadcastQueue;
 use cache::EventCache;
+use departed::Origins;
 use fetch_queue::{FetchKey, FetchQueue};
+use first_start::FirstStart;
 use gaps::Gaps;
 use pending_acks::PendingAcks;
 use receive::Route;
 use retry::AckRequest;
 use sequencer::{Horizon, Sequencer};
 use series::Series;
+use stalls::Stalls;
 use write_window::WriteWindow;
 
 // For the test of the table in `limits`.
@@ -121,6 +129,11 @@ pub struct UserEvents {
     retired: BTreeMap<NameHash, Instant>,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
+    /// Whether a seed or the store has supplied the heads at which this node starts.
+    has_start: bool,
+    first_start: Option<FirstStart>,
+    origins: Origins,
+    stalls: Stalls,
     /// Present if the caller has attached a store.
     write_window: Option<WriteWindow>,
 
@@ -153,8 +166,8 @@ pub struct UserEvents {
     repair: SyncTrigger,
     /// The peer of the running head comparison, and its deadline.
     comparing: Option<(NameHash, Instant)>,
-    /// The cached checksum, preceded by the table fingerprint and sequencer revision it is for.
-    sum: Option<(u64, u64, u64)>,
+    /// The cached checksums, preceded by the table fingerprint and sequencer revision they are for.
+    sums: Option<((u64, u64), Checksums)>,
     /// The cached horizon and the table revision it is for.
     horizon: Option<(u64, Horizon)>,
     /// Whether the ping being answered carried a checksum.
@@ -178,9 +191,19 @@ fn is_v1(cx: &Context, member: NameHash) -> bool {
 }
 
 /// Whether the origin of `series` has moved on to a later generation.
-fn has_ended(cx: &Context, series: Series) -> bool {
+fn is_superseded(cx: &Context, series: Series) -> bool {
     cx.target(series.origin)
         .is_some_and(|origin| origin.generation > series.generation)
+}
+
+/// Whether `origin` is dead, has left or is unknown. The table may then lack its last generations.
+fn is_absent(cx: &Context, origin: NameHash) -> bool {
+    origin != cx.local.hash && !cx.table.is_active(origin)
+}
+
+/// Whether no more events of `series` are to be expected from its origin.
+fn has_ended(cx: &Context, series: Series) -> bool {
+    is_superseded(cx, series) || is_absent(cx, series.origin)
 }
 
 impl UserEvents {
@@ -209,10 +232,14 @@ impl UserEvents {
             collected: 0,
             repair: SyncTrigger::new(config.mismatch_timeout),
             comparing: None,
-            sum: None,
+            sums: None,
             echo: false,
             join_heads: None,
             has_joined: false,
+            has_start: false,
+            first_start: None,
+            origins: Origins::default(),
+            stalls: Stalls::default(),
         }
     }
 
@@ -285,6 +312,8 @@ impl UserEvents {
     /// Expires old state and restarts abandoned fetches. Runs once per probe period.
     pub fn tidy_events(&mut self, cx: &mut Context) {
         self.expire_retired(cx);
+        self.expire_origins(cx);
+        self.report_stalls(cx);
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
         if self.sequencer.is_empty() && self.cache.holds_nothing() {
@@ -313,13 +342,11 @@ impl UserEvents {
         cx.stats.events.add(EventCount::Expired, dropped as u64);
     }
 
-    /// Drops the state of a member that was removed from the table, except for its heads and gaps.
+    /// Drops the state of a member that was removed from the table. Its at-least-once events are
+    /// still delivered and served.
     pub fn forget_events_of(&mut self, cx: &Context, member: NameHash) {
-        self.sequencer.clear_pending(member);
         self.at_most_once.clear_pending(member);
         self.retire(cx, member);
-        self.cache.drop_origin(member);
-        self.fetches.drop_origin(member);
         self.pending_acks.drop_member(member);
         self.collections.retain(|series, _| series.origin != member);
         self.ack_requests

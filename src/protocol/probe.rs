@@ -51,7 +51,7 @@ use slots::Slots;
 use tcp_check::TcpCheck;
 
 pub use budget::Priority;
-pub use diagnosis::confirm_call_back;
+pub use diagnosis::{confirm_call_back, echo_filling};
 pub use indirect::{forward_ack, may_relay, send_nack};
 pub use pending::{Probe, Purpose};
 pub use ping::{build_ack, build_wrong_target, probe_kind};
@@ -192,14 +192,13 @@ impl Prober {
     }
 
     /// Samples the wall clock piggybacked on a ping and reports a change of skew.
-    pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
+    /// Returns the seconds by which it is ahead.
+    pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) -> Option<i32> {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
-        let (Some(theirs), Some(own)) = (incoming, cx.wall.seconds(cx.now)) else {
-            return;
-        };
+        let (theirs, own) = (incoming?, cx.wall.seconds(cx.now)?);
         let member = ping.sender.member;
         if !cx.table.is_active(member) {
-            return;
+            return None;
         }
         let own = (own & 0xffff) as u16;
         let ahead = self.skew.sample(cx.now, member, theirs, own);
@@ -210,5 +209,6 @@ impl Prober {
             let seconds = self.skew.seconds();
             cx.emit(Event::ClockSkew { seconds, wrong });
         }
+        Some(ahead)
     }
 }

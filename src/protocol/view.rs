@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Node;
 use super::accrual::ArrivalWindow;
+use super::command::EventStall;
 use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
@@ -460,6 +461,26 @@ impl Node {
     #[must_use]
     pub fn reported_gaps(&self) -> Vec<(NodeName, EventRange)> {
         self.subsystems.piggyback.events.reported_gaps(&self.cx)
+    }
+
+    /// The transfers of events that make no progress, sorted.
+    #[must_use]
+    pub fn event_stalls(&self) -> &[EventStall] {
+        self.subsystems.piggyback.events.stalls()
+    }
+
+    /// The name of an origin that is in the table or has retained events.
+    #[must_use]
+    pub fn event_origin(&self, origin: NameHash) -> Option<NodeName> {
+        let events = &self.subsystems.piggyback.events;
+        events.origin_name(&self.cx, origin)
+    }
+
+    /// The members with which small TCP messages passed in the last diagnosis, but full segments did
+    /// not.
+    #[must_use]
+    pub fn lost_segments(&self) -> &[NodeName] {
+        self.subsystems.prober.lost_segments()
     }
 
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up

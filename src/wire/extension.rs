@@ -48,7 +48,7 @@ impl Extension {
     /// it.
     pub const BY_STREAM: u16 = 7;
 
-    /// Pads a ping without padding its ack.
+    /// Pads a ping. Its ack is padded alike over TCP, and not at all over UDP.
     pub const FILLING: u16 = 8;
 
     /// On a push between a member and an origin: events that the member has lost. The origin echoes
@@ -57,6 +57,10 @@ impl Extension {
 
     /// On a ping: the sender is about to restart. Since wire version 2.
     pub const RESTART: u16 = 20;
+
+    /// A checksum of the sender's heads of origins that its table no longer lists. Sent with
+    /// [`EVENTS`](Self::EVENTS) while their events are retained.
+    pub const DEPARTED_EVENTS: u16 = 21;
 
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
@@ -112,6 +116,18 @@ impl Extension {
     pub fn as_events(&self) -> Option<(u64, bool)> {
         let [sum @ .., quiet] = <[u8; 9]>::try_from(&self.bytes[..]).ok()?;
         (self.tag == Self::EVENTS).then(|| (u64::from_be_bytes(sum), quiet & 1 != 0))
+    }
+
+    pub(crate) fn departed_events(sum: u64) -> Self {
+        Extension {
+            tag: Self::DEPARTED_EVENTS,
+            bytes: sum.to_be_bytes().to_vec().into(),
+        }
+    }
+
+    pub(crate) fn as_departed_events(&self) -> Option<u64> {
+        let sum = <[u8; 8]>::try_from(&self.bytes[..]).ok()?;
+        (self.tag == Self::DEPARTED_EVENTS).then(|| u64::from_be_bytes(sum))
     }
 
     /// Creates an extension without content.

@@ -4,10 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use support::event_log::user_events;
 use support::netns::{Host, Lab, v4};
 use support::poll;
 
-use crate::cluster::cluster;
+use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
 
 /// A generous timeout for a busy machine.
@@ -118,6 +119,31 @@ pub fn the_largest_datagram_that_passes_is_found() {
         said.contains("its replies of that size do not arrive"),
         "{said}"
     );
+}
+
+/// Smaller datagrams hide such a path from everything but TCP.
+pub fn lost_segments_and_the_events_that_they_stall_are_found() {
+    let (mut lab, seed) = (Lab::new(2), v4(1).to_string());
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2"]) {
+        host.start(name, &["--join", &seed, "--datagram-bytes-max", "1232"]);
+    }
+    all_alive(&lab);
+    await_healthy(&lab);
+    let [origin, receiver] = [&lab.hosts[0], &lab.hosts[1]];
+    receiver.filter("iifname != lo meta length > 1280 drop");
+    for payload in ["x".repeat(2000), "later".into()] {
+        assert!(origin.client(&["event", "e", &payload]).status.success());
+    }
+    for (host, peer, transfer) in [(origin, "n2", "delivery"), (receiver, "n1", "fetch")] {
+        let said = await_found(host, ("tcp", peer, "mtu"));
+        assert!(said.contains("full segments"), "{said}");
+        await_found(host, ("events", peer, "stalled"));
+        let gauge = format!("rumord_event_stalls{{transfer=\"{transfer}\"}} 1");
+        assert!(host.get("/metrics").body.contains(&gauge), "{gauge}");
+    }
+    receiver.clear_filter();
+    await_healthy(&lab);
+    assert_eq!(receiver.ask(user_events).len(), 2);
 }
 
 /// Such a node looks healthy to itself and dead to all others.

@@ -67,6 +67,7 @@ fn slow_cases() -> Vec<Case> {
         stalls::pauses_of_two_and_of_four_and_a_half_seconds_kill_nobody,
         losses::a_node_that_cannot_receive_kills_nobody_else,
         losses::a_one_way_link_kills_nobody,
+        doctor::lost_segments_and_the_events_that_they_stall_are_found,
         losses::blocked_streams_show_and_kill_nobody,
         reachability::blocked_streams_are_named,
         reachability::a_smaller_mtu_is_named,

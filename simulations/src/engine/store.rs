@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, UserEvent};
+use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
 use rumord::protocol::{Event, EventMark};
 
 use crate::engine::process_id::ProcessId;
@@ -37,6 +37,8 @@ pub struct EventStore {
     pub(crate) unobtainable: BTreeSet<EventRef>,
     /// Whether the current process has attached this store to its core.
     attached: bool,
+    /// The time at which the first of its processes started, in milliseconds.
+    pub(crate) first_start_ms: Option<u64>,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
 }
@@ -164,6 +166,14 @@ impl EventStore {
     /// Returns the gaps to attach the store with, once per process.
     pub(crate) fn attach(&mut self) -> Option<&[EventRange]> {
         (!std::mem::replace(&mut self.attached, true)).then_some(&self.gaps[..])
+    }
+
+    /// The origins of the at-least-once events that were sent at or after `cutoff_ms`.
+    pub(crate) fn origins(&self, cutoff_ms: u64) -> Vec<NodeName> {
+        let events = self.events.iter();
+        let retained =
+            events.filter(|it| it.delivery == Delivery::AtLeastOnce && it.unix_ms >= cutoff_ms);
+        retained.map(|event| event.origin.clone()).collect()
     }
 
     /// The events of `range` that were sent at or after `cutoff_ms`.

@@ -323,18 +323,12 @@ impl World {
 
     /// Passes one command to a core and applies the effects.
     pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
+        self.attach_store(id);
         let process = &mut self.processes[id.0];
         let source = watch::Source::of(&command);
         let (revision, cursor) = (process.node.revision(), process.node.table_cursor());
         let acks = acks_of(&process.node);
         let local = process.clock.local(self.now);
-        if let Some(gaps) = process.store.attach() {
-            process.node.handle_command(
-                local,
-                Command::AttachEventStore { gaps },
-                &mut self.effects,
-            );
-        }
         process
             .node
             .handle_command(local, command, &mut self.effects);

@@ -7,13 +7,16 @@ use std::time::Duration;
 use rand::RngExt;
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef};
 
-use super::fault::{Slot, name};
+use super::fault::{Fault, Planned, Slot, name};
+use super::heal::latest_accepted;
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 use crate::rng::{Consumer, fork};
 
 /// Maximum batches per run.
 const BATCHES_MAX: usize = 8;
+/// The longest time for which an undisturbed broadcast goes on.
+const BROADCAST_TIME: Duration = Duration::from_secs(3);
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
 
@@ -140,6 +143,49 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
     Ok(())
 }
 
+/// Checks that no member has an event from before its first start, except from a broadcast that was
+/// still going on or that one of the `faults` held up.
+///
+/// # Errors
+/// Names such an event.
+pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), String> {
+    // Members deliver what they cannot date.
+    if faults
+        .iter()
+        .any(|it| matches!(it.fault, Fault::StepClock(..)))
+    {
+        return Ok(());
+    }
+    let broadcast_end = |sent: Duration| {
+        faults
+            .iter()
+            .fold(sent + BROADCAST_TIME, |end, it| match it.fault {
+                Fault::Pause(_, length)
+                | Fault::Outage(_, length)
+                | Fault::BlockIo(_, length)
+                | Fault::Starve(_, length)
+                | Fault::SlowTimers(_, _, length)
+                | Fault::Hold(_, _, length)
+                    if it.at <= end =>
+                {
+                    end.max(it.at + length + BROADCAST_TIME)
+                }
+                _ => end,
+            })
+    };
+    for process in world.processes() {
+        let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
+        let mut events = process.store.events().iter();
+        if let Some(event) =
+            events.find(|it| broadcast_end(Duration::from_millis(it.unix_ms)) < first_start)
+        {
+            let (name, event) = (&process.name, event.event_ref());
+            return Err(format!("{name}, new at {first_start:?}, has {event:?}"));
+        }
+    }
+    Ok(())
+}
+
 /// Whether a gap may stand in for `event` although an alive member has it: it has expired, or its
 /// origin lost its data directory and went on to send events that can overtake it.
 fn may_be_lost(world: &World, sent: &[Sent], sending: &Sent, event: &EventRef) -> bool {
@@ -163,16 +209,19 @@ fn all_have(
     let Some(holder) = core().find(|process| process.store.has(event)) else {
         return Ok(());
     };
+    let is_retained = !world.has_expired(event) && event.generation <= latest_accepted(world);
     for process in core() {
         let obliged = sending.ready.iter().any(|&id| process.store.continues(id));
-        let listed = |process: &Process| {
-            let record = process.node.record_of(origin);
-            record.is_some_and(|record| record.standing.generation >= event.generation)
+        let accepts = |process: &Process| match process.node.record_of(origin) {
+            Some(record) if record.standing.generation >= event.generation => true,
+            // A running origin with an earlier generation has had its clock set back.
+            Some(record) if record.standing.status.is_active() => false,
+            _ => is_retained,
         };
         let lost = process.store.has_lost(event);
         let justified = may_be_lost || process.store.unobtainable.contains(event);
         let covered = process.store.has(event) || (lost && justified);
-        if obliged && listed(process) && listed(holder) && !covered {
+        if obliged && accepts(process) && accepts(holder) && !covered {
             let verb = if lost { "gave up on" } else { "lacks" };
             return Err(format!(
                 "{} {verb} {event:?} of {origin}, which {} has",

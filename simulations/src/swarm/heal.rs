@@ -8,7 +8,7 @@ use rumord::protocol::EventKind;
 use super::fault::{Slot, name};
 use super::run::Run;
 use crate::engine::process::{Lateness, ProcessId};
-use crate::engine::world::{GenerationChoice, Restart};
+use crate::engine::world::{GenerationChoice, Restart, World};
 use crate::net::link::{Link, Loss};
 
 /// The time an operator takes to restart a node.
@@ -93,7 +93,7 @@ impl Run<'_> {
         self.running(slot).is_some_and(|id| {
             let process = self.world.process(id);
             let state = process.node.state();
-            let refused = |generation| generation > self.latest_accepted();
+            let refused = |generation| generation > latest_accepted(&self.world);
             let mut held = process.node.records();
             let earlier = self.earlier_generation(slot, id);
             // The node has already used its one generation change.
@@ -117,11 +117,6 @@ impl Run<'_> {
         })
     }
 
-    /// The last generation that a node with a right clock accepts.
-    fn latest_accepted(&self) -> Generation {
-        Generation((self.world.wall_clock(0) + AHEAD_MAX).as_secs())
-    }
-
     /// The largest generation that others than `but` may remember of the name at a slot.
     fn earlier_generation(&self, slot: Slot, but: ProcessId) -> Option<Generation> {
         let name = name(slot);
@@ -131,7 +126,7 @@ impl Run<'_> {
             .filter(|process| process.id != but && process.name.as_str() == name);
         of_name
             .map(|process| process.node.state().generation)
-            .filter(|&generation| generation <= self.latest_accepted())
+            .filter(|&generation| generation <= latest_accepted(&self.world))
             .max()
     }
 
@@ -139,7 +134,7 @@ impl Run<'_> {
     fn fresh_generation(&self, slot: Slot) -> Generation {
         let clock = self.world.wall_clock(0).as_secs();
         let last = self.slots[slot].map(|id| self.world.process(id).node.state().generation);
-        let last = last.filter(|&last| last <= self.latest_accepted());
+        let last = last.filter(|&last| last <= latest_accepted(&self.world));
         let earlier = self.slots[slot].and_then(|id| self.earlier_generation(slot, id));
         let next = last.max(earlier).map_or(0, |generation| generation.0 + 1);
         Generation(clock.max(next))
@@ -150,6 +145,11 @@ impl Run<'_> {
             self.world.crash(id);
         }
     }
+}
+
+/// The last generation that a node with a right clock accepts.
+pub(super) fn latest_accepted(world: &World) -> Generation {
+    Generation((world.wall_clock(0) + AHEAD_MAX).as_secs())
 }
 
 /// The link after all faults have ended: as slow as before, and nearly as lossy.

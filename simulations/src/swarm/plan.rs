@@ -9,7 +9,6 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rumord::protocol::{Config, Schedule};
 
-use super::crash_loop;
 use super::events::{Sending, draw_event_batches};
 use super::fault::{Planned, Slot, name};
 use super::generate::draw_faults;
@@ -17,6 +16,7 @@ use super::key_changes::{Rekeying, draw_rekeyings};
 use super::metadata::{Saying, draw_metadata_changes};
 use super::operations::{Operation, draw_operations};
 use super::reports::{Reporting, draw_reports};
+use super::{crash_loop, turnover};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
 
@@ -75,6 +75,14 @@ impl Plan {
     /// The plan that follows from `seed`.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        let mut plan = Self::draw_without_turnover(seed);
+        turnover::append(&mut plan);
+        plan
+    }
+
+    /// The plan of `seed` without a final departure or late join.
+    #[must_use]
+    pub fn draw_without_turnover(seed: u64) -> Self {
         let mut plan = Self::draw_base(seed);
         if let Some(crash_loop) = crash_loop::draw(seed, plan.starts.len(), plan.ends) {
             plan.faults.extend(crash_loop.faults);
@@ -86,7 +94,7 @@ impl Plan {
         plan
     }
 
-    /// The plan of `seed` without a final crash loop.
+    /// The plan of `seed` without those, and without a crash loop.
     #[must_use]
     pub fn draw_base(seed: u64) -> Self {
         let mut rng = fork(seed, Consumer::Scenario);

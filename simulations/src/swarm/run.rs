@@ -370,6 +370,8 @@ impl<'a> Run<'a> {
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
         self.check_applications(&demand.core)?;
+        let replays = events::none_predates_a_member(&self.world, &self.plan.faults);
+        self.require("new-members-get-no-old-events", replays)?;
         Ok(Some(agreed.since(healed)))
     }
 

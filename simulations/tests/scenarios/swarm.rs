@@ -40,7 +40,10 @@ fn schedules_that_once_failed_pass() {
     ];
     for (seed, faults) in found {
         let kept = faults.iter().copied().collect();
-        for plan in [Plan::draw_base(seed).keeping(&kept), Plan::draw(seed)] {
+        for plan in [
+            Plan::draw_base(seed).keeping(&kept),
+            Plan::draw_without_turnover(seed),
+        ] {
             assert_passes(&plan);
         }
     }
@@ -49,7 +52,7 @@ fn schedules_that_once_failed_pass() {
 /// The origin is down for 90 s, and the other members have lost their data directories.
 #[test]
 fn a_gap_covers_events_that_no_alive_member_has() {
-    let plan = Plan::draw(700_955).keeping(&[0, 10, 14, 16, 17].into());
+    let plan = Plan::draw_without_turnover(700_955).keeping(&[0, 10, 14, 16, 17].into());
     assert_passes(&plan);
 }
 
@@ -57,7 +60,7 @@ fn a_gap_covers_events_that_no_alive_member_has() {
 /// the few members that have the events.
 #[test]
 fn refused_fetches_do_not_shorten_the_search_for_an_event() {
-    let plan = Plan::draw(810_199).keeping(&[5, 10, 15].into());
+    let plan = Plan::draw_without_turnover(810_199).keeping(&[5, 10, 15].into());
     assert_passes(&plan);
 }
 

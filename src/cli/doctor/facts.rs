@@ -63,16 +63,18 @@ impl Facts {
 /// Repeats the diagnosis until it has covered every member.
 fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
-    let mut examined = 0;
+    let (mut examined, mut segments_lost) = (0, Vec::new());
     loop {
         progress.set_message(format!("probing members: {} done", all.len()));
         let mut paths: Paths = client.get_blocking("/v1/paths", &[], EXAMINATION_WAIT)?;
         examined += 1;
         let asked = std::mem::take(&mut paths.paths);
         let news = asked.len();
+        segments_lost.append(&mut paths.segments_lost);
         all.extend(asked.into_iter().map(|path| (path.member.clone(), path)));
         if news == 0 || all.len() >= paths.others || examined >= EXAMINATIONS_MAX {
             paths.paths = all.into_values().collect();
+            paths.segments_lost = segments_lost;
             return Ok(paths);
         }
     }

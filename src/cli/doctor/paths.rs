@@ -30,6 +30,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         all.push(Check::note("path", detail, "run `rumord doctor` again"));
     }
     all.extend(reported_paths(facts, &all));
+    all.extend(stalls(facts));
     all
 }
 
@@ -63,12 +64,15 @@ fn member_state(member: &Member) -> Option<Check> {
 /// Checks both directions of the path to one member.
 fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
     let (datagram, stream) = (path.datagram_ms.is_some(), path.stream_ms.is_some());
-    let checks = match (datagram, stream) {
+    let mut checks = match (datagram, stream) {
         (false, false) => vec![no_path(path, facts)],
         (false, true) => vec![udp_blocked(path, facts)],
         (true, false) => [vec![tcp_blocked(path)], with_datagrams(path, facts)].concat(),
         (true, true) => with_datagrams(path, facts),
     };
+    if facts.paths.segments_lost.contains(&path.member) {
+        checks.push(small_segments(path));
+    }
     if checks.is_empty() {
         return vec![healthy_path(path, facts)];
     }
@@ -220,6 +224,32 @@ fn small_datagrams(path: &Path, facts: &Facts) -> Check {
     };
     let remedy = "look for a link with a smaller MTU, such as a tunnel, or for dropped fragments";
     Check::fail("mtu", "mtu", detail, remedy)
+}
+
+fn small_segments(path: &Path) -> Check {
+    let peer = &path.member;
+    Check::fail(
+        "tcp",
+        "mtu",
+        format!("small TCP messages pass to and from {peer}, but full segments do not"),
+        "lower the interface's MTU, clamp the TCP MSS or allow ICMP on the path; \
+         datagram_bytes_max does not affect TCP",
+    )
+}
+
+/// Reports transfers of events that make no progress.
+fn stalls(facts: &Facts) -> Vec<Check> {
+    let deliveries = facts.paths.stalled_deliveries.iter().map(|member| {
+        let detail = "it is alive, but does not acknowledge this node's events";
+        let remedy = "run `rumord doctor` there, and check its disk and its TCP paths";
+        Check::fail("events", "stalled", detail, remedy).about(member)
+    });
+    let fetches = facts.paths.stalled_fetches.iter().map(|origin| {
+        let detail = "its events cannot be fetched, and its later ones wait for them";
+        let remedy = "check this node's TCP paths to the other members";
+        Check::fail("events", "stalled", detail, remedy).about(origin)
+    });
+    deliveries.chain(fetches).collect()
 }
 
 /// Notes broken paths that members reported but this run did not find.

@@ -23,7 +23,7 @@ use crate::node::{
     Stopped,
 };
 use crate::protocol::{
-    Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport,
+    Decision, DeliveryState, EventStall, Forgetting, KeyringReport, MetadataChange, PathsReport,
 };
 
 /// A boxed future returned by [`Membership`].
@@ -82,6 +82,14 @@ pub trait Membership: Send + Sync + 'static {
     fn change_keys(&self, change: KeyringChange) -> Pending<Result<KeyringReport, KeysError>>;
     /// Tests UDP and TCP connectivity to other members.
     fn examine(&self) -> Pending<Result<PathsReport, Stopped>>;
+    /// The members with which full TCP segments were lost in the last test. The default has none.
+    fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+    /// The transfers of events that make no progress. The default has none.
+    fn event_stalls(&self) -> Pending<Result<Vec<EventStall>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
     /// Leaves the cluster and stops the node.
     fn leave(&self) -> Pending<Result<LeaveReport, Stopped>>;
     /// Updates the node's metadata if the precondition `expected` holds.
@@ -195,6 +203,16 @@ impl Membership for Node {
     fn examine(&self) -> Pending<Result<PathsReport, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.examine().await })
+    }
+
+    fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.lost_segments().await })
+    }
+
+    fn event_stalls(&self) -> Pending<Result<Vec<EventStall>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.event_stalls().await })
     }
 
     fn leave(&self) -> Pending<Result<LeaveReport, Stopped>> {

@@ -291,6 +291,16 @@ pub(super) fn read_gaps(connection: &Connection) -> rusqlite::Result<Vec<EventRa
     Ok(gaps)
 }
 
+/// Reads the origins of the at-least-once events, each with the time at which its last was stored.
+pub(super) fn read_origins(connection: &Connection) -> rusqlite::Result<Vec<(NodeName, i64)>> {
+    let query = "select origin, max(kept_ms) from user_event where delivery = 1 group by origin";
+    let mut statement = connection.prepare(query)?;
+    let rows = statement.query_map([], |row| Ok((row.get::<_, String>(0)?, row.get(1)?)))?;
+    let rows = rows.collect::<rusqlite::Result<Vec<_>>>()?;
+    let valid = |(name, stored): (String, i64)| Some((name.parse().ok()?, stored));
+    Ok(rows.into_iter().filter_map(valid).collect())
+}
+
 /// Reads the events of `range` stored at or after `cutoff_ms`. The first one is returned even if
 /// the budget is exhausted.
 pub(super) fn read_range(

@@ -71,7 +71,7 @@ impl SqliteStore {
             .retain(|event| !expired.contains(&event.event_ref()));
     }
 
-    fn retention_cutoff(&self) -> i64 {
+    pub(super) fn retention_cutoff(&self) -> i64 {
         event_rows::cutoff_ms(SystemTime::now(), self.shared.retention().age)
     }
 

@@ -23,7 +23,8 @@ use crate::node::queries::responder::Responders;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{
-    Coordinates, Decision, DeliveryState, Forgetting, Input, MetadataChange, PathsReport,
+    Coordinates, Decision, DeliveryState, EventStall, Forgetting, Input, MetadataChange,
+    PathsReport,
 };
 
 /// The reason an event was not published. The event was not stored.
@@ -156,6 +157,25 @@ impl Node {
     /// [`Stopped`] if the node has stopped.
     pub async fn reported_gaps(&self) -> Result<Vec<(NodeName, EventRange)>, Stopped> {
         self.call(|driver| driver.core().reported_gaps()).await
+    }
+
+    /// The transfers of events that make no progress.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node has stopped.
+    pub async fn event_stalls(&self) -> Result<Vec<EventStall>, Stopped> {
+        self.call(|driver| driver.core().event_stalls().to_vec())
+            .await
+    }
+
+    /// The members with which small TCP messages passed in the last [diagnosis](Self::examine), but
+    /// full segments did not.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node has stopped.
+    pub async fn lost_segments(&self) -> Result<Vec<NodeName>, Stopped> {
+        self.call(|driver| driver.core().lost_segments().to_vec())
+            .await
     }
 
     /// Which node declared `name` suspect or dead, and on what evidence; see

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{mpsc, watch};
 
@@ -228,8 +229,11 @@ fn core(
         })?;
     // These inputs produce no output before the first deadline.
     let mut outbox = Outbox::new();
-    // A node without stored state skips the cluster's earlier events.
-    if *restored != Restored::default() {
+    if let Some(command) = first_start(options, restored, SystemTime::now()) {
+        core.handle_command(now, command, &mut Effects::new());
+    }
+    // Any other node starts after the events that its seed has.
+    if restored.has_taken_part(&options.name) {
         let known = Input::RestoreEvents {
             events: &restored.user_events,
             marks: &restored.marks,
@@ -242,6 +246,21 @@ fn core(
     let members = store::remembered(&restored.members, clock.wall_now());
     core.handle(now, Input::Remember { members: &members }, &mut outbox);
     Ok(core)
+}
+
+/// Returns `None` if the time is unknown, or lies ahead because the clock was wrong.
+fn first_start(
+    options: &Options,
+    restored: &Restored,
+    now: SystemTime,
+) -> Option<Command<'static>> {
+    let is_new = *restored == Restored::default();
+    let time = options.store.first_start().or(is_new.then_some(now))?;
+    let unix_ms = time.duration_since(UNIX_EPOCH).ok()?.as_millis();
+    Some(Command::SetFirstStart {
+        unix_ms: unix_ms.try_into().ok()?,
+        age: now.duration_since(time).ok()?,
+    })
 }
 
 pub(super) fn random() -> Result<u64, StartError> {

@@ -18,14 +18,16 @@ use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
 use crate::node::options::Options;
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{Event, Node, StreamId};
-use crate::time::Instant;
+use crate::protocol::{Event, EventStall, Node, StreamId};
 
 /// The result of a store read for the peer on a stream; `None` if the read failed.
 pub(super) type EventsRead = (StreamId, Option<Vec<Arc<UserEvent>>>);
 
 /// Timeout for such a read. The peer has given up by then.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum stalled transfers that one log line names.
+const NAMED_MAX: usize = 5;
 
 /// A result from the store.
 pub(super) enum StoreInput {
@@ -147,7 +149,7 @@ impl EventPipeline {
     }
 
     /// Handles an event of `core` whose effects are in the snapshot.
-    pub(super) fn on_event(&mut self, event: &Event, core: &Node, now: Instant) {
+    pub(super) fn on_event(&mut self, event: &Event, core: &Node) {
         match event {
             Event::Join { .. } => self.marks_due = true,
             Event::Member(event) => {
@@ -161,8 +163,7 @@ impl EventPipeline {
                 self.arrivals.push(Arrival::Event(Arc::clone(event)));
             }
             Event::UserMissed { first, last } => {
-                let mut names = core.members(now).map(|member| member.name);
-                self.on_gap(names.find(|name| name.hash() == first.origin), first, *last);
+                self.on_gap(core.event_origin(first.origin), first, *last);
             }
             _ => {}
         }
@@ -242,4 +243,21 @@ impl EventPipeline {
             self.store.receive(std::mem::take(&mut self.arrivals));
         }
     }
+}
+
+/// Logs a change in the set of stalled transfers.
+pub(super) fn log_stalls(stalls: &[EventStall]) {
+    if stalls.is_empty() {
+        return tracing::info!("no transfer of events is stalled any more");
+    }
+    let named: Vec<_> = stalls
+        .iter()
+        .take(NAMED_MAX)
+        .map(ToString::to_string)
+        .collect();
+    tracing::warn!(
+        stalled = stalls.len(),
+        "events are stalled: {}; run `rumord doctor` here and on those members",
+        named.join(", ")
+    );
 }

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use super::Driver;
+use super::events::log_stalls;
 use crate::protocol::{Event, Notification};
 
 impl Driver {
@@ -11,6 +12,7 @@ impl Driver {
             self.observer.notification(&notification);
             match notification {
                 Notification::ReadEvents { stream, ranges } => self.events.read(stream, ranges),
+                Notification::EventStalls(stalls) => log_stalls(&stalls),
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {
                     self.publish_coordinates();
@@ -43,7 +45,7 @@ impl Driver {
         for event in &outbox.events {
             self.observer.event(event);
             self.publisher.note(event, SystemTime::now());
-            self.events.on_event(event, self.core.node(), now);
+            self.events.on_event(event, self.core.node());
             self.waiters.on_event(event);
             self.on_event(event);
         }

@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use super::backlog::Place;
-use super::log::{EventLog, LogEntry};
+use super::log::{EventLog, LogEntry, Logged};
 use crate::member::{
     self, Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeId,
     NodeName, Uid, UserEvent,
@@ -61,6 +61,18 @@ pub trait Store: Send + Sync {
     /// their origins. Called once at start.
     fn load_gaps(&self) -> Vec<EventRange> {
         Vec::new()
+    }
+
+    /// Returns the origins of the events that [`Store::read_events`] can supply, so that the node
+    /// offers those events even if their origin is gone. Called once at start.
+    fn load_origins(&self) -> Vec<NodeName> {
+        Vec::new()
+    }
+
+    /// The time at which a node first started with this store. The node skips earlier events. Without
+    /// it, a node whose store is empty takes the current time.
+    fn first_start(&self) -> Option<SystemTime> {
+        None
     }
 
     /// Reads events that a peer needs and the node no longer holds in memory.
@@ -217,6 +229,22 @@ pub struct Restored {
     pub user_events: Vec<Arc<UserEvent>>,
     /// The high-water marks of all origins.
     pub marks: Vec<EventMark>,
+}
+
+impl Restored {
+    /// Whether an earlier run of `local` published events or knew another member. A run that failed to
+    /// join leaves only entries about the node itself.
+    pub(in crate::node) fn has_taken_part(&self, local: &NodeName) -> bool {
+        let is_own = |entry: &LogEntry| match &entry.what {
+            Logged::Member(event) => event.member.hash() == local.hash(),
+            Logged::Health(_) | Logged::Conflict(_) => true,
+            Logged::User(_) | Logged::Gap(_) => false,
+        };
+        !(self.members.is_empty()
+            && self.marks.is_empty()
+            && self.user_events.is_empty()
+            && self.events.iter().all(is_own))
+    }
 }
 
 /// Converts stored members for the core, given the wall-clock time `now`.

@@ -38,7 +38,9 @@ impl Subsystems {
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ping.sender, &ping.gossip);
-        self.prober.sample_clock(cx, ping);
+        if let Some(ahead) = self.prober.sample_clock(cx, ping) {
+            self.piggyback.events.note_clock(ahead);
+        }
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);
         let differs = ping.gossip.fingerprint.0 != cx.table.fingerprint();

@@ -8,7 +8,7 @@ use crate::protocol::membership::Source;
 use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::{self, ReplySource};
-use crate::protocol::{lifecycle, metadata};
+use crate::protocol::{lifecycle, metadata, probe};
 use crate::wire::{self, Carrier, DecodeError, Message, RecordUpdate, RefusalCode, Table};
 
 impl Subsystems {
@@ -33,7 +33,8 @@ impl Subsystems {
         }
         match message {
             Message::Ping(ping) => {
-                let answer = self.answer_ping(cx, &ping, cx.datagram_budget());
+                let mut answer = self.answer_ping(cx, &ping, cx.datagram_budget());
+                probe::echo_filling(&ping, &mut answer);
                 cx.answer(stream, &[answer]);
             }
             _ if cx.is_silent() => cx.refuse(stream, RefusalCode::UNAVAILABLE, None),

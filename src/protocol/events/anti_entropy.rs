@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::receive::{accept_sender, is_plausible};
+use super::departed::is_listed;
+use super::receive::{accept_sender, may_exist};
 use super::sequencer::Horizon;
 use super::series::{SEQUENCE_MAX, Series};
 use super::{EVENTS_FIXED_BYTES, UserEvents, datagram_room};
@@ -25,40 +26,53 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 const AFTER_CHANGE: Duration = Duration::from_secs(60);
 const CHECKSUM_DOMAIN: u64 = 6;
 
+/// The checksums of a node's heads.
+#[derive(Clone, Copy, Debug)]
+pub struct Checksums {
+    /// Of the listed origins. It is comparable only between equal tables.
+    listed: u64,
+    /// Of the other origins with retained events, if there are any.
+    departed: Option<u64>,
+}
+
 impl UserEvents {
-    /// The checksum to piggyback, if one is needed and fits into `room`.
-    pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> Option<Extension> {
+    /// The checksums to piggyback, as far as they are needed and fit into `room`.
+    pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> [Option<Extension>; 2] {
         let echo = std::mem::take(&mut self.echo);
-        let changed =
-            !self.sequencer.is_empty() && cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
-        if self.cache.is_empty() && !echo && !changed {
-            return None;
+        if self.sequencer.is_empty() && !echo {
+            return [None, None];
         }
-        let extension = Extension::events(self.checksum(cx), self.is_quiet(cx));
-        let bytes = extension.encoded_bytes();
-        if bytes > *room {
-            return None;
+        let changed = cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
+        let Checksums { listed, departed } = self.checksums(cx);
+        if self.cache.is_empty() && !echo && !changed && departed.is_none() {
+            return [None, None];
         }
-        *room -= bytes;
-        Some(extension)
+        let extensions = [
+            Some(Extension::events(listed, self.is_quiet(cx))),
+            departed.map(Extension::departed_events),
+        ];
+        extensions.map(|extension| {
+            *room = room.checked_sub(extension.as_ref()?.encoded_bytes())?;
+            extension
+        })
     }
 
-    /// The checksum of the heads of all listed members. It is comparable only between equal tables.
-    fn checksum(&mut self, cx: &Context) -> u64 {
-        let (table, heads) = (cx.table.fingerprint(), self.sequencer.revision());
-        if let Some((_, _, sum)) = self
-            .sum
-            .filter(|&(of_table, of_heads, _)| (of_table, of_heads) == (table, heads))
-        {
-            return sum;
+    fn checksums(&mut self, cx: &Context) -> Checksums {
+        let state = (cx.table.fingerprint(), self.sequencer.revision());
+        if let Some((_, sums)) = self.sums.filter(|cached| cached.0 == state) {
+            return sums;
         }
-        let sum = self
-            .listed_heads(cx)
-            .iter()
-            .map(head_hash)
-            .fold(0, u64::wrapping_add);
-        self.sum = Some((table, heads, sum));
-        sum
+        let horizon = self.horizon(cx);
+        let sum = |selects: &dyn Fn(NameHash) -> bool| {
+            let heads = self.heads_of(horizon, selects);
+            heads.iter().map(head_hash).reduce(u64::wrapping_add)
+        };
+        let sums = Checksums {
+            listed: sum(&|origin| is_listed(cx, origin)).unwrap_or(0),
+            departed: sum(&|origin| !is_listed(cx, origin) && self.origins.contains(origin)),
+        };
+        self.sums = Some((state, sums));
+        sums
     }
 
     fn is_quiet(&self, cx: &Context) -> bool {
@@ -78,7 +92,12 @@ impl UserEvents {
         if gossip.fingerprint.0 != cx.table.fingerprint() {
             return;
         }
-        let comparison = if sum == self.checksum(cx) {
+        let own = self.checksums(cx);
+        let mut extensions = gossip.extensions.iter();
+        let departed = extensions
+            .find_map(Extension::as_departed_events)
+            .filter(|&sum| Some(sum) != own.departed && !self.origins.has_compared(sum));
+        let comparison = if sum == own.listed && departed.is_none() {
             Comparison::Equal
         } else if quiet && self.is_quiet(cx) {
             Comparison::Missed
@@ -86,6 +105,7 @@ impl UserEvents {
             Comparison::Unsettled
         };
         if self.repair.compared(cx.now, comparison) {
+            self.origins.comparing = departed;
             self.send_heads(cx, member);
         }
     }
@@ -96,7 +116,7 @@ impl UserEvents {
             return self.repair.ended(cx.now, 0);
         };
         cx.stats.events.add(EventCount::Compared, 1);
-        let heads = self.listed_heads(cx);
+        let heads = self.offered_heads(cx);
         let bytes: usize = heads.iter().map(wire::event_head_bytes).sum();
         let message = Message::EventHeads(EventHeads {
             sender: cx.sender(),
@@ -104,7 +124,8 @@ impl UserEvents {
             asks: true,
         });
         self.comparing = Some((member, cx.now + COMPARE_TIMEOUT));
-        if bytes <= datagram_room(cx) {
+        // A reply over UDP may be cut short, and a departed origin is compared only once.
+        if bytes <= datagram_room(cx) && self.origins.comparing.is_none() {
             return self.send_datagram(cx, to, &message);
         }
         let exchange = cx.new_exchange_id();
@@ -112,14 +133,19 @@ impl UserEvents {
         cx.open_exchange(exchange, purpose, to, &[message], COMPARE_TIMEOUT);
     }
 
-    /// The heads to compare. If they do not fit into one message, the horizon is narrowed.
-    fn listed_heads(&mut self, cx: &Context) -> Vec<EventHead> {
+    /// The heads to compare.
+    fn offered_heads(&mut self, cx: &Context) -> Vec<EventHead> {
         let horizon = self.horizon(cx);
+        self.heads_of(horizon, &|origin| self.is_offered(cx, origin))
+    }
+
+    /// The heads of the origins that `selects` accepts. If they do not fit into one message, the
+    /// horizon is narrowed.
+    fn heads_of(&self, horizon: Horizon, selects: &dyn Fn(NameHash) -> bool) -> Vec<EventHead> {
         let within = |horizon| -> Vec<EventHead> {
-            let listed = |head: &EventHead| cx.table.get(head.origin).is_some_and(|it| it.listed);
             self.sequencer
                 .heads(horizon)
-                .filter(listed)
+                .filter(|head| selects(head.origin))
                 .take(EVENT_HEADS_MAX)
                 .collect()
         };
@@ -161,7 +187,7 @@ impl UserEvents {
             let known = theirs.get(&(head.origin, head.generation));
             known.is_none_or(|&upto| upto < head.upto)
         };
-        let mut mine = self.listed_heads(cx);
+        let mut mine = self.offered_heads(cx);
         mine.retain(ahead);
         match asked {
             RequestSource::Stream(stream) => {
@@ -199,6 +225,9 @@ impl UserEvents {
         }
         self.comparing = None;
         let wanted = self.want_heads(cx, member, &heads.heads);
+        if wanted == 0 {
+            self.origins.finish_comparison();
+        }
         self.repair.ended(cx.now, wanted);
         self.start_fetches(cx);
     }
@@ -231,6 +260,7 @@ impl UserEvents {
             .sequencer
             .heads(Horizon::Full)
             .chain(at_most_once)
+            .filter(|head| self.is_offered(cx, head.origin))
             .collect();
         let parts = heads.chunks(EVENT_HEADS_MAX);
         parts
@@ -259,15 +289,18 @@ impl UserEvents {
             self.want_heads(cx, member, &heads);
             return;
         }
-        self.has_joined = true;
+        (self.has_joined, self.has_start) = (true, true);
         for head in heads {
             let series = Series::of_head(&head);
-            if is_plausible(cx, series) && head.upto < SEQUENCE_MAX {
+            if may_exist(cx, series) && head.upto < SEQUENCE_MAX {
                 let event = EventRef {
                     delivery: head.delivery,
                     ..series.event(head.upto)
                 };
                 self.start_after(cx, &event);
+                if !is_listed(cx, head.origin) {
+                    self.keep_heads(cx, head.origin);
+                }
             }
         }
     }

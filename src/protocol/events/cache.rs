@@ -140,11 +140,10 @@ impl EventCache {
         }
     }
 
-    /// Removes the events of `origin`.
-    pub fn drop_origin(&mut self, origin: NameHash) {
+    /// Whether any at-least-once event of `origin` is cached.
+    pub fn has_origin(&self, origin: NameHash) -> bool {
         let of_origin = (origin, Generation(0), 0)..=(origin, Generation(u64::MAX), u64::MAX);
-        let keys: Vec<Key> = self.events.range(of_origin).map(|(&key, _)| key).collect();
-        keys.into_iter().for_each(|key| self.drop_event(key));
+        self.events.range(of_origin).next().is_some()
     }
 
     /// Records that all alive members have acknowledged a series up to `upto`.
@@ -309,7 +308,7 @@ mod tests {
         assert!(!cache.is_full());
         cache.settle(series("n1"), UNACKED_MAX as u64);
         assert_eq!((cache.unacked(), cache.unacked_bytes), (0, 0));
-        cache.drop_origin(series("n1").origin);
+        cache.trim(now + cache.retention);
         assert_eq!((cache.unacked(), cache.unacked_bytes), (0, 0));
         assert!(cache.settled.is_empty());
     }
@@ -322,7 +321,7 @@ mod tests {
         }
         assert_eq!((cache.trim(now), cache.len()), (7, CACHE_MAX));
         assert_eq!(cache.first_of(series("n1")), Some(8));
-        cache.drop_origin(series("n1").origin);
+        cache.trim(now + cache.retention);
         assert!(cache.is_empty() && cache.bytes == 0);
     }
 

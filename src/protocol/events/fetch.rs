@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
+use super::departed::is_listed;
 use super::fetch_queue::{FetchKey, FetchOutcome};
-use super::receive::{is_local, is_plausible};
+use super::receive::{Freshness, is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
 use super::{UserEvents, has_ended};
@@ -33,10 +34,13 @@ impl UserEvents {
         delay: Duration,
     ) -> bool {
         let (series, upto) = (Series::of(event), event.sequence);
-        if upto > SEQUENCE_MAX || !is_plausible(cx, series) || is_local(cx, series) {
+        if upto > SEQUENCE_MAX || !may_exist(cx, series) || is_local(cx, series) {
             return false;
         }
         if event.delivery == Delivery::AtLeastOnce {
+            if !is_listed(cx, series.origin) {
+                self.keep_heads(cx, series.origin);
+            }
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
@@ -186,7 +190,7 @@ impl UserEvents {
                 continue;
             }
             cx.stats.events.add(EventCount::Pulled, 1);
-            if self.accept(cx, event, member) {
+            if self.accept(cx, event, member, Freshness::Unknown) {
                 self.forward_announced(cx, event);
             }
         }
@@ -243,6 +247,15 @@ impl UserEvents {
         let denials = self.fetches.ended(key, member, outcome, cx.now);
         if key.single.is_some() {
             return;
+        }
+        match outcome {
+            FetchOutcome::Failed | FetchOutcome::Busy => {
+                self.stalls.note_failure(key.series.origin, cx.now);
+            }
+            FetchOutcome::Complete | FetchOutcome::Partial => {
+                self.stalls.note_progress(key.series.origin);
+            }
+            FetchOutcome::Denied(_) => {}
         }
         if let Some(upto) = denials.and_then(|it| self.lost_upto(cx, key.series, &it)) {
             self.skip(cx, key.series, upto);

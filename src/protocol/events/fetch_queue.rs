@@ -176,11 +176,6 @@ impl FetchQueue {
             .is_some_and(|(key, _)| key.series.origin == origin)
     }
 
-    /// Removes all entries of `origin`.
-    pub fn drop_origin(&mut self, origin: NameHash) {
-        self.wanted.retain(|key, _| key.series.origin != origin);
-    }
-
     /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {

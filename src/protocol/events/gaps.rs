@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::fetch_queue::Denials;
-use super::receive::accept_sender;
+use super::receive::{accept_sender, may_exist};
 use super::sequencer::Horizon;
 use super::series::Series;
 use super::{UserEvents, has_ended, is_v1};
@@ -62,6 +62,13 @@ impl Gaps {
             }
         }
         self.local.insert(gap, None);
+    }
+
+    /// Whether this node has a gap in the events of `origin`.
+    pub fn has_local(&self, origin: NameHash) -> bool {
+        let from = Series::new(origin, Generation(0)).span(0, 0);
+        let first = self.local.range(from..).next();
+        first.is_some_and(|(gap, _)| gap.origin == origin)
     }
 
     /// The local gaps that the current generation of `origin` has yet to confirm.
@@ -192,19 +199,19 @@ impl UserEvents {
             return false;
         };
         // A higher generation than the current one predates a clock correction.
-        cx.target(series.origin)
-            .is_some_and(|it| later <= it.generation)
-            && self.horizon(cx) == Horizon::Full
+        may_exist(cx, Series::new(series.origin, later)) && self.horizon(cx) == Horizon::Full
     }
 
     /// Gives up on `series` up to `upto`, reports the gap and delivers what was waiting.
     pub(super) fn skip(&mut self, cx: &mut Context, series: Series, upto: u64) {
+        let is_loss = !self.was_never_owed(cx, &series.event(upto));
         let Some(skipped) = self.sequencer.skip_to(series, upto, cx.now) else {
             return;
         };
         self.gaps.note_skip(series.origin);
+        self.stalls.note_progress(series.origin);
         // This member logged its own events when it sent them.
-        if series.origin != cx.local.hash {
+        if is_loss && series.origin != cx.local.hash {
             let (first, last) = skipped.gap.into_inner();
             let counted = cx.stats.events.get(EventCount::Missed);
             cx.stats.events.add(

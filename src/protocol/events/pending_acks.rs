@@ -52,6 +52,8 @@ pub struct Collecting {
 struct Retry {
     attempts: u32,
     due: Instant,
+    /// The first retry since the member last made progress.
+    since: Instant,
 }
 
 /// The part of one series that a member has not acknowledged.
@@ -234,7 +236,11 @@ impl PendingAcks {
 
     /// Schedules retries from `due` on, unless they are running.
     pub fn schedule_retry(&mut self, member: NameHash, due: Instant) {
-        let first = Retry { attempts: 0, due };
+        let first = Retry {
+            attempts: 0,
+            due,
+            since: due,
+        };
         self.retries.get_or_insert_with(member, || first);
     }
 
@@ -252,6 +258,9 @@ impl PendingAcks {
         due.truncate(max);
         for (_, member) in &due {
             if let Some(retries) = self.retries.get_mut(member) {
+                if retries.attempts == 0 {
+                    retries.since = now;
+                }
                 retries.attempts += 1;
                 let doublings = retries.attempts.saturating_sub(FAST_RETRIES);
                 retries.due = now + doubled(pause, doublings, PAUSE_MAX);
@@ -265,6 +274,12 @@ impl PendingAcks {
     pub fn is_unresponsive(&self, member: NameHash) -> bool {
         let retries = self.retries.get(&member);
         retries.is_some_and(|retries| retries.attempts >= BACKPRESSURE_RETRIES)
+    }
+
+    /// The members with unanswered retries, and the time of the first.
+    pub fn waiting_since(&self) -> impl Iterator<Item = (NameHash, Instant)> + '_ {
+        let unanswered = self.retries.iter().filter(|(_, retry)| retry.attempts > 0);
+        unanswered.map(|(&member, retry)| (member, retry.since))
     }
 
     /// Cancels a member's retries.

@@ -7,7 +7,7 @@ use super::broadcast_queue::Broadcast;
 use super::fetch_queue::FetchKey;
 use super::series::{Offered, SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
-use super::{HOP_LAST, UserEvents, has_ended, is_v1};
+use super::{HOP_LAST, UserEvents, has_ended, is_absent, is_superseded, is_v1};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
@@ -26,6 +26,15 @@ pub struct Route {
     hop: u8,
     /// Whether the origin collects acknowledgements along this path.
     collects: bool,
+}
+
+/// What the way in which an event arrived says about its age.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Freshness {
+    /// It is being broadcast, so it was published just now.
+    Live,
+    /// It was fetched or sent again.
+    Unknown,
 }
 
 /// Accepts event messages only from the current generation of an active member, and only while
@@ -49,6 +58,12 @@ pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
 pub fn is_plausible(cx: &Context, series: Series) -> bool {
     let entry = cx.table.get(series.origin);
     entry.is_some_and(|it| it.listed && series.generation <= it.record.standing.generation)
+}
+
+/// Whether a peer may retain events of `series`, whose origin need not be listed.
+pub fn may_exist(cx: &Context, series: Series) -> bool {
+    is_plausible(cx, series)
+        || (is_absent(cx, series.origin) && !cx.wall.is_ahead(cx.now, series.generation))
 }
 
 /// Whether `series` is the one that this node is publishing.
@@ -89,7 +104,11 @@ impl UserEvents {
         };
         match &told.what {
             ToldWhat::Whole(whole) => {
-                let new = self.accept(cx, whole, sender);
+                let freshness = match told.hop {
+                    HOP_LAST => Freshness::Unknown,
+                    _ => Freshness::Live,
+                };
+                let new = self.accept(cx, whole, sender, freshness);
                 self.forward(cx, &event, new.then_some(whole), route);
             }
             ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
@@ -167,10 +186,15 @@ impl UserEvents {
         cx: &mut Context,
         event: &Arc<UserEvent>,
         sender: NameHash,
+        freshness: Freshness,
     ) -> bool {
         self.has_joined = true;
         let reference = event.event_ref();
         let reliable = event.delivery == Delivery::AtLeastOnce;
+        let is_live = freshness == Freshness::Live || self.announced.get(&reference).is_some();
+        if reliable && !is_live && self.skip_if_before_start(cx, event) {
+            return false;
+        }
         if reliable && self.needs_link(cx, &reference, sender) {
             let delay = cx.config.event_link;
             self.want(cx, &reference, reference.origin, delay);
@@ -198,7 +222,9 @@ impl UserEvents {
         let Offered::New(ready) = offered else {
             return false;
         };
-        if !reliable && !fits_datagram(cx, event) {
+        if reliable {
+            self.retain_origin(cx, &event.origin);
+        } else if !fits_datagram(cx, event) {
             self.cache.insert(event, cx.now);
         }
         self.deliver(cx, ready);
@@ -222,7 +248,7 @@ impl UserEvents {
             Offered::Refused
         } else if event.delivery == Delivery::AtMostOnce {
             self.at_most_once
-                .offer(event, has_ended(cx, series), cx.now)
+                .offer(event, is_superseded(cx, series), cx.now)
         } else if self.sequencer.has(reference) {
             Offered::Duplicate
         } else if self.is_obsolete(cx, series) {
@@ -250,6 +276,7 @@ impl UserEvents {
         for event in events {
             cx.stats.events.add(EventCount::Delivered, 1);
             if event.delivery == Delivery::AtLeastOnce {
+                self.stalls.note_progress(event.origin.hash());
                 self.cache.insert(&event, cx.now);
                 self.trim_cache(cx);
                 if let Some(window) = &mut self.write_window {

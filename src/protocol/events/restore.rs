@@ -17,7 +17,7 @@ impl UserEvents {
         events: &[Arc<UserEvent>],
         marks: &[EventMark],
     ) {
-        self.has_joined = true;
+        (self.has_joined, self.has_start) = (true, true);
         for EventMark { upto } in marks {
             self.restore_head(cx, upto);
             self.retire(cx, upto.origin);
@@ -28,6 +28,7 @@ impl UserEvents {
         {
             self.restore_head(cx, &event.event_ref());
             self.cache.insert(event, cx.now);
+            self.retain_origin(cx, &event.origin);
         }
         self.trim_cache(cx);
     }
@@ -60,13 +61,18 @@ impl UserEvents {
         }
     }
 
+    /// Calls [`Self::keep_heads`] if `origin` has any.
+    pub(super) fn retire(&mut self, cx: &Context, origin: NameHash) {
+        if self.sequencer.knows_origin(origin) || self.at_most_once.knows_origin(origin) {
+            self.keep_heads(cx, origin);
+        }
+    }
+
     /// Keeps the heads of `origin` for as long as its events may be offered again, even if it is not
     /// a member. That is twice the retention, because a restart renews the cache.
-    pub(super) fn retire(&mut self, cx: &Context, origin: NameHash) {
-        let has_heads =
-            self.sequencer.knows_origin(origin) || self.at_most_once.knows_origin(origin);
+    pub(super) fn keep_heads(&mut self, cx: &Context, origin: NameHash) {
         // Without room here, the heads stay until they are evicted.
-        if has_heads && (self.retired.len() < SERIES_MAX || self.retired.contains_key(&origin)) {
+        if self.retired.len() < SERIES_MAX || self.retired.contains_key(&origin) {
             self.retired
                 .insert(origin, cx.now + 2 * cx.config.event_retention);
         }

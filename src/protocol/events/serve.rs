@@ -55,7 +55,7 @@ impl UserEvents {
             return None;
         }
         Some(EventRange::new(
-            cx.name_of(span.origin)?,
+            self.origin_name(cx, span.origin)?,
             span.generation,
             sequences,
         ))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::receive::Freshness;
 use super::*;
 use crate::member::{Delivery, EventName, Generation, UserEvent, WireRange};
 use crate::protocol::Event;
@@ -30,7 +31,7 @@ pub fn numbers(events: &[Arc<UserEvent>]) -> Vec<u64> {
 }
 
 /// A receiver whose table has the origin in generation 9.
-fn receiver(wire: WireRange) -> (UserEvents, Context) {
+pub fn receiver(wire: WireRange) -> (UserEvents, Context) {
     let mut cx = context(0, 1);
     let mut origin = identity(1);
     origin.generation = Generation(9);
@@ -51,7 +52,7 @@ fn an_overtaken_event_is_a_gap_unless_version_1_peers_are_listed() {
     for (wire, expected) in [(WireRange::CURRENT, gap), (v1, Event::User(event(8, 1)))] {
         let (mut state, mut cx) = receiver(wire);
         for generation in [9, 8, 8] {
-            state.accept(&mut cx, &event(generation, 1), member(1));
+            state.accept(&mut cx, &event(generation, 1), member(1), Freshness::Live);
         }
         assert_eq!(cx.take_events(), [Event::User(event(9, 1)), expected]);
         assert_eq!(state.gaps.may_acknowledge(&cx, member(1)), wire == v1);
@@ -63,24 +64,24 @@ fn delivery_and_fetching_pause_while_the_store_is_behind() {
     let (mut state, mut cx) = receiver(WireRange::CURRENT);
     state.attach_store(&[]);
     for sequence in 1..=20_000 {
-        state.accept(&mut cx, &event(9, sequence), member(1));
+        state.accept(&mut cx, &event(9, sequence), member(1), Freshness::Live);
     }
     assert_eq!((cx.take_events().len(), state.held_count()), (8192, 0));
     assert_eq!(state.next_fetch_due(&cx), None);
     state.on_stored(&mut cx, &[series(9).event(8192)]);
     assert!(state.next_fetch_due(&cx).is_some());
-    assert!(state.accept(&mut cx, &event(9, 8193), member(1)));
+    assert!(state.accept(&mut cx, &event(9, 8193), member(1), Freshness::Live));
 }
 
 #[test]
 fn the_heads_of_a_forgotten_origin_last_twice_the_retention() {
     let (mut state, mut listed) = receiver(WireRange::CURRENT);
     for sequence in [1, 2, 5] {
-        state.accept(&mut listed, &event(9, sequence), member(1));
+        state.accept(&mut listed, &event(9, sequence), member(1), Freshness::Live);
     }
     let lifetime = 2 * listed.config.event_retention;
     state.forget_events_of(&listed, member(1));
-    assert_eq!(state.held_count(), 0);
+    assert_eq!(state.held_count(), 1, "its last event is still owed");
     listed.now = listed.now + lifetime;
     state.expire_retired(&listed);
     assert!(state.has(&series(9).event(2)), "it is a member again");

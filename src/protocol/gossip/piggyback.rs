@@ -85,7 +85,12 @@ impl Piggyback {
         if let Some(keys) = self.keys.piggyback(cx, &mut payload.room) {
             payload.extensions.push(keys);
         }
-        if let Some(events) = self.events.load_events(cx, &mut payload.room) {
+        for events in self
+            .events
+            .load_events(cx, &mut payload.room)
+            .into_iter()
+            .flatten()
+        {
             payload.extensions.push(events);
         }
     }

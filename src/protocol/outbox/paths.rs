@@ -16,6 +16,8 @@ pub enum Inquiry {
     Sized(u16),
     /// A ping over TCP.
     Stream,
+    /// A ping over TCP that fills several segments, as does its ack.
+    FullStream,
     /// A request to ping this node at its advertised address over UDP.
     Back,
     /// The same request for TCP.

@@ -6,12 +6,17 @@ use super::Prober;
 use super::findings::{CALL_BACKS_MAX, Findings, ROUND};
 use super::pending::{Probe, Purpose};
 use super::timeout::relay_timeout;
-use crate::member::NameHash;
+use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
 use crate::protocol::outbox::{Event, Inquiry, PathReport, PathsReport};
 use crate::protocol::stats::Queue;
-use crate::wire::{self, Extension, Flags, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck};
+use crate::wire::{
+    self, Extension, Flags, Gossip, List, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
+};
+
+/// The filler of a large TCP ping. It exceeds a jumbo frame.
+const SEGMENTS_BYTES: usize = 10_000;
 
 impl Prober {
     /// Starts a diagnosis. A request during a running one shares its result.
@@ -47,7 +52,9 @@ impl Prober {
             Inquiry::Datagram | Inquiry::Largest | Inquiry::Sized(_) => {
                 self.ping(cx, piggyback, member, purpose)
             }
-            Inquiry::Stream => self.ping_over_tcp_for(cx, piggyback, member, purpose),
+            Inquiry::Stream | Inquiry::FullStream => {
+                self.ping_over_tcp_for(cx, piggyback, member, purpose)
+            }
             Inquiry::Back | Inquiry::BackByStream => {
                 self.request_call_back(cx, piggyback, member, asked)
             }
@@ -115,6 +122,7 @@ impl Prober {
                 findings.largest_bytes = findings.largest_bytes.max(bytes.into());
             }
             Inquiry::Stream => findings.stream = Some(round_trip),
+            Inquiry::FullStream => findings.full_stream = true,
             Inquiry::Back | Inquiry::BackByStream => {}
         }
     }
@@ -194,6 +202,11 @@ impl Prober {
         };
         cx.timers.cancel(Timer::Diagnosis);
         let others = cx.table.active().len();
+        self.diagnosis.lost_segments = found
+            .iter()
+            .filter(|(_, findings)| findings.stream.is_some() && !findings.full_stream)
+            .filter_map(|(&member, _)| cx.name_of(member))
+            .collect();
         let found = found.into_iter();
         let mut paths: Vec<PathReport> = found
             .filter_map(|(member, findings)| self.build_path_report(cx, member, findings))
@@ -205,6 +218,11 @@ impl Prober {
             datagram_bytes: cx.datagram_budget(),
         }));
         true
+    }
+
+    /// The members for which only the large TCP ping of the last diagnosis failed.
+    pub fn lost_segments(&self) -> &[NodeName] {
+        &self.diagnosis.lost_segments
     }
 
     /// Ends a running diagnosis with an empty report: partial findings would look like faults.
@@ -249,6 +267,28 @@ pub(super) fn fill_ping(cx: &Context, ping: &mut Ping, bytes: u16) {
     let room = usize::from(bytes).saturating_sub(length);
     for filling in Extension::filling(room) {
         ping.gossip.extensions.push(filling);
+    }
+}
+
+/// Makes a TCP ping fill several segments.
+pub(super) fn fill_segments(ping: &mut Ping) {
+    append(&mut ping.gossip, Extension::filling(SEGMENTS_BYTES));
+}
+
+/// Returns the filler of a TCP ping in its ack, which tests the other direction.
+pub fn echo_filling(ping: &Ping, answer: &mut Message) {
+    if let Message::Ack(ack) = answer {
+        let extensions = ping.gossip.extensions.iter();
+        let filling = extensions.filter(|extension| extension.tag == Extension::FILLING);
+        append(&mut ack.gossip, filling.cloned());
+    }
+}
+
+/// Adds as many of `extensions` as there are places for.
+fn append(gossip: &mut Gossip, extensions: impl IntoIterator<Item = Extension>) {
+    let places = List::<Extension, 16>::MAX - gossip.extensions.len();
+    for extension in extensions.into_iter().take(places) {
+        gossip.extensions.push(extension);
     }
 }
 

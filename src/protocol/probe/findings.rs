@@ -1,11 +1,12 @@
 //! The rounds and findings of a path diagnosis.
 //!
 //! Continuous monitoring takes minutes to be sure. A diagnosis answers in seconds: each member gets
-//! a small datagram, a full-size one, a TCP ping and requests to ping back.
+//! a small datagram, a full-size one, a small and a large TCP ping, and requests
+//! to ping back.
 
 use std::time::Duration;
 
-use crate::member::NameHash;
+use crate::member::{NameHash, NodeName};
 use crate::protocol::outbox::Inquiry;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
@@ -33,6 +34,7 @@ pub struct Findings {
     pub largest_bytes: usize,
     pub largest_answered: bool,
     pub stream: Option<Duration>,
+    pub full_stream: bool,
     pub back: bool,
     pub back_by_stream: bool,
     /// Whether the member's version does not support TCP call-backs.
@@ -55,6 +57,8 @@ pub struct Diagnosis {
     running: Option<Running>,
     next_begins: Option<Instant>,
     last: Option<NameHash>,
+    /// The members for which only the large TCP ping of the last diagnosis failed.
+    pub lost_segments: Vec<NodeName>,
 }
 
 impl Findings {
@@ -62,6 +66,7 @@ impl Findings {
         self.datagram.is_some()
             && self.largest_answered
             && self.stream.is_some()
+            && self.full_stream
             && self.back
             && (self.back_by_stream || self.streams_unknown)
     }
@@ -75,6 +80,10 @@ impl Findings {
             (self.datagram.is_none(), Inquiry::Datagram),
             (!self.largest_answered, Inquiry::Largest),
             (opens, Inquiry::Stream),
+            (
+                opens || (round == 2 && !self.full_stream),
+                Inquiry::FullStream,
+            ),
             (!self.back, Inquiry::Back),
             (
                 opens || (round == 2 && !self.back_by_stream),

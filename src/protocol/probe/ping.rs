@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::diagnosis::fill_ping;
+use super::diagnosis::{fill_ping, fill_segments};
 use super::monitor::{pad_ack, pad_ping};
 use super::pending::{Probe, Purpose};
 use super::timeout::ack_timeout;
@@ -193,8 +193,17 @@ impl Prober {
         cx.timers
             .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
         let budget = cx.datagram_budget();
-        let ping = Message::Ping(build_ping(cx, piggyback, seq, target, purpose, budget));
-        cx.open_exchange(exchange, carried, to, &[ping], STREAM_PING_TIMEOUT);
+        let mut ping = build_ping(cx, piggyback, seq, target, purpose, budget);
+        if matches!(purpose, Purpose::Diagnosis(Inquiry::FullStream)) {
+            fill_segments(&mut ping);
+        }
+        cx.open_exchange(
+            exchange,
+            carried,
+            to,
+            &[Message::Ping(ping)],
+            STREAM_PING_TIMEOUT,
+        );
     }
 
     /// Closes an acknowledged probe and updates the round-trip, loss and path estimates.
@@ -310,9 +319,9 @@ pub fn build_wrong_target(cx: &Context, ping: &Ping, budget: usize) -> Message {
 pub fn probe_kind(purpose: Purpose) -> ProbeKind {
     match purpose {
         Purpose::Relayed { .. } => ProbeKind::Relayed,
-        Purpose::Stream(_) | Purpose::Diagnosis(Inquiry::Stream) | Purpose::CallBack { .. } => {
-            ProbeKind::Stream
-        }
+        Purpose::Stream(_)
+        | Purpose::Diagnosis(Inquiry::Stream | Inquiry::FullStream)
+        | Purpose::CallBack { .. } => ProbeKind::Stream,
         _ => ProbeKind::Direct,
     }
 }

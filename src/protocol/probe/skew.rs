@@ -1,5 +1,4 @@
-//! Estimates the skew of the local wall clock. It is only reported; failure detection never reads a
-//! wall clock.
+//! Estimates the skew of the local wall clock. Failure detection never reads a wall clock.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! User events in a cluster of agents: delivery, restarts and slow readers.
 
 mod retention;
+mod turnover;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

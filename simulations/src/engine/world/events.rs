@@ -1,6 +1,7 @@
 //! Publishing and storing user events.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rumord::member::{Delivery, EventName, EventRange, EventRef, UserEvent};
 use rumord::protocol::{Command, Input, StreamId};
@@ -65,6 +66,27 @@ impl World {
         self.processes[id.0].store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
+    }
+
+    /// Tells a core about its store, unless that has been done.
+    pub(super) fn attach_store(&mut self, id: ProcessId) {
+        let Some(gaps) = self.processes[id.0].store.attach().map(<[_]>::to_vec) else {
+            return;
+        };
+        let (now_ms, cutoff) = (self.now.as_nanos() / 1_000_000, self.retention_cutoff_ms());
+        let process = &mut self.processes[id.0];
+        let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
+        let age = Duration::from_millis(now_ms - unix_ms);
+        let local = process.clock.local(self.now);
+        for command in [
+            Command::AttachEventStore { gaps: &gaps },
+            Command::OfferEventsOf(&process.store.origins(cutoff)),
+            Command::SetFirstStart { unix_ms, age },
+        ] {
+            process
+                .node
+                .handle_command(local, command, &mut self.effects);
+        }
     }
 
     /// Answers a core's read from its store.

@@ -15,7 +15,7 @@ use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
 use crate::node::{Snapshot, is_of_this_host};
-use crate::protocol::{PathReport, PathsReport};
+use crate::protocol::{EventStall, PathReport, PathsReport};
 
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
@@ -29,13 +29,22 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     };
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let snapshot = app.node.snapshot();
-    Ok((head, Json(api::Paths::new(&snapshot, &report))).into_response())
+    let mut paths = api::Paths::new(&snapshot, &report);
+    let lost = app.node.lost_segments().await.map_err(stopped)?;
+    paths.segments_lost = lost.iter().map(ToString::to_string).collect();
+    for stall in app.node.event_stalls().await.map_err(stopped)? {
+        match stall {
+            EventStall::Delivery(member) => paths.stalled_deliveries.push(member.to_string()),
+            EventStall::Fetch(origin) => paths.stalled_fetches.push(origin.to_string()),
+        }
+    }
+    Ok((head, Json(paths)).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
     Operation::new("getPaths", "Test connectivity to other members")
         .description(
-            "Tests small and full-size UDP packets, TCP and the return path. Each \
+            "Tests small and full-size UDP packets and TCP segments, and the return path. Each \
                       request tests up to 64 members, in rotation, and takes up to five seconds.",
         )
         .json::<api::Paths>(200, "The results.")
@@ -59,6 +68,9 @@ impl api::Paths {
             advertised_here: advertised.and_then(|address| is_of_this_host(address.ip())),
             datagram_bytes: report.datagram_bytes,
             paths: report.paths.iter().map(api::Path::new).collect(),
+            segments_lost: Vec::new(),
+            stalled_deliveries: Vec::new(),
+            stalled_fetches: Vec::new(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::member::{Coordinate, QueryError, QueryOutcome};
-use crate::protocol::Notification;
+use crate::protocol::{EventStall, Notification};
 
 const PROBES_SHED: &str = "rumord_probes_shed_total";
 const PROBE_BACKOFF: &str = "rumord_probe_backoff_factor";
@@ -12,6 +12,7 @@ const FETCHES: &str = "rumord_metadata_fetches_total";
 const QUERIES: &str = "rumord_queries_total";
 const RATE_LIMITED: &str = "rumord_queries_rate_limited_total";
 const REPLIES: &str = "rumord_query_replies_total";
+const STALLS: &str = "rumord_event_stalls";
 const COORDINATE_ERROR: &str = "rumord_coordinate_error_ratio";
 
 /// Registers every series in the current recorder.
@@ -58,6 +59,18 @@ pub(super) fn register() {
         counter!(REPLIES, "status" => outcome.as_str()).absolute(0);
     }
     gauge!(COORDINATE_ERROR).set(Coordinate::INITIAL.error());
+    describe_gauge!(
+        STALLS,
+        "Alive members that do not acknowledge events, and origins whose events cannot be fetched."
+    );
+    record_stalls(&[]);
+}
+
+fn record_stalls(stalls: &[EventStall]) {
+    let is_fetch = |stall: &&EventStall| matches!(stall, EventStall::Fetch(_));
+    let fetches = stalls.iter().filter(is_fetch).count();
+    gauge!(STALLS, "transfer" => "fetch").set(fetches as f64);
+    gauge!(STALLS, "transfer" => "delivery").set((stalls.len() - fetches) as f64);
 }
 
 /// Updates the current recorder.
@@ -67,6 +80,7 @@ pub(super) fn record(notification: &Notification) {
             counter!(PROBES_SHED).absolute(load.shed);
             gauge!(PROBE_BACKOFF).set(load.backoff);
         }
+        Notification::EventStalls(stalls) => record_stalls(stalls),
         Notification::MetadataPatched => counter!(PATCHES).increment(1),
         Notification::MetadataFetched => counter!(FETCHES).increment(1),
         Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),

@@ -11,14 +11,14 @@ use support::event_log::{head, user_events};
 use support::{Agent, BOUND, Dir, count, cpu, own_address, poll, three};
 
 /// Starts and restarts one member with a data directory and a fixed address.
-struct Member {
+pub(super) struct Member {
     name: &'static str,
     flags: Vec<String>,
     bind: RefCell<String>,
 }
 
 impl Member {
-    fn new(name: &'static str, dir: &Dir, flags: &[&str]) -> Self {
+    pub(super) fn new(name: &'static str, dir: &Dir, flags: &[&str]) -> Self {
         let (data, bind) = (dir.path(name), own_address().to_string());
         let own = ["--data-dir", &data];
         let flags = own
@@ -33,7 +33,7 @@ impl Member {
         }
     }
 
-    fn start(&self) -> Agent {
+    pub(super) fn start(&self) -> Agent {
         let bind = self.bind.take();
         let flags = self
             .flags
@@ -47,7 +47,7 @@ impl Member {
     }
 }
 
-fn terminate(agent: &mut Agent) {
+pub(super) fn terminate(agent: &mut Agent) {
     agent.signal(Signal::TERM);
     agent.wait_for_end();
 }
@@ -57,7 +57,7 @@ fn get(agent: &Agent, path: &str) -> Value {
 }
 
 /// Publishes an event and returns its path.
-fn publish(agent: &Agent, payload: &str) -> String {
+pub(super) fn publish(agent: &Agent, payload: &str) -> String {
     let body = json!({ "name": "deploy", "payload": payload }).to_string();
     let answer = agent.post("/v1/events", &body).unwrap();
     assert_eq!(answer.status, 201, "{}", answer.body);
@@ -65,7 +65,7 @@ fn publish(agent: &Agent, payload: &str) -> String {
     format!("/v1/events/{}", accepted["id"])
 }
 
-fn wait_for_payloads(agent: &Agent, count: usize) -> Vec<Value> {
+pub(super) fn wait_for_payloads(agent: &Agent, count: usize) -> Vec<Value> {
     let events = poll("the events", || {
         Some(user_events(agent)).filter(|all| all.len() >= count)
     });

@@ -1,0 +1,98 @@
+//! An origin that never returns, and a member that joins late. Independent random faults almost never
+//! produce the orders of events that make these hard.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom;
+use rumord::member::Delivery;
+
+use super::events::Sending;
+use super::fault::{Fault, Planned, Slot};
+use super::plan::Plan;
+use crate::engine::world::{NodeIdChoice, Restart};
+use crate::rng::{Consumer, fork};
+
+/// The share of runs that end with each of the two.
+const SHARE: f64 = 0.25;
+
+/// Appends faults to a plan, some time apart.
+struct Script<'a> {
+    plan: &'a mut Plan,
+    rng: Xoshiro256PlusPlus,
+}
+
+pub(super) fn append(plan: &mut Plan) {
+    // A third stream of the event workload.
+    let rng = fork(plan.seed.rotate_left(32) ^ 1, Consumer::Sendings);
+    let slots: Vec<Slot> = (0..plan.starts.len()).collect();
+    let mut script = Script { plan, rng };
+    let chosen: Vec<Slot> = slots.sample(&mut script.rng, 3).copied().collect();
+    if script.rng.random_bool(SHARE) {
+        script.late_join(chosen[0], chosen[1]);
+    }
+    if let [origin, absent, holder] = chosen[..]
+        && script.rng.random_bool(SHARE)
+    {
+        script.departure(origin, absent, holder);
+    }
+}
+
+impl Script<'_> {
+    /// A new member fails to join at first, and is restarted.
+    fn late_join(&mut self, origin: Slot, late: Slot) {
+        self.send(origin);
+        self.pause(4..20);
+        let isolation = Duration::from_secs(self.rng.random_range(1..10));
+        self.inject(Fault::Partition([late].into(), isolation));
+        let wiped = Restart {
+            node_id: NodeIdChoice::Fresh,
+            ..Restart::default()
+        };
+        self.inject(Fault::Restart(late, wiped));
+        self.pause(1..5);
+        self.inject(Fault::Restart(late, Restart::default()));
+        self.pause(1..10);
+    }
+
+    /// An origin publishes while a member is down, and then disappears from all tables.
+    fn departure(&mut self, origin: Slot, absent: Slot, holder: Slot) {
+        self.inject(Fault::Crash(absent));
+        for _ in 0..self.rng.random_range(0..3) {
+            self.send(origin);
+            self.inject(Fault::Restart(origin, Restart::default()));
+            self.pause(1..3);
+        }
+        self.send(origin);
+        self.inject(Fault::Leave(origin));
+        self.pause(2..4);
+        self.inject(Fault::Deploy(Duration::ZERO, Restart::default()));
+        self.pause(1..10);
+        self.inject(Fault::Restart(absent, Restart::default()));
+        self.pause(1..2);
+        self.plan.core.remove(&origin);
+        self.plan.core.extend([absent, holder]);
+    }
+
+    fn send(&mut self, slot: Slot) {
+        self.plan.sendings.push(Sending {
+            at: self.plan.ends,
+            slot,
+            delivery: Delivery::AtLeastOnce,
+            events: self.rng.random_range(1..=6),
+            bytes: if self.rng.random_bool(0.2) { 5000 } else { 50 },
+        });
+        self.pause(1..2);
+    }
+
+    fn inject(&mut self, fault: Fault) {
+        let at = self.plan.ends;
+        self.plan.faults.push(Planned { at, fault });
+    }
+
+    fn pause(&mut self, seconds: std::ops::Range<u64>) {
+        let millis = 1000 * seconds.start..1000 * seconds.end;
+        self.plan.ends += Duration::from_millis(self.rng.random_range(millis));
+    }
+}

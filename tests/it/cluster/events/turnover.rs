@@ -1,0 +1,86 @@
+//! Events of origins that have gone, and members that come later.
+
+use std::net::TcpListener;
+
+use serde_json::Value;
+use support::event_log::events;
+use support::{Agent, Dir, all_alive, own_address, poll};
+
+use super::retention::{Member, publish, terminate, wait_for_payloads};
+
+/// The payloads in the log, after one more from `origin`. Its earlier events would precede that one.
+fn payloads_up_to_now(agent: &Agent, origin: &Agent) -> Vec<Value> {
+    all_alive([agent, origin]);
+    publish(origin, "new");
+    let payloads = poll("the new event", || {
+        Some(wait_for_payloads(agent, 1)).filter(|all| all.contains(&"new".into()))
+    });
+    assert!(events(agent, 0).iter().all(|entry| entry["kind"] != "gap"));
+    payloads
+}
+
+#[test]
+fn a_returning_member_gets_the_events_of_an_origin_that_nobody_lists() {
+    for rejoins in [true, false] {
+        let dir = Dir::new();
+        let a = Member::new("a", &dir, &[]);
+        let mut holder = a.start();
+        let join = ["--join", &holder.gossip.clone()];
+        let b = Member::new("b", &dir, if rejoins { &join } else { &[] });
+        let mut absent = b.start();
+        assert!(absent.command(&["join", join[1]]).status.success());
+        all_alive([&holder, &absent]);
+        terminate(&mut absent);
+
+        let mut origin = Member::new("c", &dir, &join).start();
+        publish(&origin, "last");
+        wait_for_payloads(&holder, 1);
+        terminate(&mut origin);
+        holder.wait_for("the leave", |table| support::count(table, "alive") == 1);
+        terminate(&mut holder);
+        let holder = a.start();
+        assert_eq!(holder.get("/v1/members/c").unwrap().status, 404);
+
+        assert_eq!(wait_for_payloads(&b.start(), 1), ["last"]);
+    }
+}
+
+#[test]
+fn a_member_whose_first_join_failed_starts_at_its_first_successful_one() {
+    let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
+    publish(&origin, "before its first start");
+    let silent = TcpListener::bind(own_address()).unwrap();
+    let wrong = silent.local_addr().unwrap().to_string();
+    let data = dir.path("n2");
+    let start = |seed: &str| Agent::start("n2", &["--data-dir", &data, "--join", seed]);
+    terminate(&mut start(&wrong));
+    publish(&origin, "before its join");
+    start(&wrong).kill();
+    assert_eq!(payloads_up_to_now(&start(&origin.gossip), &origin), ["new"]);
+}
+
+#[test]
+fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
+    let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
+    publish(&origin, "old");
+    let member = Member::new("n2", &dir, &[]);
+    terminate(&mut member.start());
+    publish(&origin, "since its first start");
+    let member = member.start();
+    assert!(origin.command(&["join", &member.gossip]).status.success());
+    let expected = ["since its first start", "new"];
+    assert_eq!(payloads_up_to_now(&member, &origin), expected);
+}
+
+#[test]
+fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
+    let (seed, origin) = (Agent::start("n1", &[]), Agent::start("n2", &[]));
+    publish(&origin, "old");
+    let member = Agent::start("n3", &["--join", &seed.gossip]);
+    all_alive([&seed, &member]);
+    assert!(seed.command(&["join", &origin.gossip]).status.success());
+    all_alive([&seed, &origin, &member]);
+    publish(&origin, "new");
+    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
+    assert_eq!(wait_for_payloads(&member, 1), ["new"]);
+}
