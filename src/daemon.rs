@@ -19,6 +19,8 @@ mod descriptors;
 mod digest;
 #[cfg(feature = "daemon")]
 pub mod dns;
+#[cfg(feature = "locks")]
+pub mod election;
 #[cfg(feature = "store")]
 mod embedded;
 #[cfg(feature = "store")]

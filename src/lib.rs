@@ -88,7 +88,7 @@
 //! | `store` | `metrics`, and `daemon::EmbeddedAgent`: a node with the agent's SQLite store |
 //! | `status` | `store`, and the web page and read-only API as an axum router |
 //! | `daemon` (default) | `status`, and settings, DNS, handlers, TLS and the `rumord` binary |
-//! | `locks` (default) | `daemon`, and locks and leader election in the agent and its commands |
+//! | `locks` (default) | `daemon`, locks in the agent and its commands, and `daemon::election` |
 //!
 //! Features are additive. CI limits the dependency tree to 35 crates without features and 55 with
 //! `runtime`.

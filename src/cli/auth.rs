@@ -18,7 +18,7 @@ const CERT_VARIABLE: &str = "RUMORD_CLIENT_CERT";
 const KEY_VARIABLE: &str = "RUMORD_CLIENT_KEY";
 
 /// Credential files, which are read when the client is built.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Clone, Debug, Default)]
 pub(super) struct Auth {
     /// File with the bearer token, as TOKEN or NAME:TOKEN [env: RUMORD_TOKEN_FILE]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
@@ -44,6 +44,21 @@ impl Auth {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
         token.map_err(|error| config_error(&error))
+    }
+
+    /// Whether the files can be read again, which a pipe or a terminal does not allow.
+    #[cfg(feature = "locks")]
+    pub(super) fn can_reread(&self) -> bool {
+        let files = [
+            (&self.token_file, TOKEN_VARIABLE),
+            (&self.ca_file, CA_VARIABLE),
+            (&self.client_cert, CERT_VARIABLE),
+            (&self.client_key, KEY_VARIABLE),
+        ];
+        files
+            .into_iter()
+            .filter_map(|(flag, variable)| flag_or_variable(flag, variable)?.metadata().ok())
+            .all(|file| file.is_file())
     }
 
     /// Builds the TLS configuration.

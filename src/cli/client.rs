@@ -36,7 +36,7 @@ const BLOCKING_MARGIN: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// The flags that every client command takes.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(super) struct Target {
     /// Agent to contact, as HOST:PORT or a URL [default: 127.0.0.1:7481] [env: RUMORD_HTTP]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
@@ -81,6 +81,12 @@ impl Target {
             token,
             ..Client::with_tls(base, tls)
         })
+    }
+
+    /// Whether [`Target::client`] can be called again.
+    #[cfg(feature = "locks")]
+    pub(super) fn can_reread(&self) -> bool {
+        self.auth.can_reread()
     }
 
     fn url(&self) -> Result<AgentUrl, Failure> {

@@ -1,11 +1,14 @@
 //! `rumord lock`, `rumord locks` and `rumord voters`.
 
+mod descendants;
 mod guard;
 mod holder;
 mod link;
 mod list;
 mod signals;
 mod voters;
+mod waiter;
+mod witness;
 mod wrapper;
 
 use clap::Subcommand;

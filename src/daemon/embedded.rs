@@ -7,6 +7,8 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::runtime::Handle;
 
+#[cfg(feature = "locks")]
+use super::election::{Election, ElectionError};
 use super::keyring::{KeyringError, RingFile};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::Metrics;
@@ -48,6 +50,8 @@ pub struct EmbeddedAgent {
     node: Node,
     store: Arc<SqliteStore>,
     metrics: Arc<Metrics>,
+    #[cfg(feature = "locks")]
+    dir: Option<PathBuf>,
 }
 
 impl EmbeddedAgent {
@@ -74,8 +78,9 @@ impl EmbeddedAgent {
     async fn start(builder: Builder, dir: Option<PathBuf>) -> Result<Self, OpenError> {
         let runtime = Handle::try_current().map_err(|_| StartError::NoRuntime)?;
         let mut prepared = builder.prepare()?;
+        let store_dir = dir.clone();
         let opening = runtime.spawn_blocking(move || {
-            open_store(&mut prepared.options, dir).map(|store| (store, prepared))
+            open_store(&mut prepared.options, store_dir).map(|store| (store, prepared))
         });
         let (store, prepared) = opening.await.map_err(|_| StartError::NoRuntime)??;
         let metrics = Arc::new(Metrics::new());
@@ -85,6 +90,8 @@ impl EmbeddedAgent {
             node,
             store,
             metrics,
+            #[cfg(feature = "locks")]
+            dir,
         })
     }
 
@@ -112,6 +119,16 @@ impl EmbeddedAgent {
     #[cfg(feature = "status")]
     pub fn status_router<S>(&self, prefix: &str) -> axum::Router<S> {
         super::http::status::router(prefix, &self.node, &self.store, &self.metrics)
+    }
+
+    /// Like [`Election::new`], but records the group of voters in the data directory, so that the
+    /// node refuses an unrelated group even after a restart.
+    ///
+    /// # Errors
+    /// [`ElectionError::Invalid`] if `name` is not a lock name.
+    #[cfg(feature = "locks")]
+    pub fn election(&self, name: &str) -> Result<Election, ElectionError> {
+        Election::with_data_dir(&self.node, name, self.dir.as_deref())
     }
 
     /// Like [`Node::leave`], but also flushes the store, so that event ids continue without a gap

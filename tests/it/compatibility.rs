@@ -6,6 +6,8 @@ mod busy_cluster;
 mod exits;
 mod interfaces;
 #[cfg(feature = "locks")]
+mod lock_command;
+#[cfg(feature = "locks")]
 mod locks;
 mod mixed_cluster;
 mod queries;

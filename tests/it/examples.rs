@@ -9,6 +9,9 @@ pub mod balance;
 pub mod core;
 #[path = "../../examples/debit.rs"]
 pub mod debit;
+#[cfg(feature = "locks")]
+#[path = "../../examples/leader.rs"]
+pub mod leader;
 #[path = "../../examples/members.rs"]
 pub mod members;
 #[path = "../../examples/service.rs"]

@@ -2,7 +2,11 @@
 
 mod api;
 mod command;
+mod election;
 mod faults;
+mod processes;
+mod terminal;
+mod waiting;
 
 use support::locks::voters;
 use support::{Agent, Cluster};

@@ -1,41 +1,40 @@
-//! The socket between `rumord lock` and its guard process, and the clock that they share.
+//! The socket between `rumord lock` and its guard process.
 
 use std::io::{self, BufRead, BufReader, IoSlice, IoSliceMut, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::thread;
-use std::time::Duration;
 
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
-use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::holder::{Grant, Identity};
 use crate::daemon::locks::lease::Lease;
 
-/// The time since boot, which keeps running while the host is suspended.
-pub(super) fn now() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    Duration::from_secs(time.tv_sec.unsigned_abs())
-        + Duration::from_nanos(time.tv_nsec.unsigned_abs())
-}
+/// The running binary. This path also works after an upgrade has replaced the file.
+pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// A message to the guard.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Instruction {
+    Start(Identity, Grant),
     Lease(Lease),
-    Signal(i32),
+    /// The wrapper has received a signal, alone or together with its process group.
+    Signal {
+        number: i32,
+        to_group: bool,
+    },
     Lost,
 }
 
-/// A message from the guard. All but `Started` mean that no process of the command is left.
+/// The guard's only message. It means that no process of the command is left.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Report {
-    Started { group: i32 },
     Exited { code: u8 },
     NotStarted { code: u8, reason: String },
     Stopped,

@@ -1,12 +1,34 @@
 //! The limits of a lease, and the schedule that its holder must keep.
 
+use std::io;
 use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 pub(crate) const TTL_MIN: Duration = Duration::from_secs(5);
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(15);
 pub(crate) const TTL_MAX: Duration = Duration::from_secs(300);
+/// A waiter blocks for this long at a time, so that it can withdraw without abandoning a request.
+pub(crate) const WAIT_ROUND: Duration = Duration::from_secs(1);
+/// The pause before a holder repeats a failed request.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const NAME_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 256;
+
+/// A holder's clock: the time since boot, which keeps running while the host is suspended.
+pub(crate) fn now() -> Duration {
+    let time = clock_gettime(ClockId::Boottime);
+    Duration::from_secs(time.tv_sec.unsigned_abs())
+        + Duration::from_nanos(time.tv_nsec.unsigned_abs())
+}
+
+/// A random holder id for one acquisition.
+pub(crate) fn new_holder() -> io::Result<String> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id)
+        .map_err(|error| io::Error::other(format!("cannot generate a holder id: {error}")))?;
+    Ok(format!("{:032x}", u128::from_be_bytes(id)))
+}
 
 /// A lease on its holder's clock. It starts when the request was sent, because the voters may have
 /// started counting at any time after that.
@@ -21,6 +43,11 @@ impl Lease {
         self.sent + self.ttl / 5
     }
 
+    /// Whether enough is left at `time` to start the work and to renew.
+    pub(crate) fn is_usable(self, time: Duration) -> bool {
+        time < self.sent + self.ttl / 2
+    }
+
     pub(crate) fn terminate_at(self) -> Duration {
         self.sent + self.ttl * 8 / 10
     }
@@ -30,6 +57,7 @@ impl Lease {
     }
 
     /// The end of the lease, allowing for clock rates that differ by 1%.
+    #[cfg(test)]
     pub(crate) fn ends_at(self) -> Duration {
         self.sent + self.ttl * 99 / 100
     }
@@ -73,8 +101,11 @@ pub(crate) fn parse_value(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
-    crate::value::duration(text)
-        .ok()
+    check_ttl(crate::value::duration(text).unwrap_or_default())
+}
+
+pub(crate) fn check_ttl(ttl: Duration) -> Result<Duration, String> {
+    Some(ttl)
         .filter(|ttl| (TTL_MIN..=TTL_MAX).contains(ttl))
         .ok_or_else(|| "invalid ttl: expected a duration from 5s to 5m".into())
 }

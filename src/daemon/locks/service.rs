@@ -62,6 +62,12 @@ impl Service {
         service
     }
 
+    /// A gateway for an embedded node, which never votes.
+    pub(crate) fn client(node: &Node, data_dir: Option<&Path>) -> Arc<Gateway> {
+        let tcp = Arc::new(Tcp::new(node.clone(), Timing::LAN));
+        Arc::new(Gateway::new(tcp, Arc::new(GroupPin::new(data_dir))))
+    }
+
     pub(crate) fn gateway(&self) -> Option<Arc<Gateway>> {
         Some(Arc::clone(&self.gateway))
     }

@@ -1,7 +1,5 @@
 //! `rumord lock` and its guard.
 
-use std::io::{BufRead, BufReader};
-
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use support::locks::{Api, Wrapper};
@@ -12,7 +10,7 @@ use super::start_group;
 /// Ignores SIGTERM, has a child, and prints the ids of the guard and both processes.
 const STUBBORN: &str = "trap '' TERM; sleep 120 & echo $PPID $$ $!; wait";
 
-fn is_running(pid: &Pid) -> bool {
+pub(super) fn is_running(pid: &Pid) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -35,8 +33,7 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
     let mut waiters =
         [(); 2].map(|()| Wrapper::start(&http, &flags, "echo $RUMORD_LOCK_TOKEN; exec sleep 120"));
     for waiter in &mut waiters {
-        let mut errors = BufReader::new(waiter.process.stderr.as_mut().unwrap()).lines();
-        assert!(errors.any(|line| line.unwrap().contains("waiting: lock job is held")));
+        waiter.await_message("waiting: lock job is held");
     }
     let [mut cancelled, mut second] = waiters;
     cancelled.signal(Signal::TERM);

@@ -1,7 +1,7 @@
 //! Helpers for tests and benchmarks of locks with real agents.
 
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{ChildStdout, Stdio};
+use std::process::{ChildStderr, ChildStdout, Stdio};
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
@@ -68,15 +68,23 @@ pub fn await_role(agent: &Agent, role: &str) -> usize {
 
 /// A running `rumord lock`.
 pub struct Wrapper {
-    /// The process, with all standard streams piped.
+    /// The process, with its input piped.
     pub process: Process,
     output: Lines<BufReader<ChildStdout>>,
+    messages: Lines<BufReader<ChildStderr>>,
 }
 
 impl Wrapper {
     /// Runs `script` under a lock, through the agent at `http`.
     pub fn start(http: &str, arguments: &[&str], script: &str) -> Self {
-        let mut command = binary::command();
+        Self::start_by(&[], http, arguments, script)
+    }
+
+    /// Like [`Wrapper::start`], through a `launcher` that executes its arguments.
+    pub fn start_by(launcher: &[&str], http: &str, arguments: &[&str], script: &str) -> Self {
+        let program = [launcher, &[binary::path()]].concat();
+        let mut command = binary::isolated(program[0]);
+        command.args(&program[1..]);
         command.args(["lock", "--http", http]).args(arguments);
         if !arguments.contains(&"--wait") {
             command.args(["--wait", "2m"]);
@@ -88,7 +96,24 @@ impl Wrapper {
             .stderr(Stdio::piped());
         let mut process = Process::spawn(&mut command);
         let output = BufReader::new(process.stdout.take().expect("the stream is piped")).lines();
-        Wrapper { process, output }
+        let messages = BufReader::new(process.stderr.take().expect("the stream is piped")).lines();
+        Wrapper {
+            process,
+            output,
+            messages,
+        }
+    }
+
+    /// Returns the next line on stderr that contains `text`.
+    pub fn await_message(&mut self, text: &str) -> String {
+        let mut skipped = Vec::new();
+        for line in self.messages.by_ref().map_while(Result::ok) {
+            if line.contains(text) {
+                return line;
+            }
+            skipped.push(line);
+        }
+        panic!("no message contains {text:?}: {skipped:?}");
     }
 
     /// Reads a line of the script's output.

@@ -1,0 +1,166 @@
+//! Waits for a lock. All requests use one holder id, so each keeps the place in the queue and
+//! recovers a grant whose response was lost.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::holder::{Grant, Holder, Renewal, parse_grant};
+use super::signals::Latest;
+use crate::cli::output::print_stderr;
+use crate::daemon::locks::lease::{RETRY_PAUSE, WAIT_ROUND, now};
+
+/// The first request is short, so that the reason for a wait is printed at once.
+const FIRST_ROUND: Duration = Duration::from_millis(100);
+
+/// Why the lock was not granted.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Refusal {
+    Held(String),
+    /// A later request may succeed. This one may have been granted unnoticed.
+    Unavailable(String),
+    Permanent(String),
+}
+
+impl Refusal {
+    pub(super) fn reason(&self) -> &str {
+        let (Refusal::Held(reason) | Refusal::Unavailable(reason) | Refusal::Permanent(reason)) =
+            self;
+        reason
+    }
+}
+
+pub(super) struct Waiter<'a> {
+    holder: &'a mut Holder,
+    ttl: Duration,
+    value: &'a str,
+    /// The time to give up, if there is one.
+    deadline: Option<Duration>,
+    signal: &'a Latest,
+    /// Whether the agent has accepted the credentials before.
+    was_admitted: bool,
+    /// Agents before 0.3.0 have no queue.
+    has_queue: bool,
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(
+        holder: &'a mut Holder,
+        ttl: Duration,
+        value: &'a str,
+        wait: Option<Duration>,
+        signal: &'a Latest,
+    ) -> Self {
+        Waiter {
+            holder,
+            ttl,
+            value,
+            deadline: wait.map(|wait| now().saturating_add(wait)),
+            signal,
+            was_admitted: false,
+            has_queue: true,
+        }
+    }
+
+    /// Tries until the deadline or a signal. No request is abandoned, so the result can be a grant
+    /// even after a signal.
+    pub(super) fn acquire(mut self) -> Result<Grant, Refusal> {
+        let (mut round, mut reported) = (FIRST_ROUND, None);
+        loop {
+            let began = now();
+            let refusal = match self.attempt(round.min(self.remaining())) {
+                Err(refusal @ (Refusal::Held(_) | Refusal::Unavailable(_))) => refusal,
+                result => return result,
+            };
+            match (&refusal, self.signal.get()) {
+                (Refusal::Unavailable(_), Some(_)) => return self.attempt(Duration::ZERO),
+                (_, Some(_)) => return Err(refusal),
+                _ if self.remaining().is_zero() => return Err(refusal),
+                _ => {}
+            }
+            if reported.as_ref() != Some(&refusal) {
+                print_stderr(&format!("waiting: {}", refusal.reason()));
+            }
+            let is_held = matches!(refusal, Refusal::Held(_));
+            if !is_held || self.has_queue || !self.await_change() {
+                sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
+            }
+            if is_held && self.signal.get().is_some() {
+                return Err(refusal);
+            }
+            (round, reported) = (WAIT_ROUND, Some(refusal));
+        }
+    }
+
+    fn remaining(&self) -> Duration {
+        match (self.signal.get(), self.deadline) {
+            (Some(_), _) => Duration::ZERO,
+            (None, Some(deadline)) => deadline.saturating_sub(now()),
+            (None, None) => Duration::MAX,
+        }
+    }
+
+    fn attempt(&mut self, wait: Duration) -> Result<Grant, Refusal> {
+        let wait = if self.has_queue { wait } else { Duration::ZERO };
+        let sent = now();
+        let answer = match self.holder.request(self.ttl, self.value, wait) {
+            Ok(answer) => answer,
+            // An agent that has answered before is probably restarting.
+            Err(cause) if self.was_admitted || self.deadline.is_some() => {
+                return Err(Refusal::Unavailable(cause));
+            }
+            Err(cause) => return Err(Refusal::Permanent(cause)),
+        };
+        let refusal = match answer.status {
+            400 if !wait.is_zero() => {
+                self.has_queue = false;
+                return self.attempt(Duration::ZERO);
+            }
+            409 => {
+                self.has_queue = answer.body["lock"].is_object();
+                Refusal::Held(answer.problem())
+            }
+            // The token is probably being rotated.
+            401 | 403 if self.was_admitted => Refusal::Unavailable(answer.problem()),
+            429 | 500.. => Refusal::Unavailable(answer.problem()),
+            _ => {
+                let grant = parse_grant(answer, sent).map_err(Refusal::Permanent)?;
+                self.was_admitted = true;
+                return self.refresh(grant);
+            }
+        };
+        self.was_admitted = true;
+        Err(refusal)
+    }
+
+    /// Renews a grant that arrived late, because the wait counts against its lease.
+    fn refresh(&mut self, mut grant: Grant) -> Result<Grant, Refusal> {
+        if now() >= grant.lease.renew_at() && self.signal.get().is_none() {
+            match self.holder.renew(grant.token) {
+                Renewal::Renewed(lease) if lease.is_usable(now()) => grant.lease = lease,
+                Renewal::Failed(cause) => return Err(Refusal::Unavailable(cause)),
+                _ => {
+                    let reason = "the grant arrived too late to be used";
+                    return Err(Refusal::Unavailable(reason.into()));
+                }
+            }
+        }
+        Ok(grant)
+    }
+
+    /// Reads the lock until its holder changes. Returns false if a read fails.
+    fn await_change(&self) -> bool {
+        let Ok(held) = self.holder.read_token(0, Duration::ZERO) else {
+            return false;
+        };
+        while held != 0 && !self.remaining().is_zero() {
+            match self
+                .holder
+                .read_token(held, WAIT_ROUND.min(self.remaining()))
+            {
+                Ok(token) if token == held => {}
+                result => return result.is_ok(),
+            }
+        }
+        true
+    }
+}

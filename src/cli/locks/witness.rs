@@ -1,0 +1,79 @@
+//! The witness process, which tells whether a signal went to the whole process group.
+//!
+//! The command shares the wrapper's group, so it has such a signal already and must not get it
+//! again. The kernel does not tell a recipient how a signal was addressed, but this idle member of
+//! the group receives only those that were not meant for the wrapper alone.
+
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use super::link::OWN_PROGRAM;
+use super::signals;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A set of signal numbers.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Seen(u64);
+
+impl Seen {
+    pub(super) fn contains(self, number: i32) -> bool {
+        self.0 & (1 << number) != 0
+    }
+}
+
+/// The wrapper's handle. Dropping it ends the process.
+pub(super) struct Witness {
+    process: Child,
+    socket: UnixStream,
+}
+
+impl Witness {
+    /// Returns once the process records signals.
+    pub(super) fn start() -> io::Result<Self> {
+        let (socket, other) = UnixStream::pair()?;
+        socket.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        // The name differs, so that signalling `rumord` by name does not look like a group signal.
+        let process = Command::new(OWN_PROGRAM)
+            .arg0("signal-witness")
+            .args(["lock", "--witness", "none", "--", "none"])
+            .stdin(OwnedFd::from(other))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let mut witness = Witness { process, socket };
+        witness.ask()?;
+        Ok(witness)
+    }
+
+    /// The signals since the last call. After an error, the witness must not be asked again.
+    pub(super) fn ask(&mut self) -> io::Result<Seen> {
+        let mut answer = [0; 8];
+        self.socket.write_all(&[0])?;
+        self.socket.read_exact(&mut answer)?;
+        Ok(Seen(u64::from_ne_bytes(answer)))
+    }
+}
+
+impl Drop for Witness {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Answers until the wrapper has gone. There is one thread, so every signal that was sent before a
+/// question is in its answer.
+pub(super) fn run() -> io::Result<()> {
+    let mut caught = signals::catch(&signals::FORWARDED)?;
+    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    while socket.read_exact(&mut [0]).is_ok() {
+        let seen = caught.pending().fold(0_u64, |set, n| set | (1 << n));
+        socket.write_all(&seen.to_ne_bytes())?;
+    }
+    Ok(())
+}

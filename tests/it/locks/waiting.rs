@@ -1,0 +1,135 @@
+//! How `rumord lock` waits for the lock and the agent, and how long it holds on.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::Value;
+use support::locks::{Api, Wrapper};
+use support::{Agent, binary, poll};
+
+use super::start_group;
+
+const HELD: &str = "waiting: lock job is held";
+const HOLD: &str = "echo started; exec sleep 120";
+
+#[test]
+fn a_terminated_standby_releases_a_grant_that_was_under_way() {
+    let (_, agents) = start_group();
+    let (http, flags) = (&agents[3].http, ["job", "--ttl", "5m"]);
+    // The standby is signalled at different stages of the handover.
+    for delay in [0, 50, 100, 110, 120, 130, 140, 160] {
+        let mut holder = Wrapper::start(http, &flags, HOLD);
+        holder.line();
+        let mut standby = Wrapper::start(http, &flags, HOLD);
+        standby.await_message(HELD);
+        holder.signal(Signal::TERM);
+        std::thread::sleep(Duration::from_millis(delay));
+        standby.signal(Signal::TERM);
+        assert_eq!([holder.exit_code(), standby.exit_code()], [Some(143); 2]);
+        assert_eq!(Api::new(http).get("/v1/locks/job"), Value::Null, "{delay}");
+    }
+}
+
+#[test]
+fn waiters_run_in_order_of_arrival() {
+    let (_, agents) = start_group();
+    let script = "echo $RUMORD_LOCK_TOKEN; read _";
+    let mut holder = Wrapper::start(&agents[3].http, &["job"], script);
+    holder.line();
+    let mut waiters = agents.each_ref().map(|agent| {
+        let mut waiter = Wrapper::start(&agent.http, &["job"], script);
+        waiter.await_message(HELD);
+        waiter.write_line("");
+        waiter
+    });
+    holder.write_line("");
+    let tokens = waiters.each_mut().map(Wrapper::line);
+    assert!(tokens.is_sorted(), "{tokens:?}");
+}
+
+#[test]
+fn an_explicit_wait_covers_an_absent_agent() {
+    let (cluster, mut agents) = start_group();
+    let http = agents[3].http.clone();
+    agents[3].kill();
+    for flags in [&[][..], &["--wait", "300ms", "-E", "9"]] {
+        let words = [&["lock", "job", "--http", &http], flags, &["--", "true"]].concat();
+        let output = binary::run(&words, &[]);
+        assert_eq!(output.status.code(), Some(75), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("cannot reach an agent"));
+    }
+    let mut wrapper = Wrapper::start(&http, &["job", "--wait", "2m"], "exit 7");
+    wrapper.await_message("waiting: cannot reach an agent");
+    cluster.restart(&mut agents, 3);
+    assert_eq!(wrapper.exit_code(), Some(7));
+}
+
+#[test]
+fn a_minimum_hold_outlasts_the_command_and_conflicts_have_their_own_code() {
+    let (_, agents) = start_group();
+    let (http, api) = (&agents[3].http, Api::new(&agents[3].http));
+    let flags = ["job", "--ttl", "8s", "--min-hold", "1h"];
+    let mut holder = Wrapper::start(http, &flags, "echo started; exit 7");
+    holder.line();
+    poll("a renewal", || {
+        let lock = api.get("/v1/locks/job");
+        (lock["revision"] != lock["token"]).then_some(())
+    });
+    for (code, is_silent) in [("9", false), ("0", true)] {
+        let flags = ["--wait", "0s", "--conflict-exit-code", code, "--", "false"];
+        let output = binary::run(
+            &[&["lock", "job", "--http", http], &flags[..]].concat(),
+            &[],
+        );
+        assert_eq!(output.status.code(), code.parse().ok());
+        assert_eq!(output.stderr.is_empty(), is_silent, "{output:?}");
+    }
+    holder.signal(Signal::TERM);
+    assert_eq!(holder.exit_code(), Some(7));
+    assert_eq!(api.get("/v1/locks/job"), Value::Null);
+
+    let began = Instant::now();
+    let mut brief = Wrapper::start(http, &["job", "--min-hold", "1s"], "true");
+    assert_eq!(brief.exit_code(), Some(0));
+    assert!(began.elapsed() >= Duration::from_secs(1));
+    assert_eq!(api.get("/v1/locks/job"), Value::Null);
+}
+
+#[test]
+fn a_rotated_token_is_read_again_and_a_refused_one_is_named() {
+    let (cluster, agents) = start_group();
+    let write = |file: &str, letter: &str| {
+        let line = format!("job:{}\n", letter.repeat(32));
+        cluster.dir.secret(file, &line)
+    };
+    let (accepted, own, stale) = (write("all", "a"), write("own", "a"), write("stale", "a"));
+    let flags = ["--join", &agents[0].gossip, "--http-token-file", &accepted];
+    let agent: Agent = cluster.launch(4, &flags);
+    let start = |name: &str, file: &str, script: &str| {
+        let flags = [name, "--ttl", "8s", "--token-file", file];
+        Wrapper::start(&agent.http, &flags, script)
+    };
+    let mut holder = start("job", &own, "echo started; read _; exit 7");
+    let mut forgotten = start("other", &stale, HOLD);
+    holder.line();
+    forgotten.line();
+    let mut standby = start("job", &own, "exit 8");
+    standby.await_message(HELD);
+
+    write("all", "b");
+    agent.signal(Signal::HUP);
+    standby.await_message("invalid token");
+    write("own", "b");
+    let message = forgotten.await_message("the command was stopped");
+    assert!(message.contains("invalid token"), "{message}");
+    assert_eq!(forgotten.exit_code(), Some(69));
+    poll("the old lease to expire", || {
+        let lock = Api::new(&agents[3].http).get("/v1/locks/other");
+        lock.is_null().then_some(())
+    });
+    holder.write_line("");
+    assert_eq!(
+        [holder.exit_code(), standby.exit_code()],
+        [Some(7), Some(8)]
+    );
+}
