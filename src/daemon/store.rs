@@ -47,7 +47,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rusqlite::Connection;
 use tokio::sync::oneshot;
@@ -88,7 +88,6 @@ pub struct SqliteStore {
     gaps: Vec<EventRange>,
     /// The origins of the events of earlier runs, and when the last of each was stored.
     origins: Vec<(NodeName, i64)>,
-    first_start: Option<SystemTime>,
     requests: Option<SyncSender<Request>>,
     writer: Option<JoinHandle<()>>,
     /// Whether dropping the store skips waiting for the writer thread.
@@ -142,9 +141,6 @@ impl SqliteStore {
             }
         };
         rows::begin_run(&mut connection, &identity).map_err(failed)?;
-        if restored == Restored::default() {
-            rows::write_first_start(&mut connection, SystemTime::now()).map_err(failed)?;
-        }
         let medium = Medium::File(path.clone());
         Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)
     }
@@ -190,7 +186,6 @@ impl SqliteStore {
         shared.progress().oldest = retention::oldest_id(&connection)?;
         let gaps = event_rows::read_gaps(&connection)?;
         let origins = event_rows::read_origins(&connection)?;
-        let first_start = rows::read_first_start(&connection)?;
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
@@ -205,7 +200,6 @@ impl SqliteStore {
             restored: Mutex::new(restored),
             gaps,
             origins,
-            first_start,
             requests: Some(requests),
             writer: Some(thread),
             stuck: AtomicBool::new(false),
@@ -362,10 +356,6 @@ impl Store for SqliteStore {
         let cutoff = self.retention_cutoff();
         let retained = self.origins.iter().filter(|(_, stored)| *stored >= cutoff);
         retained.map(|(origin, _)| origin.clone()).collect()
-    }
-
-    fn first_start(&self) -> Option<SystemTime> {
-        self.first_start
     }
 
     fn read_events(&self, ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {

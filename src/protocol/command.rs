@@ -89,13 +89,15 @@ pub enum Command<'a> {
     /// Names the origins of the unexpired events in the attached store. Their events are offered to
     /// peers even if the table does not list them.
     OfferEventsOf(&'a [NodeName]),
-    /// Sets the time of this member's first start, so that it skips earlier events however it learns
-    /// of them. Pass this at startup.
+    /// Sets the time of this member's first start, so that it skips the earlier events of origins
+    /// that it meets for the first time. Pass this at startup.
     SetFirstStart {
         /// The time on the scale of [`UserEvent::unix_ms`].
         unix_ms: u64,
         /// The time that has passed since.
         age: Duration,
+        /// The members that the last run knew, or `None` if no run has known another member.
+        peers: Option<&'a [NodeName]>,
     },
     /// Answers a [`Notification::ReadEvents`].
     EventsRead {
@@ -158,6 +160,8 @@ pub enum Notification {
     MetadataFetched,
     /// The set of stalled transfers of events has changed to this.
     EventStalls(Vec<EventStall>),
+    /// Events of this origin are skipped because their timestamps precede the first start.
+    EarlierEventsSkipped(NodeName),
 }
 
 /// A transfer of at-least-once events that makes no progress.

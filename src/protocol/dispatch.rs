@@ -86,8 +86,14 @@ impl Subsystems {
                     self.piggyback.events.retain_origin(cx, origin);
                 }
             }
-            Command::SetFirstStart { unix_ms, age } => {
-                self.piggyback.events.set_first_start(cx, unix_ms, age);
+            Command::SetFirstStart {
+                unix_ms,
+                age,
+                peers,
+            } => {
+                self.piggyback
+                    .events
+                    .set_first_start(cx, unix_ms, age, peers);
             }
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);

@@ -313,6 +313,7 @@ impl UserEvents {
     pub fn tidy_events(&mut self, cx: &mut Context) {
         self.expire_retired(cx);
         self.expire_origins(cx);
+        self.review_first_start(cx);
         self.report_stalls(cx);
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());

@@ -1,11 +1,12 @@
 //! The user event workload and its delivery check.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef};
+use rumord::protocol::Event;
 
 use super::fault::{Fault, Planned, Slot, name};
 use super::heal::latest_accepted;
@@ -17,6 +18,8 @@ use crate::rng::{Consumer, fork};
 const BATCHES_MAX: usize = 8;
 /// The longest time for which an undisturbed broadcast goes on.
 const BROADCAST_TIME: Duration = Duration::from_secs(3);
+/// The time after meeting an origin for which a new member judges its events by their timestamps.
+const INTRODUCTION: Duration = Duration::from_secs(9);
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
 
@@ -143,8 +146,8 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
     Ok(())
 }
 
-/// Checks that no member has an event from before its first start, except from a broadcast that was
-/// still going on or that one of the `faults` held up.
+/// Checks that no new member gets an event from before its first start on meeting the origin, except
+/// from a broadcast that was still going on or that one of the `faults` held up.
 ///
 /// # Errors
 /// Names such an event.
@@ -173,14 +176,23 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
                 _ => end,
             })
     };
-    for process in world.processes() {
+    for process in world.processes().filter(|it| it.store.peers.is_none()) {
         let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
-        let mut events = process.store.events().iter();
-        if let Some(event) =
-            events.find(|it| broadcast_end(Duration::from_millis(it.unix_ms)) < first_start)
-        {
-            let (name, event) = (&process.name, event.event_ref());
-            return Err(format!("{name}, new at {first_start:?}, has {event:?}"));
+        let mut met = BTreeMap::new();
+        for (at, event) in &process.events {
+            match event {
+                Event::Member(change) => _ = met.entry(&change.member).or_insert(*at),
+                Event::User(event)
+                    if broadcast_end(Duration::from_millis(event.unix_ms)) < first_start
+                        && met
+                            .get(&event.origin)
+                            .is_none_or(|&met| at.since(met) < INTRODUCTION) =>
+                {
+                    let (name, event) = (&process.name, event.event_ref());
+                    return Err(format!("{name}, new at {first_start:?}, has {event:?}"));
+                }
+                _ => {}
+            }
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rusqlite::{Connection, OptionalExtension, Transaction, params};
+use rusqlite::{Connection, Transaction, params};
 
 use crate::member::{Generation, NodeId, NodeName};
 use crate::node::Remembered;
@@ -67,7 +67,7 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     if stored != run.cluster {
         transaction.execute_batch(
             "delete from member; delete from event; delete from user_event; delete from event_key;
-             delete from event_mark; delete from idempotency; drop table if exists first_start;",
+             delete from event_mark; delete from idempotency;",
         )?;
     }
     // Release the keys of requests that were in progress when the last run ended.
@@ -75,35 +75,6 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     write_node(&transaction, run)?;
     transaction.execute("update node set next_event_id = null", [])?;
     transaction.commit()
-}
-
-/// Records the time of a new node's first start, unless one is stored. Earlier releases ignore this
-/// table, so it needs no new schema version.
-pub(super) fn write_first_start(
-    connection: &mut Connection,
-    now: SystemTime,
-) -> rusqlite::Result<()> {
-    let transaction = connection.transaction()?;
-    transaction.execute_batch(
-        "create table if not exists first_start (
-            only integer primary key check (only = 0),
-            unix_ms integer not null
-        ) strict",
-    )?;
-    transaction.execute(
-        "insert or ignore into first_start values (0, ?1)",
-        [millis(now)],
-    )?;
-    transaction.commit()
-}
-
-/// Returns `None` for a database that an earlier release created.
-pub(super) fn read_first_start(connection: &Connection) -> rusqlite::Result<Option<SystemTime>> {
-    if !connection.table_exists(None, "first_start")? {
-        return Ok(None);
-    }
-    let stored = connection.query_row("select unix_ms from first_start", [], |row| row.get(0));
-    Ok(stored.optional()?.map(time))
 }
 
 /// Records the last write time and, at a clean shutdown, the next event id.

@@ -29,6 +29,7 @@ use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{
     self, Bootstrap, Command, Effects, Identity, Input, MetadataChange, NodeError, Outbox,
 };
+use crate::time::Instant;
 use crate::wire::{ClusterTag, Sealer};
 
 /// Whether nodes watch each other for process exits unless configured otherwise.
@@ -229,11 +230,10 @@ fn core(
         })?;
     // These inputs produce no output before the first deadline.
     let mut outbox = Outbox::new();
-    if let Some(command) = first_start(options, restored, SystemTime::now()) {
-        core.handle_command(now, command, &mut Effects::new());
-    }
-    // Any other node starts after the events that its seed has.
-    if restored.has_taken_part(&options.name) {
+    let is_new = !restored.has_known_others(&options.name);
+    set_first_start(&mut core, now, restored, is_new);
+    // A new node that has not published starts after the events that its seed has.
+    if !is_new || !restored.marks.is_empty() || !restored.user_events.is_empty() {
         let known = Input::RestoreEvents {
             events: &restored.user_events,
             marks: &restored.marks,
@@ -248,19 +248,24 @@ fn core(
     Ok(core)
 }
 
-/// Returns `None` if the time is unknown, or lies ahead because the clock was wrong.
-fn first_start(
-    options: &Options,
-    restored: &Restored,
-    now: SystemTime,
-) -> Option<Command<'static>> {
-    let is_new = *restored == Restored::default();
-    let time = options.store.first_start().or(is_new.then_some(now))?;
-    let unix_ms = time.duration_since(UNIX_EPOCH).ok()?.as_millis();
-    Some(Command::SetFirstStart {
-        unix_ms: unix_ms.try_into().ok()?,
-        age: now.duration_since(time).ok()?,
-    })
+/// A node counts as starting now until it has known another member. After that, its oldest log entry
+/// stands in for its first start.
+fn set_first_start(core: &mut protocol::Node, now: Instant, restored: &Restored, is_new: bool) {
+    let wall = SystemTime::now();
+    let oldest = restored.events.iter().map(|entry| entry.time).min();
+    let time = if is_new { Some(wall) } else { oldest };
+    let peers: Vec<_> = restored.members.iter().map(|it| it.name.clone()).collect();
+    let command = time.and_then(|time| {
+        let since_epoch = time.duration_since(UNIX_EPOCH).ok()?;
+        Some(Command::SetFirstStart {
+            unix_ms: since_epoch.as_millis().try_into().ok()?,
+            age: wall.duration_since(time).ok()?,
+            peers: (!is_new).then_some(&peers[..]),
+        })
+    });
+    if let Some(command) = command {
+        core.handle_command(now, command, &mut Effects::new());
+    }
 }
 
 pub(super) fn random() -> Result<u64, StartError> {

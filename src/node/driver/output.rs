@@ -13,6 +13,9 @@ impl Driver {
             match notification {
                 Notification::ReadEvents { stream, ranges } => self.events.read(stream, ranges),
                 Notification::EventStalls(stalls) => log_stalls(&stalls),
+                Notification::EarlierEventsSkipped(origin) => {
+                    tracing::info!(%origin, "skipping events from before this member's first start");
+                }
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {
                     self.publish_coordinates();

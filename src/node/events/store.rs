@@ -69,12 +69,6 @@ pub trait Store: Send + Sync {
         Vec::new()
     }
 
-    /// The time at which a node first started with this store. The node skips earlier events. Without
-    /// it, a node whose store is empty takes the current time.
-    fn first_start(&self) -> Option<SystemTime> {
-        None
-    }
-
     /// Reads events that a peer needs and the node no longer holds in memory.
     ///
     /// Reply with the retained events of each range in sequence order. Always include the first
@@ -232,18 +226,16 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Whether an earlier run of `local` published events or knew another member. A run that failed to
-    /// join leaves only entries about the node itself.
-    pub(in crate::node) fn has_taken_part(&self, local: &NodeName) -> bool {
-        let is_own = |entry: &LogEntry| match &entry.what {
-            Logged::Member(event) => event.member.hash() == local.hash(),
-            Logged::Health(_) | Logged::Conflict(_) => true,
-            Logged::User(_) | Logged::Gap(_) => false,
+    /// Whether an earlier run of `local` knew another member. A run that failed to join leaves only
+    /// entries about the node itself.
+    pub(in crate::node) fn has_known_others(&self, local: &NodeName) -> bool {
+        let is_about_other = |entry: &LogEntry| match &entry.what {
+            Logged::Member(event) => event.member.hash() != local.hash(),
+            _ => false,
         };
-        !(self.members.is_empty()
-            && self.marks.is_empty()
-            && self.user_events.is_empty()
-            && self.events.iter().all(is_own))
+        !self.members.is_empty()
+            || self.marks.iter().any(|it| it.upto.origin != local.hash())
+            || self.events.iter().any(is_about_other)
     }
 }
 

@@ -1,24 +1,30 @@
 //! Keeps events from before a member's first start away from it.
 //!
 //! A joiner starts after the heads of its seed, but those are incomplete if the seed is itself new
-//! or behind, and a node that others contact gets none. An event that is not broadcast live is
-//! therefore skipped if its timestamp precedes the first start. Wherever the clocks are in doubt, it
-//! is delivered.
+//! or behind, and a node that others contact gets none. When the node first meets an origin, an event
+//! that is not broadcast live is therefore skipped if its timestamp precedes the first start.
+//!
+//! Clocks can be wrong, so they decide nothing once the node knows the origin: it has delivered one
+//! of its events, has seen it alive for a while, or lists it after a restart.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::UserEvents;
+use super::sequencer::SERIES_MAX;
 use super::series::Series;
-use crate::member::{EventRef, UserEvent};
+use crate::member::{EventRef, NameHash, NodeName, UserEvent};
+use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
-use crate::protocol::stats::EventCount;
 use crate::time::Instant;
 
 /// Clock samples have a resolution of one second, so a smaller lag is noise.
 const LAG_MIN: Duration = Duration::from_secs(2);
+/// The time in which an alive origin makes its earlier events known.
+const INTRODUCTION: Duration = Duration::from_secs(10);
 
-/// The time at which this member came into existence.
-#[derive(Clone, Copy, Debug)]
+/// The time at which this member came into existence, and the origins that it has met since.
+#[derive(Clone, Debug)]
 pub struct FirstStart {
     unix_ms: u64,
     /// The member's age at `noted`.
@@ -26,6 +32,12 @@ pub struct FirstStart {
     noted: Instant,
     /// The most by which a member's clock was seen to be behind the local one.
     lag: Duration,
+    /// Whether no earlier run knew another member.
+    is_new: bool,
+    known: BTreeSet<NameHash>,
+    /// The members that were active, but not yet known, at `reviewed`.
+    introduced: Vec<NameHash>,
+    reviewed: Instant,
 }
 
 impl FirstStart {
@@ -43,13 +55,23 @@ impl FirstStart {
 }
 
 impl UserEvents {
-    /// Sets the first start, which was `age` ago.
-    pub fn set_first_start(&mut self, cx: &Context, unix_ms: u64, age: Duration) {
+    /// Sets the first start, which was `age` ago. `peers` are those of an earlier run that had any.
+    pub fn set_first_start(
+        &mut self,
+        cx: &Context,
+        unix_ms: u64,
+        age: Duration,
+        peers: Option<&[NodeName]>,
+    ) {
         self.first_start = Some(FirstStart {
             unix_ms,
             age,
             noted: cx.now,
             lag: Duration::ZERO,
+            is_new: peers.is_none(),
+            known: peers.into_iter().flatten().map(NodeName::hash).collect(),
+            introduced: Vec::new(),
+            reviewed: cx.now,
         });
     }
 
@@ -61,16 +83,44 @@ impl UserEvents {
         }
     }
 
+    /// Ends the introduction of origins, and forgets the first start once no earlier event is retained.
+    pub(super) fn review_first_start(&mut self, cx: &Context) {
+        self.first_start.take_if(|start| {
+            start.age(cx.now) > 2 * cx.config.event_retention || start.known.len() > SERIES_MAX
+        });
+        let Some(start) = &mut self.first_start else {
+            return;
+        };
+        if cx.now.since(start.reviewed) >= INTRODUCTION {
+            let introduced = start.introduced.drain(..);
+            let done = introduced.filter(|&origin| !self.fetches.wants_from(origin));
+            start.known.extend(done);
+            let active = cx.table.active().iter().copied();
+            start.introduced = active.filter(|it| !start.known.contains(it)).collect();
+            start.reviewed = cx.now;
+        }
+    }
+
+    /// The first start, if the events of `origin` may precede it.
+    fn first_start_for(&self, cx: &Context, origin: NameHash) -> Option<&FirstStart> {
+        self.first_start.as_ref().filter(|start| {
+            (start.is_new || cx.table.get(origin).is_none())
+                && !start.known.contains(&origin)
+                && !self.cache.has_origin(origin)
+        })
+    }
+
     /// Skips `event` and all earlier ones of its origin if it precedes the first start. Returns
     /// whether it did.
     pub(super) fn skip_if_before_start(&mut self, cx: &mut Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
-        let is_earlier = |start: FirstStart| start.follows(cx, event.unix_ms);
-        if !self.first_start.is_some_and(is_earlier)
-            || self.sequencer.has(&reference)
-            || self.cache.has_origin(reference.origin)
+        let start = self.first_start_for(cx, reference.origin);
+        if !start.is_some_and(|it| it.follows(cx, event.unix_ms)) || self.sequencer.has(&reference)
         {
             return false;
+        }
+        if self.sequencer.head(Series::of(&reference)) == 0 {
+            cx.notify(Notification::EarlierEventsSkipped(event.origin.clone()));
         }
         while let Some((series, known)) = self.sequencer.first_incomplete(reference.origin)
             && series < Series::of(&reference)
@@ -78,7 +128,6 @@ impl UserEvents {
             self.start_after(cx, &series.event(known));
         }
         self.start_after(cx, &reference);
-        cx.stats.events.add(EventCount::Old, 1);
         self.answer_ack_requests(cx);
         true
     }
@@ -87,12 +136,12 @@ impl UserEvents {
     /// loss: a later generation was skipped already, or they can only have expired by age.
     pub(super) fn was_never_owed(&self, cx: &Context, last: &EventRef) -> bool {
         let (series, retention) = (Series::of(last), cx.config.event_retention);
-        let is_young = |start: FirstStart| start.age(cx.now) < retention;
+        let is_young = |start: &FirstStart| start.age(cx.now) < retention;
         let expiry = series.generation.0.saturating_add(retention.as_secs());
         let has_expired = !self.has_start && Some(expiry) < cx.wall.seconds(cx.now);
-        self.first_start.is_some_and(is_young)
+        self.first_start_for(cx, series.origin)
+            .is_some_and(is_young)
             && self.sequencer.head(series) == 0
-            && !self.cache.has_origin(series.origin)
             && !self.gaps.has_local(series.origin)
             && (has_expired || self.sequencer.started_after(series).next().is_some())
     }
@@ -106,15 +155,22 @@ mod tests {
     use super::super::tests::{event, receiver};
     use super::*;
     use crate::member::WireRange;
-    use crate::protocol::context::testing::member;
+    use crate::protocol::context::testing::{context, member};
 
     const START_MS: u64 = 1_800_000_000_000;
 
+    fn newcomer() -> (UserEvents, Context) {
+        let (mut state, cx) = receiver(WireRange::CURRENT);
+        state.set_first_start(&cx, START_MS, Duration::ZERO, None);
+        (state, cx)
+    }
+
     /// Whether an event from `before` seconds before the first start is delivered.
-    fn is_delivered(before: u64, ahead: i32, freshness: Freshness) -> bool {
-        let (mut state, mut cx) = receiver(WireRange::CURRENT);
-        state.set_first_start(&cx, START_MS, Duration::ZERO);
-        state.note_clock(ahead);
+    fn is_delivered(
+        (mut state, mut cx): (UserEvents, Context),
+        before: u64,
+        freshness: Freshness,
+    ) -> bool {
         let mut event = event(9, 1);
         Arc::make_mut(&mut event).unix_ms = START_MS - 1000 * before;
         state.accept(&mut cx, &event, member(1), freshness);
@@ -124,11 +180,43 @@ mod tests {
 
     #[test]
     fn an_earlier_event_is_skipped_unless_the_clocks_are_in_doubt() {
-        assert!(is_delivered(0, 0, Freshness::Unknown));
-        assert!(!is_delivered(1, -1, Freshness::Unknown));
-        assert!(is_delivered(1, 0, Freshness::Live));
-        assert!(is_delivered(60, -60, Freshness::Unknown));
-        assert!(!is_delivered(62, -60, Freshness::Unknown));
-        assert!(is_delivered(START_MS / 1000, 0, Freshness::Unknown));
+        for (before, ahead, freshness, expected) in [
+            (0, 0, Freshness::Unknown, true),
+            (1, -1, Freshness::Unknown, false),
+            (1, 0, Freshness::Live, true),
+            (60, -60, Freshness::Unknown, true),
+            (62, -60, Freshness::Unknown, false),
+            (START_MS / 1000, 0, Freshness::Unknown, true),
+        ] {
+            let mut node = newcomer();
+            node.0.note_clock(ahead);
+            assert_eq!(
+                is_delivered(node, before, freshness),
+                expected,
+                "{before} s"
+            );
+        }
+    }
+
+    #[test]
+    fn the_clock_of_a_known_origin_decides_nothing() {
+        let (mut state, mut cx) = newcomer();
+        for _ in 0..2 {
+            cx.now = cx.now + INTRODUCTION;
+            state.review_first_start(&cx);
+        }
+        assert!(is_delivered((state, cx), 120, Freshness::Unknown));
+
+        let origin = [event(9, 1).origin.clone()];
+        for (is_listed, peers, expected) in [
+            (true, &[][..], true),
+            (false, &origin, true),
+            (false, &[], false),
+        ] {
+            let (mut state, listing) = newcomer();
+            let cx = if is_listed { listing } else { context(0, 1) };
+            state.set_first_start(&cx, START_MS, Duration::ZERO, Some(peers));
+            assert_eq!(is_delivered((state, cx), 120, Freshness::Unknown), expected);
+        }
     }
 }

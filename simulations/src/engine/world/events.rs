@@ -62,7 +62,13 @@ impl World {
     pub(super) fn restore_events(&mut self, id: ProcessId, last: ProcessId) {
         let left = &self.processes[last.0];
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
-        let own = store::EventStore::of(id, Some(&left.store));
+        let mut own = store::EventStore::of(id, Some(&left.store));
+        let others = left.node.records().map(|record| &record.name);
+        let peers: Vec<_> = others.filter(|&it| *it != left.name).cloned().collect();
+        let has_others_events = marks.iter().any(|it| it.upto.origin != left.name.hash());
+        if own.peers.is_some() || !peers.is_empty() || has_others_events {
+            own.peers = Some(peers);
+        }
         self.processes[id.0].store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
@@ -77,12 +83,21 @@ impl World {
         let process = &mut self.processes[id.0];
         let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
         let age = Duration::from_millis(now_ms - unix_ms);
-        let local = process.clock.local(self.now);
+        let (local, peers) = (
+            process.clock.local(self.now),
+            process.store.peers.as_deref(),
+        );
         for command in [
             Command::AttachEventStore { gaps: &gaps },
             Command::OfferEventsOf(&process.store.origins(cutoff)),
-            Command::SetFirstStart { unix_ms, age },
-        ] {
+        ]
+        .into_iter()
+        // No event precedes the start of the world.
+        .chain((unix_ms > 0).then_some(Command::SetFirstStart {
+            unix_ms,
+            age,
+            peers,
+        })) {
             process
                 .node
                 .handle_command(local, command, &mut self.effects);

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::Value;
 use support::event_log::events;
-use support::{Agent, Dir, all_alive, own_address, poll};
+use support::{Agent, Dir, Starting, all_alive, own_address, poll, tools};
 
 use super::retention::{Member, publish, terminate, wait_for_payloads};
 
@@ -65,10 +65,10 @@ fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
     publish(&origin, "old");
     let member = Member::new("n2", &dir, &[]);
     terminate(&mut member.start());
-    publish(&origin, "since its first start");
     let member = member.start();
+    publish(&origin, "since its start");
     assert!(origin.command(&["join", &member.gossip]).status.success());
-    let expected = ["since its first start", "new"];
+    let expected = ["since its start", "new"];
     assert_eq!(payloads_up_to_now(&member, &origin), expected);
 }
 
@@ -83,4 +83,22 @@ fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
     publish(&origin, "new");
     assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
     assert_eq!(wait_for_payloads(&member, 1), ["new"]);
+}
+
+#[test]
+fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let behind = tools::with_fake_clock("FAKETIME=-1h");
+    let (dir, mut origin) = (Dir::new(), Starting::spawn_by(&behind, "n1", &[]).ready());
+    let member = Member::new("n2", &dir, &["--join", &origin.gossip]);
+    terminate(&mut member.start());
+    publish(&origin, "missed");
+    assert_eq!(
+        payloads_up_to_now(&member.start(), &origin),
+        ["missed", "new"]
+    );
+    // SIGKILL would leak the shared memory of libfaketime.
+    terminate(&mut origin);
 }
