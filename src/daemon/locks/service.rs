@@ -15,10 +15,11 @@ use super::store::database::Database;
 use super::tcp::Tcp;
 use super::timing::Timing;
 use super::voter::{Tuning, Voter};
-use crate::daemon::settings::AgentConfig;
+use crate::daemon::settings::{AgentConfig, Profile};
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::locks::LockGauges;
 use crate::node::Node;
+use crate::protocol::Config;
 
 /// An agent's part in the lock service.
 pub(crate) struct Service {
@@ -64,7 +65,7 @@ impl Service {
 
     /// A gateway for an embedded node, which never votes.
     pub(crate) fn client(node: &Node, data_dir: Option<&Path>) -> Arc<Gateway> {
-        let tcp = Arc::new(Tcp::new(node.clone(), Timing::LAN));
+        let tcp = Arc::new(Tcp::new(node.clone(), Timing::of(profile_of(node))));
         Arc::new(Gateway::new(tcp, Arc::new(GroupPin::new(data_dir))))
     }
 
@@ -81,6 +82,14 @@ impl Service {
     }
 }
 
+/// An embedded node has no profile, but its ack timeout tells how distant it expects members to be.
+fn profile_of(node: &Node) -> Profile {
+    match node.ack_timeout >= Config::wan().ack_timeout {
+        true => Profile::Wan,
+        false => Profile::Lan,
+    }
+}
+
 async fn start_voter(dir: &Path, tcp: Arc<Tcp>, pin: Arc<GroupPin>) -> Result<Voter, LockError> {
     let random = getrandom::u64().map_err(|error| LockError::Storage(error.to_string()))?;
     let dir = dir.to_owned();
@@ -88,4 +97,21 @@ async fn start_voter(dir: &Path, tcp: Arc<Tcp>, pin: Arc<GroupPin>) -> Result<Vo
         .await
         .map_err(|error| LockError::Storage(error.to_string()))??;
     Voter::start(database, tcp, pin, Tuning::new(random)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_embedded_node_gets_the_timing_of_its_preset() {
+        for profile in [Profile::Local, Profile::Lan, Profile::Wan] {
+            let builder = Node::builder().name("web").config(profile.config());
+            let node = builder.spawn().await.unwrap();
+            assert_eq!(
+                Timing::of(profile_of(&node)).scale,
+                Timing::of(profile).scale
+            );
+        }
+    }
 }

@@ -79,6 +79,8 @@ pub struct Node {
     pub(super) backlog: Backlog,
     pub(super) traffic: Traffic,
     pub(super) channels: Arc<Channels>,
+    #[cfg(feature = "locks")]
+    pub(crate) ack_timeout: Duration,
 }
 
 impl std::fmt::Debug for Node {

@@ -142,6 +142,8 @@ async fn assemble(
         backlog: publisher.backlog().clone(),
         traffic: Traffic::default(),
         channels: Channels::new(ClusterTag::of(&options.cluster), sealer),
+        #[cfg(feature = "locks")]
+        ack_timeout: options.config.ack_timeout,
     };
     let parts = Parts {
         core,
