@@ -5,6 +5,7 @@ mod guard;
 mod holder;
 mod link;
 mod list;
+mod process;
 mod signals;
 mod voters;
 mod waiter;

@@ -1,7 +1,7 @@
 //! Finds and signals all processes below this one, whatever their group or session.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::thread::sleep;
 use std::time::Duration;
@@ -12,34 +12,11 @@ use rustix::process::{
     set_child_subreaper, wait, waitid,
 };
 
+use super::process::Process;
+
 /// Bounds the search for new processes, because those of another user cannot be paused.
 const SEARCHES_MAX: usize = 8;
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// A process, with the ids that `/proc` shows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Process {
-    id: i32,
-    parent: i32,
-    pub(super) group: i32,
-}
-
-impl Process {
-    fn read(entry: &str) -> Option<Self> {
-        Self::parse(&fs::read(format!("/proc/{entry}/stat")).ok()?)
-    }
-
-    /// The name, in parentheses, can contain any bytes.
-    fn parse(stat: &[u8]) -> Option<Self> {
-        let stat = String::from_utf8_lossy(stat);
-        let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(1);
-        Some(Process {
-            id: stat.split_once(' ')?.0.parse().ok()?,
-            parent: fields.next()?.parse().ok()?,
-            group: fields.next()?.parse().ok()?,
-        })
-    }
-}
 
 pub(super) struct Descendants {
     /// This process at the time of [`adopt`](Self::adopt).
@@ -53,7 +30,7 @@ impl Descendants {
     /// process, so none leaves the tree.
     pub(super) fn adopt() -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
-        let root = Process::read("self").ok_or_else(|| io::Error::other("cannot read /proc"))?;
+        let root = Process::own().ok_or_else(|| io::Error::other("cannot read /proc"))?;
         let mut descendants = Descendants {
             root,
             unrelated: BTreeSet::new(),
@@ -101,6 +78,15 @@ impl Descendants {
         }
     }
 
+    /// The id that `/proc` shows for `child`, which must be the oldest child.
+    pub(super) fn id_of(&self, child: Pid) -> Option<i32> {
+        if self.root.id == getpid().as_raw_pid() {
+            return Some(child.as_raw_pid());
+        }
+        let oldest = self.list().into_iter().min_by_key(|it| (it.started, it.id));
+        oldest.map(|process| process.id)
+    }
+
     /// Parents come before their children.
     fn list(&self) -> Vec<Process> {
         let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
@@ -108,10 +94,7 @@ impl Descendants {
             return Vec::new();
         }
         let mut children = BTreeMap::<i32, Vec<Process>>::new();
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let ids = names.filter(|name| name.parse::<i32>().is_ok());
-        for process in ids.filter_map(|id| Process::read(&id)) {
+        for process in Process::all() {
             if !self.unrelated.contains(&process.id) {
                 children.entry(process.parent).or_default().push(process);
             }

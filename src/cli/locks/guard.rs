@@ -4,6 +4,7 @@
 //! job. The guard moves to a session of its own. It needs neither the network nor the wrapper to
 //! meet a deadline, so it works if the wrapper or the whole job is killed or stopped.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
@@ -21,7 +22,8 @@ use signal_hook::iterator::Signals;
 use super::descendants::Descendants;
 use super::holder::{EXIT_NOT_ACQUIRED, Grant, Holder, Identity, Renewal};
 use super::link::{Instruction, Link, Report};
-use super::signals::{self, FORWARDED, SUSPENDING};
+use super::process::Process;
+use super::signals::{self, FORWARDED, SUSPENDING, TERMINATING};
 use crate::cli::client::Target;
 use crate::daemon::locks::lease::now;
 
@@ -62,14 +64,20 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
     link.send(&match started {
         Ok(child) => {
             setsid()?;
+            let command = Pid::from_child(&child);
             let guard = Guard {
-                command: Pid::from_child(&child),
+                command,
+                own_group: descendants.id_of(command),
+                job: Job {
+                    guard: descendants.root,
+                    witnesses: OnceCell::new(),
+                },
                 descendants,
                 caught,
                 received: BTreeSet::new(),
                 grant,
                 code: None,
-                is_interrupted: false,
+                interrupt: None,
                 kill_at: None,
                 stand_in: StandIn {
                     target: target.clone(),
@@ -100,6 +108,9 @@ fn spawn(program: &OsString, arguments: &[OsString], stdin: OwnedFd) -> io::Resu
 
 struct Guard {
     command: Pid,
+    /// The id of the group that the command may create for itself, as `timeout` does.
+    own_group: Option<i32>,
+    job: Job,
     descendants: Descendants,
     caught: Signals,
     /// Signals that the guard has received itself, and the wrapper has not yet reported.
@@ -107,8 +118,8 @@ struct Guard {
     grant: Grant,
     /// The command's exit code. Its descendants may still be running.
     code: Option<u8>,
-    /// Whether SIGINT or SIGQUIT has arrived, which a shell's background processes ignore.
-    is_interrupted: bool,
+    /// The latest SIGINT or SIGQUIT, which a shell's background processes ignore, and its time.
+    interrupt: Option<(i32, Duration)>,
     /// Set once the command is being stopped. A late renewal does not undo that.
     kill_at: Option<Duration>,
     stand_in: StandIn,
@@ -122,8 +133,12 @@ impl Guard {
                 Ok(Some(Instruction::Lease(lease))) if lease.sent > self.grant.lease.sent => {
                     self.grant.lease = lease;
                 }
-                Ok(Some(Instruction::Signal { number, to_group })) => {
-                    self.forward(number, to_group);
+                Ok(Some(Instruction::Signal {
+                    number,
+                    to_group,
+                    sent,
+                })) => {
+                    self.forward(number, to_group, sent);
                 }
                 Ok(Some(Instruction::Lost)) => self.stop(now() + self.grant.lease.ttl / 10),
                 Ok(None) => self.stop(Duration::MAX),
@@ -141,25 +156,50 @@ impl Guard {
                     _ => Report::Stopped,
                 };
             }
-            if self.is_interrupted && self.code.is_some() {
-                self.is_interrupted = false;
-                self.signal(Signal::TERM, None);
+            // A command that succeeds has handled the interrupt.
+            if self.code.is_some_and(|code| code != 0)
+                && let Some((number, sent)) = self.interrupt.take()
+            {
+                self.signal(Signal::TERM, |it| it.ignores(number) && it.started < sent);
             }
+            self.cover_suspension();
         }
     }
 
     /// Passes a signal on to the processes that its sender has left out.
-    fn forward(&mut self, number: i32, to_group: bool) {
+    fn forward(&mut self, number: i32, to_group: bool, sent: Duration) {
         let Some(signal) = Signal::from_named_raw(number) else {
             return;
         };
-        self.is_interrupted |= [Signal::INT, Signal::QUIT].contains(&signal);
+        if [Signal::INT, Signal::QUIT].contains(&signal) {
+            self.interrupt = Some((number, if to_group { sent } else { now() }));
+        }
         self.received.extend(self.caught.pending());
-        match (to_group, self.received.remove(&number)) {
+        if self.received.remove(&number) && to_group {
             // The sender reached beyond the session, so it has signalled every process.
-            (true, true) => {}
-            (true, false) => self.signal(signal, Some(self.descendants.root.group)),
-            (false, _) => self.signal(signal, None),
+            return;
+        }
+        let root = self.descendants.root;
+        self.signal(signal, |process| {
+            let is_in_job = process.group == root.group;
+            let is_with_command =
+                Some(process.group) == self.own_group && process.session == root.session;
+            let is_addressed = TERMINATING.contains(&number) || is_in_job || is_with_command;
+            // A process that is younger than a signal to the group may be the command's cleanup.
+            is_addressed && !(to_group && (is_in_job || process.started >= sent))
+        });
+    }
+
+    /// Takes over the renewals when one is due while the job is suspended.
+    fn cover_suspension(&mut self) {
+        let is_running = self.stand_in.running.is_some();
+        let is_needed = self.kill_at.is_none()
+            && (is_running || now() >= self.grant.lease.renew_at())
+            && self.job.is_suspended();
+        if !is_needed {
+            self.stand_in.stop();
+        } else if !is_running {
+            self.stand_in.start(self.grant);
         }
     }
 
@@ -167,47 +207,59 @@ impl Guard {
     fn stop(&mut self, latest: Duration) {
         if self.kill_at.is_none() {
             self.kill_at = Some(latest.min(self.grant.lease.kill_at()));
-            self.stand_in.stop();
-            self.signal(Signal::TERM, None);
+            self.signal(Signal::TERM, |_| true);
         }
     }
 
     /// This wakes stopped processes, so it does nothing once they are due to be killed.
-    fn signal(&self, signal: Signal, except_group: Option<i32>) {
+    fn signal(&self, signal: Signal, is_selected: impl Fn(&Process) -> bool) {
         if now() < self.kill_at.unwrap_or(self.grant.lease.kill_at()) {
-            self.descendants
-                .signal(signal, |process| Some(process.group) != except_group);
+            self.descendants.signal(signal, is_selected);
         }
     }
 
-    /// Collects the changes of all children. Returns whether any child is left.
+    /// Reaps the children that have exited. Returns whether any child is left.
     fn reap(&mut self) -> bool {
         loop {
-            match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
+            match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.command && self.code.is_none() => {
-                    self.on_change(status);
+                    self.code = exit_code(status);
                 }
                 Ok(Some(_)) => {}
                 result => return !matches!(result, Err(Errno::CHILD)),
             }
         }
     }
+}
 
-    fn on_change(&mut self, status: WaitStatus) {
-        let exited = status.exit_status().and_then(|code| code.try_into().ok());
-        self.code = exited.or(status.terminating_signal().map(signals::exit_code));
-        // A command that succeeds has handled the interrupt.
-        self.is_interrupted &= self.code != Some(0);
-        let stopped_by = status.stopping_signal();
-        if stopped_by.is_some_and(|it| SUSPENDING.contains(&it)) && self.kill_at.is_none() {
-            self.stand_in.start(self.grant);
-        } else {
-            self.stand_in.stop();
-        }
+fn exit_code(status: WaitStatus) -> Option<u8> {
+    let exited = status.exit_status().and_then(|code| code.try_into().ok());
+    exited.or(status.terminating_signal().map(signals::exit_code))
+}
+
+/// The wrapper's process group. The command says nothing about its state, because it can leave the
+/// group or handle the signal.
+struct Job {
+    /// The guard before it left the group.
+    guard: Process,
+    /// The wrapper's children in the group, which include the witness process.
+    witnesses: OnceCell<Vec<i32>>,
+}
+
+impl Job {
+    /// Whether the whole group is stopped, rather than the wrapper alone.
+    fn is_suspended(&self) -> bool {
+        let Process { parent, group, .. } = self.guard;
+        let is_stopped = |id: &i32| Process::read(*id).is_some_and(|it| it.is_stopped);
+        let search = || {
+            let found = Process::all().filter(|it| (it.parent, it.group) == (parent, group));
+            found.map(|it| it.id).collect()
+        };
+        is_stopped(&parent) && self.witnesses.get_or_init(search).iter().any(is_stopped)
     }
 }
 
-/// Renews the lease while the job, and with it the wrapper, is suspended at a terminal.
+/// Renews the lease while the job, and with it the wrapper, is suspended.
 struct StandIn {
     target: Target,
     identity: Identity,

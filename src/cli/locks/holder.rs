@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::cli::Failure;
 use crate::cli::client::{Answer, Client, Target};
+use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Lease, RETRY_PAUSE, now};
 
@@ -137,14 +138,20 @@ impl Holder {
         })
     }
 
-    /// Succeeds if this holder is known to have the lock no longer.
-    pub(super) fn release(&mut self, token: u64) -> Result<(), String> {
+    /// Prints a warning if this holder may still have the lock afterwards.
+    pub(super) fn release(&mut self, token: u64) {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
         let mut attempt = || match self.send(|client| client.delete(&path, REQUEST_TIMEOUT))? {
             answer if matches!(answer.status, 204 | 409) => Ok(()),
             answer => Err(answer.problem()),
         };
-        (1..RELEASE_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+        let result =
+            (1..RELEASE_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()));
+        if let Err(cause) = result {
+            print_stderr(&format!(
+                "cannot release the lock, which will expire after its TTL: {cause}"
+            ));
+        }
     }
 }
 

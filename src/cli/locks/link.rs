@@ -5,6 +5,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::thread;
+use std::time::Duration;
 
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -28,6 +29,8 @@ pub(super) enum Instruction {
     Signal {
         number: i32,
         to_group: bool,
+        /// The earliest time at which it may have been sent.
+        sent: Duration,
     },
     Lost,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use signal_hook::consts::{
     SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
@@ -12,11 +12,25 @@ use signal_hook::consts::{
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
+use super::process::Process;
+use crate::daemon::locks::lease::now;
+
 pub(super) const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
+/// The signals that ask the whole job to end. SIGHUP is not one, because it often asks for a reload.
+pub(super) const TERMINATING: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// The signals with which a terminal suspends a job.
 pub(super) const SUSPENDING: [i32; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 /// How long a sender, such as a service manager, may take to signal the other processes.
 const SETTLE: Duration = Duration::from_millis(100);
+/// How much earlier than this process the command may react to a signal that both receive.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// Forwarded signals that arrived together.
+pub(super) struct Burst {
+    pub(super) numbers: BTreeSet<i32>,
+    /// The earliest time at which they may have been sent.
+    pub(super) sent: Duration,
+}
 
 /// The forwarded signal that arrived last. It is visible without delay.
 #[derive(Clone, Default)]
@@ -30,7 +44,7 @@ impl Latest {
 }
 
 /// Calls `on_signals`, on another thread, with each burst of forwarded signals.
-pub(super) fn watch(on_signals: impl Fn(BTreeSet<i32>) + Send + 'static) -> io::Result<Latest> {
+pub(super) fn watch(on_signals: impl Fn(Burst) + Send + 'static) -> io::Result<Latest> {
     // If SIGCHLD stayed ignored, the kernel would discard exit statuses, also in the guard.
     flag::register(SIGCHLD, Arc::default())?;
     let latest = Latest::default();
@@ -41,11 +55,12 @@ pub(super) fn watch(on_signals: impl Fn(BTreeSet<i32>) + Send + 'static) -> io::
     }
     thread::Builder::new().spawn(move || {
         loop {
-            let mut burst = BTreeSet::from_iter(signals.wait());
-            if !burst.is_empty() {
+            let mut numbers = BTreeSet::from_iter(signals.wait());
+            if !numbers.is_empty() {
+                let sent = now().saturating_sub(HEAD_START);
                 thread::sleep(SETTLE);
-                burst.extend(signals.pending());
-                on_signals(burst);
+                numbers.extend(signals.pending());
+                on_signals(Burst { numbers, sent });
             }
         }
     })?;
@@ -64,15 +79,7 @@ pub(super) fn exit_code(number: i32) -> u8 {
 
 /// Signals that are ignored, as under `nohup`, must stay ignored for the command.
 fn not_ignored(numbers: &[i32]) -> impl Iterator<Item = i32> {
-    let ignored = ignored_mask().unwrap_or_default();
+    let own = Process::own();
     let numbers = numbers.iter().copied();
-    numbers.filter(move |number| ignored & (1 << (number - 1)) == 0)
-}
-
-fn ignored_mask() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))?;
-    u64::from_str_radix(mask.trim(), 16).ok()
+    numbers.filter(move |number| !own.is_some_and(|process| process.ignores(*number)))
 }

@@ -40,6 +40,8 @@ pub(super) struct Waiter<'a> {
     was_admitted: bool,
     /// Agents before 0.3.0 have no queue.
     has_queue: bool,
+    /// The token of a grant that could not be used, but may still be in force.
+    unused: Option<u64>,
 }
 
 impl<'a> Waiter<'a> {
@@ -58,12 +60,21 @@ impl<'a> Waiter<'a> {
             signal,
             was_admitted: false,
             has_queue: true,
+            unused: None,
         }
     }
 
     /// Tries until the deadline or a signal. No request is abandoned, so the result can be a grant
     /// even after a signal.
     pub(super) fn acquire(mut self) -> Result<Grant, Refusal> {
+        let result = self.keep_trying();
+        if let (Err(_), Some(token)) = (&result, self.unused) {
+            self.holder.release(token);
+        }
+        result
+    }
+
+    fn keep_trying(&mut self) -> Result<Grant, Refusal> {
         let (mut round, mut reported) = (FIRST_ROUND, None);
         loop {
             let began = now();
@@ -116,6 +127,7 @@ impl<'a> Waiter<'a> {
                 return self.attempt(Duration::ZERO);
             }
             409 => {
+                self.unused = None;
                 self.has_queue = answer.body["lock"].is_object();
                 Refusal::Held(answer.problem())
             }
@@ -125,7 +137,9 @@ impl<'a> Waiter<'a> {
             _ => {
                 let grant = parse_grant(answer, sent).map_err(Refusal::Permanent)?;
                 self.was_admitted = true;
-                return self.refresh(grant);
+                return self
+                    .refresh(grant)
+                    .inspect_err(|_| self.unused = Some(grant.token));
             }
         };
         self.was_admitted = true;

@@ -2,7 +2,8 @@
 //!
 //! The command shares the wrapper's group, so it has such a signal already and must not get it
 //! again. The kernel does not tell a recipient how a signal was addressed, but this idle member of
-//! the group receives only those that were not meant for the wrapper alone.
+//! the group receives only those that were not meant for the wrapper alone. In the same way,
+//! the guard sees from this process whether the whole group is stopped.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};

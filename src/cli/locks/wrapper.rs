@@ -9,13 +9,13 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use clap::Args;
-use signal_hook::consts::{SIGINT, SIGUSR1, SIGUSR2};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::low_level::emulate_default_handler;
 
 use super::descendants::Descendants;
 use super::holder::{EXIT_NOT_ACQUIRED, Grant, Holder, Identity, Renewal};
 use super::link::{Instruction, Link, OWN_PROGRAM, Report};
-use super::signals::{self, Latest};
+use super::signals::{self, Burst, Latest, TERMINATING};
 use super::waiter::{Refusal, Waiter};
 use super::witness::Witness;
 use super::{guard, witness};
@@ -72,7 +72,7 @@ pub(in crate::cli) struct Arguments {
 enum Event {
     Acquired(Box<Holder>, Result<Grant, Refusal>),
     Renewal(Renewal),
-    Signals(BTreeSet<i32>),
+    Signals(Burst),
     FromGuard(Option<Report>),
 }
 
@@ -92,6 +92,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         sender,
         events,
         renewal_problem: None,
+        forwarded: BTreeSet::new(),
     };
     let outcome = wrapper.run();
     let code = outcome.as_ref().err().map(|failure| failure.code);
@@ -109,6 +110,16 @@ fn not_started(error: io::Error) -> Failure {
     )
 }
 
+/// Whether a signal counts as the reason why the command has exited with `code`.
+fn has_ended(signal: i32, code: u8) -> bool {
+    match signal {
+        SIGTERM => true,
+        SIGINT | SIGQUIT => code != 0,
+        SIGHUP => code == signals::exit_code(SIGHUP),
+        _ => false,
+    }
+}
+
 struct Wrapper<'a> {
     arguments: &'a Arguments,
     signal: Latest,
@@ -116,6 +127,8 @@ struct Wrapper<'a> {
     events: Receiver<Event>,
     /// Why the last renewal failed.
     renewal_problem: Option<String>,
+    /// The signals that arrived while the command ran.
+    forwarded: BTreeSet<i32>,
 }
 
 impl Wrapper<'_> {
@@ -124,9 +137,10 @@ impl Wrapper<'_> {
         let acquired = now();
         let outcome = match self.supervise(&holder, grant) {
             Ok(Report::Exited { code }) => {
-                self.hold_until(
-                    acquired.saturating_add(self.arguments.min_hold.unwrap_or_default()),
-                );
+                if !self.forwarded.iter().any(|number| has_ended(*number, code)) {
+                    let hold = self.arguments.min_hold.unwrap_or_default();
+                    self.hold_until(acquired.saturating_add(hold));
+                }
                 match code {
                     0 => Ok(()),
                     code => Err(Failure::new(code, "")),
@@ -144,11 +158,7 @@ impl Wrapper<'_> {
             }
             Err(failure) => Err(failure),
         };
-        if let Err(cause) = holder.release(grant.token) {
-            print_stderr(&format!(
-                "cannot release the lock, which will expire after its TTL: {cause}"
-            ));
-        }
+        holder.release(grant.token);
         outcome
     }
 
@@ -252,12 +262,17 @@ impl Wrapper<'_> {
                         .get_or_insert_with(|| "the voters report that it has ended".into());
                     link.send(&Instruction::Lost);
                 }
-                Event::Signals(burst) => {
+                Event::Signals(Burst { numbers, sent }) => {
                     let seen = witness.as_mut().and_then(|witness| witness.ask().ok());
                     witness.take_if(|_| seen.is_none());
-                    for number in burst {
+                    for number in numbers {
+                        self.forwarded.insert(number);
                         let to_group = seen.unwrap_or_default().contains(number);
-                        link.send(&Instruction::Signal { number, to_group });
+                        link.send(&Instruction::Signal {
+                            number,
+                            to_group,
+                            sent,
+                        });
                     }
                 }
                 Event::FromGuard(report) => return report,
@@ -268,12 +283,16 @@ impl Wrapper<'_> {
 
     /// Returns at `end`, or earlier if the lease is lost or a signal asks the job to end.
     fn hold_until(&self, end: Duration) {
-        while now() < end && matches!(self.signal.get(), None | Some(SIGUSR1 | SIGUSR2)) {
-            let event = self.events.recv_timeout(end.saturating_sub(now()));
-            if let Ok(Event::Renewal(Renewal::Lost)) = event {
-                return print_stderr(
-                    "the lock was lost after the command, before --min-hold ended",
-                );
+        let ends_hold = |number: &i32| *number == SIGHUP || TERMINATING.contains(number);
+        while now() < end {
+            match self.events.recv_timeout(end.saturating_sub(now())) {
+                Ok(Event::Signals(burst)) if burst.numbers.iter().any(ends_hold) => return,
+                Ok(Event::Renewal(Renewal::Lost)) => {
+                    return print_stderr(
+                        "the lock was lost after the command, before --min-hold ended",
+                    );
+                }
+                _ => {}
             }
         }
     }

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
+use std::thread::sleep;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
@@ -15,6 +17,8 @@ use super::start_group;
 /// session and a process in another group.
 const SCATTERED: &str = "echo $PPID; work='echo $$; exec sleep 120'; setsid sh -c \"$work\" & \
                          (setsid sh -c \"$work\" &); timeout 1h sh -c \"$work\"; echo done";
+/// A signal to the process group is not forwarded to processes that have only just started.
+const MATURITY: Duration = Duration::from_millis(150);
 
 fn children(parent: Pid) -> Vec<Pid> {
     let line = format!("\nPPid:\t{}\n", parent.as_raw_pid());
@@ -42,6 +46,7 @@ fn descendants_in_other_groups_and_sessions_end_before_the_lock_is_free() {
         let mut wrapper = Wrapper::start_by(&["setsid"], http, &flags, SCATTERED);
         let [guard, workers @ ..] = [(); 4].map(|()| wrapper.pids()[0]);
         let group = Pid::from_child(&wrapper.process);
+        sleep(MATURITY);
         match name {
             "term" => wrapper.signal(Signal::TERM),
             "group-term" => kill_process_group(group, Signal::TERM).unwrap(),
@@ -112,4 +117,44 @@ fn ignored_signals_and_inherited_children_are_left_alone() {
     let output = support::binary::run(&flags, &[]);
     assert_eq!(output.status.code(), Some(9), "{output:?}");
     assert_eq!(Api::new(http).get("/v1/locks/job"), Value::Null);
+}
+
+#[test]
+fn a_signal_to_the_group_spares_the_cleanup_that_it_starts() {
+    let (_, agents) = start_group();
+    for signal in [Signal::TERM, Signal::INT] {
+        for ending in [";", "&"] {
+            let script = format!(
+                "clean() {{ timeout 1h sleep 0.5; echo cleaned $?; }}; \
+                 trap 'clean {ending} exit 1' TERM INT; echo started; while :; do sleep 0.05; done"
+            );
+            let mut wrapper = Wrapper::start_by(&["setsid"], &agents[3].http, &["job"], &script);
+            wrapper.line();
+            kill_process_group(Pid::from_child(&wrapper.process), signal).unwrap();
+            assert_eq!(wrapper.line(), "cleaned 0", "{signal:?} {ending}");
+            assert_eq!(wrapper.exit_code(), Some(1));
+        }
+    }
+}
+
+#[test]
+fn signals_that_do_not_ask_for_termination_stay_in_the_group_of_the_command() {
+    let (_, agents) = start_group();
+    // The second command makes itself the leader of a new group.
+    for prefix in ["", "perl -e 'setpgrp; exec @ARGV'"] {
+        let script = format!(
+            "exec {prefix} sh -c 'trap \"echo got\" HUP USR1 USR2; \
+             setsid sh -c \"echo \\$\\$; exec sleep 120\" & while :; do sleep 0.05; done'"
+        );
+        let mut wrapper = Wrapper::start_by(&["setsid"], &agents[3].http, &["job"], &script);
+        let detached = wrapper.pids()[0];
+        for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
+            wrapper.signal(signal);
+            assert_eq!(wrapper.line(), "got");
+            assert!(is_running(&detached), "{signal:?}");
+        }
+        wrapper.signal(Signal::TERM);
+        assert_eq!(wrapper.exit_code(), Some(143));
+        assert!(!is_running(&detached));
+    }
 }

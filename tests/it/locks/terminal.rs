@@ -11,8 +11,12 @@ use super::start_group;
 const TTL: Duration = Duration::from_secs(8);
 const JOB: &str = "echo started >>log; read line; echo \"read $line\" >>log; exit 3\n";
 const LOOP: &str = "for i in 1 2; do $LOCK sh job; done; echo survived >>log\n";
+/// Answers SIGTSTP with SIGSTOP.
+const STOPPER: &str = "trap 'kill -STOP $$' TSTP; echo started >>log; \
+                       until [ -e resumed ]; do sleep 0.05 & wait; done; exit 4\n";
 /// The keys to press, and the lines that the job and the shell's prompt then log.
-const SESSION: &[(&[&str], &str)] = &[
+type Session = &'static [(&'static [&'static str], &'static str)];
+const SESSION: Session = &[
     (&[], "status 0\n"),
     (&["$LOCK sh job", "C-j"], "started\n"),
     (&["one", "C-j"], "read one\nstatus 3\n"),
@@ -27,12 +31,26 @@ const SESSION: &[(&[&str], &str)] = &[
     (&["$LOCK yes | sh job </dev/tty", "C-j"], "started\n"),
     (&["four", "C-j"], "read four\nstatus 3\n"),
 ];
+/// `timeout` leaves the job's process group, so it keeps running.
+const UNSTOPPED: Session = &[
+    (&[], "status 0\n"),
+    (&["$LOCK timeout 2m sh stopper", "C-j"], "started\n"),
+    (&["C-z"], "status 148\n"),
+    (&[":>resumed; fg", "C-j"], "status 4\n"),
+];
+const SELF_STOPPED: Session = &[
+    UNSTOPPED[0],
+    (&["$LOCK sh stopper", "C-j"], "started\n"),
+    UNSTOPPED[2],
+    UNSTOPPED[3],
+];
 
 /// Runs the session with `lock` before each command. A suspended job rests for `suspension`.
-fn run_session(lock: &str, suspension: Duration) {
+fn run_session(session: Session, lock: &str, suspension: Duration) {
     let dir = Dir::new();
     dir.write("job", JOB);
     dir.write("loop", LOOP);
+    dir.write("stopper", STOPPER);
     let log = dir.write("log", "");
     let shell = format!(
         "cd '{}' && exec env HISTFILE= LOCK='{lock}' PROMPT_COMMAND='echo \"status $?\" >>log' \
@@ -43,7 +61,7 @@ fn run_session(lock: &str, suspension: Duration) {
         return;
     };
     let mut expected = String::new();
-    for (keys, lines) in SESSION {
+    for (keys, lines) in session {
         if !keys.is_empty() {
             terminal.keys(keys);
         }
@@ -59,15 +77,30 @@ fn run_session(lock: &str, suspension: Duration) {
     }
 }
 
-#[test]
-fn input_suspension_and_interrupts_work_as_with_flock() {
+fn compare_with_flock(session: Session) {
     if tools::has("flock", "util-linux") {
-        run_session("flock file", Duration::ZERO);
+        run_session(session, "flock file", Duration::ZERO);
     }
     let (_, agents) = start_group();
     let (program, http, ttl) = (binary::path(), &agents[3].http, TTL.as_secs());
     run_session(
+        session,
         &format!("{program} lock job --http {http} --ttl {ttl}s --"),
         TTL,
     );
+}
+
+#[test]
+fn input_suspension_and_interrupts_work_as_with_flock() {
+    compare_with_flock(SESSION);
+}
+
+#[test]
+fn a_suspended_job_keeps_the_lock_while_its_command_runs_on() {
+    compare_with_flock(UNSTOPPED);
+}
+
+#[test]
+fn a_suspended_job_keeps_the_lock_when_its_command_stops_itself() {
+    compare_with_flock(SELF_STOPPED);
 }

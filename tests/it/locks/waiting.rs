@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use axum::http::{StatusCode, Uri};
+use axum::routing::post;
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use support::locks::{Api, Wrapper};
 use support::{Agent, binary, poll};
 
@@ -132,4 +134,56 @@ fn a_rotated_token_is_read_again_and_a_refused_one_is_named() {
         [holder.exit_code(), standby.exit_code()],
         [Some(7), Some(8)]
     );
+}
+
+#[test]
+fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
+    let (_, agents) = start_group();
+    let http = &agents[3].http;
+    let script = "trap 'exit 7' USR1; trap 'echo got' HUP; echo started; \
+                  while :; do sleep 0.05; done";
+    let began = Instant::now();
+    let mut survivor = Wrapper::start(http, &["job", "--min-hold", "3s"], script);
+    survivor.line();
+    survivor.signal(Signal::HUP);
+    assert_eq!(survivor.line(), "got");
+    survivor.signal(Signal::USR1);
+    assert_eq!(survivor.exit_code(), Some(7));
+    assert!(began.elapsed() >= Duration::from_secs(3));
+
+    for (signal, code) in [(Signal::HUP, 129), (Signal::TERM, 143)] {
+        let mut ended = Wrapper::start(http, &["job", "--min-hold", "1h"], HOLD);
+        ended.line();
+        ended.signal(signal);
+        assert_eq!(ended.exit_code(), Some(code));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
+    let (sender, releases) = std::sync::mpsc::channel();
+    let grant = || async {
+        // Later than both the end of the wait and the time to renew.
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        let lock = json!({
+            "name": "job", "token": 41, "revision": 41, "ttl_ms": 5000, "value": "", "member": "n1",
+        });
+        lock.to_string()
+    };
+    let release = move |uri: Uri| {
+        sender.send(uri.to_string()).unwrap();
+        async { StatusCode::NO_CONTENT }
+    };
+    let methods = post(grant)
+        .put(|| async { StatusCode::SERVICE_UNAVAILABLE })
+        .delete(release);
+    let agent = axum::Router::new().route("/v1/locks/job", methods);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let http = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async { axum::serve(listener, agent).await });
+
+    let mut waiter = Wrapper::start(&http, &["job", "--wait", "1s"], "true");
+    assert_eq!(waiter.exit_code(), Some(75));
+    let released = releases.try_recv().expect("a release");
+    assert!(released.ends_with("&token=41"), "{released}");
 }
