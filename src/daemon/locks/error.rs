@@ -7,7 +7,9 @@ use super::group::GroupId;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum LockError {
     #[error(
-        "locks are not set up; start three or five agents with --voter and run `rumord voters init`"
+        "locks are not set up; start three or five agents with --voter and run `rumord voters \
+         init`, but if locks were used before, add --replaces with the group id that `rumord \
+         voters` shows on another agent"
     )]
     NoGroup,
     #[error("two lock groups are running, {0} and {1}; stop the voters of one of them")]

@@ -78,6 +78,8 @@ impl Gateway {
                     }
                 }
                 Ok(Some(outcome)) => return Ok(outcome),
+                // The claim waits briefly for the earlier waiter, like one without `wait`.
+                Ok(None) if is_late => return self.write(Command::Acquire(claim)).await,
                 Ok(None) => sleep_until(began + RETRY_PAUSE).await,
                 Err(LockError::NotExecuted | LockError::OutcomeUnknown)
                     if Instant::now() < last_attempt =>

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::error::LockError;
 use super::format::{EntryData, LogIdData, MembershipData, SnapshotHeader, VoteData};
 use super::group::{GroupId, GroupSpec, VoterId};
+use super::store::speed::DiskSpeed;
 use super::table::{Command, Lock, Outcome};
 use super::timing::Timing;
 
@@ -28,6 +29,9 @@ pub(super) struct Envelope {
     /// A voter that passes the request on, because the sender cannot reach the recipient.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) via: Option<VoterId>,
+    /// Whether a status request is another voter's probe. Release 0.2.0 does not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) is_probe: Option<bool>,
     pub(super) request: Request,
 }
 
@@ -149,6 +153,7 @@ pub(super) struct Status {
     /// The leader from which this voter has recently heard.
     pub(super) follows: Option<VoterId>,
     pub(super) latency: Option<Latency>,
+    pub(super) disk: Option<DiskSpeed>,
 }
 
 /// The round-trip time in which a voter reaches a majority.

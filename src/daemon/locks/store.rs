@@ -7,4 +7,5 @@ mod checksums;
 pub(super) mod database;
 pub(super) mod log;
 pub(super) mod machine;
+pub(super) mod speed;
 mod watermark;

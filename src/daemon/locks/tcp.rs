@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::error::LockError;
 use super::group::{Advertisement, VoterId};
@@ -25,6 +25,8 @@ use crate::node::{Channel, MemberView, Node};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client reuses an idle channel. The server waits twice as long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the server checks that the client of a blocking read is still connected.
+const HANGUP_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_MAX: usize = 32;
 const INBOUND_MAX: usize = 384;
 /// With fewer free slots than this, only Raft's channels stay open between requests.
@@ -268,7 +270,11 @@ async fn serve(mut channel: Channel, voter: &Voter, slots: &Semaphore) -> io::Re
             serde_json::from_slice(&timeout(limit, channel.receive()).await??)?;
         let stays_open = matches!(envelope.request, Request::Raft(_))
             || slots.available_permits() >= INBOUND_RESERVE;
-        let reply = voter.handle_remote(envelope).await;
+        let may_block = matches!(envelope.request, Request::Read { .. });
+        let reply = tokio::select! {
+            reply = voter.handle_remote(envelope) => reply,
+            () = hangup(&channel), if may_block => return Ok(()),
+        };
         channel
             .send(&serde_json::to_vec(&(reply, stays_open))?)
             .await?;
@@ -276,5 +282,15 @@ async fn serve(mut channel: Channel, voter: &Voter, slots: &Semaphore) -> io::Re
             return Ok(());
         }
         limit = 2 * IDLE_TIMEOUT;
+    }
+}
+
+/// Returns once the client has closed the channel, so that a waiter stops holding up its queue.
+async fn hangup(channel: &Channel) {
+    loop {
+        sleep(HANGUP_INTERVAL).await;
+        if !channel.is_idle() {
+            return;
+        }
     }
 }

@@ -68,16 +68,35 @@ pub(super) async fn call(
     Route { to, via }: Route,
     request: Request,
 ) -> Reply {
-    let limit = request.timeout(&transport.timing());
-    tokio::time::timeout(
-        limit,
-        transport.send(Envelope {
-            group,
-            to,
-            via,
-            request,
-        }),
-    )
-    .await
-    .unwrap_or(Err(LockError::OutcomeUnknown))
+    let envelope = Envelope {
+        group,
+        to,
+        via,
+        is_probe: matches!(request, Request::Status).then_some(false),
+        request,
+    };
+    deliver(transport, envelope).await
+}
+
+/// Asks for the status of `to`, and shows it that another voter can reach it.
+pub(super) async fn send_probe(
+    transport: Arc<dyn Transport>,
+    group: GroupId,
+    to: VoterId,
+) -> Reply {
+    let envelope = Envelope {
+        group,
+        to,
+        via: None,
+        is_probe: Some(true),
+        request: Request::Status,
+    };
+    deliver(transport, envelope).await
+}
+
+async fn deliver(transport: Arc<dyn Transport>, envelope: Envelope) -> Reply {
+    let limit = envelope.request.timeout(&transport.timing());
+    tokio::time::timeout(limit, transport.send(envelope))
+        .await
+        .unwrap_or(Err(LockError::OutcomeUnknown))
 }

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::replica::Replica;
 pub(super) use self::replica::Tuning;
@@ -102,7 +102,7 @@ impl Voter {
     /// Handles a request from another agent.
     pub(super) async fn handle_remote(&self, envelope: Envelope) -> Reply {
         if let (Request::Status, Some(replica)) = (&envelope.request, self.replica.get()) {
-            replica.contacts().probed = Instant::now();
+            replica.contacts().record_request(envelope.is_probe);
         }
         self.handle(envelope).await
     }
@@ -123,6 +123,7 @@ impl Voter {
             to,
             via,
             request,
+            ..
         }: Envelope,
     ) -> Reply {
         if via == Some(self.id()) {

@@ -169,7 +169,15 @@ fn problem(reply: &Reply) -> Option<String> {
     if let Err(error @ LockError::Storage(_)) = reply {
         return Some(error.to_string());
     }
-    let latency = status_of(reply)?.latency.filter(|it| it.is_excessive())?;
+    let status = status_of(reply)?;
+    if let Some(disk) = status.disk.filter(|disk| disk.is_slow) {
+        return Some(format!(
+            "the disk is slow and takes {} ms per commit; reduce its load, or move the data \
+             directory to a faster disk",
+            disk.commit.as_millis()
+        ));
+    }
+    let latency = status.latency.filter(|it| it.is_excessive())?;
     Some(format!(
         "the latency to a majority of the voters is {} ms per round trip, and the limit is {} ms; \
          use the wan profile on all agents, or choose voters that are closer together",

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::survey::Survey;
 use super::{Gateway, RETRY_PAUSE};
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::{GroupId, GroupSpec, VoterId};
-use crate::daemon::locks::message::{Request, Response, Status};
+use crate::daemon::locks::message::{Request, Response, Status, status_of};
 use crate::daemon::locks::pin::already_exists;
 use crate::daemon::locks::transport::{call, duplicate_problem};
 
@@ -82,8 +83,19 @@ impl Gateway {
 
     async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
-        // If the leader has removed itself, the others need an election.
-        self.forward(Request::Status, SETUP_TIMEOUT).await.map(drop)
+        // A leader that has removed itself still leads briefly, and then the others need an election.
+        let (group, deadline) = (self.group().await?, Instant::now() + SETUP_TIMEOUT);
+        while Instant::now() < deadline {
+            let (leader, replies) = Survey::start(&self.transport, group).finish().await;
+            if let Some(leader) = leader
+                && let Some(status) = replies.get(&leader).and_then(status_of)
+                && status.membership.voter_ids().contains(&leader)
+            {
+                return Ok(());
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(LockError::NotExecuted)
     }
 
     /// The other groups that this agent, the founders or stopped voters remember. After two

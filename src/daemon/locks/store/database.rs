@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
 use openraft::{StorageError, StorageIOError};
 use rusqlite::{Connection, ErrorCode};
@@ -13,9 +13,11 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::checksums::{self, STATE_ROWS};
+use super::speed::{CommitTimer, DiskSpeed};
 use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
+use crate::daemon::mutex::locked;
 
 const FILE_NAME: &str = "locks.db";
 const SCHEMA_VERSION: i64 = 1;
@@ -79,6 +81,7 @@ pub(crate) struct Database {
     pub(crate) voter: VoterId,
     execute: Arc<dyn Fn(Job) + Send + Sync>,
     failure: Arc<OnceLock<LockError>>,
+    timer: Arc<Mutex<CommitTimer>>,
 }
 
 impl Database {
@@ -119,6 +122,7 @@ impl Database {
             voter,
             execute: Arc::new(execute),
             failure: Arc::default(),
+            timer: Arc::new(Mutex::new(CommitTimer::new())),
         }
     }
 
@@ -127,23 +131,44 @@ impl Database {
         self.failure.get().cloned().map_or(Ok(()), Err)
     }
 
+    pub(crate) fn speed(&self) -> DiskSpeed {
+        locked(&self.timer).speed()
+    }
+
+    /// Starts a commit if the disk was slow and has been idle since, so that a recovery is noticed.
+    pub(crate) fn retest_if_slow(&self) {
+        if locked(&self.timer).needs_retest() {
+            drop(self.submit(|db| put(db, COMMITS_KEY, &commits(db)?)));
+        }
+    }
+
     /// Runs `work` in a transaction and returns once that is durable.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Connection) -> Result<T, DatabaseError> + Send + 'static,
     ) -> Result<T, LockError> {
+        self.submit(work)
+            .await
+            .map_err(|_| LockError::Storage("the store's thread has stopped".into()))?
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Connection) -> Result<T, DatabaseError> + Send + 'static,
+    ) -> oneshot::Receiver<Result<T, LockError>> {
         let (reply, result) = oneshot::channel();
         let database = self.clone();
+        locked(&self.timer).submit();
         (self.execute)(Box::new(move |connection| {
+            let changes = connection.total_changes();
             let result = database.check().and_then(|()| {
                 transact(connection, work)
                     .map_err(|error| database.failure.get_or_init(|| error.into()).clone())
             });
+            locked(&database.timer).finish(connection.total_changes() != changes);
             let _ = reply.send(result);
         }));
         result
-            .await
-            .map_err(|_| LockError::Storage("the store's thread has stopped".into()))?
     }
 }
 

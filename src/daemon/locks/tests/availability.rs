@@ -193,3 +193,52 @@ async fn a_round_trip_of_280_ms_is_named_on_a_lan_and_works_on_a_wan() {
     world.kill(leader).await;
     job.await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn status_requests_do_not_keep_an_unreachable_leader_in_office() {
+    let fault = async |world: &Arc<World>, host: usize| {
+        locked(&world.blocked).extend([1, 2].map(|offset| ((host + offset) % 3, host)));
+        for _ in 0..15 {
+            world.gateway(3).overview().await;
+            pause(500).await;
+        }
+    };
+    survive(fault, |host, _, overview| {
+        assert_ne!(overview.voters[host].role, Role::Leader)
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_with_a_slow_disk_is_reported_and_loses_office() {
+    for milliseconds in [700, 1400, 2100] {
+        survive(
+            async |world, host| world.slow_disk(host, milliseconds),
+            |host, _, overview| assert_problem(overview, host, "disk"),
+        )
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn equally_slow_disks_keep_their_leader_and_are_reported_until_they_recover() {
+    let world = World::with_group(0, 3).await;
+    let leader = world.leader(3).await;
+    let term = || world.voter(leader).status().unwrap().term;
+    let before = term();
+    (0..3).for_each(|host| world.slow_disk(host, 550 + 50 * u64::from(host == leader)));
+    job(Arc::clone(&world), 3, world.now() + Duration::from_secs(30)).await;
+    assert_problem(
+        &world.gateway(3).overview().await,
+        (leader + 1) % 3,
+        "the disk is slow",
+    );
+    world.heal();
+    pause(4000).await;
+    let overview = world.gateway(3).overview().await;
+    assert!(
+        overview.voters.iter().all(|it| it.problem.is_none()),
+        "{overview:?}"
+    );
+    assert_eq!(term(), before);
+}

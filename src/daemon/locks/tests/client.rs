@@ -80,6 +80,27 @@ impl Client {
         answer
     }
 
+    /// A blocking acquire. It repeats claims with an unknown outcome, and each is a call of its own.
+    async fn wait_for(&self, holder: u64, wait: Duration) -> Answer {
+        let (history, call) = (&self.world.history, Call::Acquire { holder });
+        let sent = history.now();
+        let result = self.gateway.acquire(request(self.name, holder), wait).await;
+        let open = locked(&self.world.open_claims)
+            .get(&holder.to_string())
+            .copied();
+        for _ in 0..open.unwrap_or_default() {
+            history.record(self.name, sent, call, Answer::Unknown);
+        }
+        let answer = match result {
+            Ok(Outcome::Granted(lock)) => Answer::Granted(view(lock)),
+            Ok(Outcome::Held(lock)) => Answer::Saw(Some(view(lock))),
+            Ok(_) => Answer::Refused,
+            Err(_) => return Answer::Unknown,
+        };
+        history.record(self.name, sent, call, answer);
+        answer
+    }
+
     pub(super) async fn read(&self) -> Answer {
         let sent = self.world.history.now();
         let Ok(lock) = self.gateway.read(self.name, 0, Duration::ZERO).await else {
@@ -124,7 +145,14 @@ impl Client {
             pause(self.world.random(700)).await;
             self.read().await;
             let (holder, sent) = (self.world.random(u64::MAX), self.world.now());
-            if let Answer::Granted(View { token, .. }) = self.call(Call::Acquire { holder }).await
+            let answer = match self.world.random(3) {
+                0 => {
+                    self.wait_for(holder, Duration::from_millis(1 + self.world.random(3000)))
+                        .await
+                }
+                _ => self.call(Call::Acquire { holder }).await,
+            };
+            if let Answer::Granted(View { token, .. }) = answer
                 && let Some(tenure) = self.believe(token, sent)
             {
                 self.hold(tenure, holder, token).await;

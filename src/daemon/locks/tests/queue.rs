@@ -117,3 +117,36 @@ async fn a_wait_outlasts_an_election() {
     Client::new(&world, 3, "a").call(release).await;
     assert_eq!(waiter.await.unwrap().value, "3");
 }
+
+/// How long an acquisition with `wait` takes behind five waiters that have vanished from `host`.
+async fn delay_behind_vanished(world: &Arc<World>, host: usize, wait: Duration) -> Duration {
+    let release = occupy(world).await;
+    for holder in 1..=5 {
+        let vanished = waiter(world, 4 * holder + host as u64, 600);
+        pause(150).await;
+        vanished.abort();
+    }
+    Client::new(world, 3, "a").call(release).await;
+    let began = world.now();
+    let outcome = world.gateway(3).acquire(request("a", 99), wait).await;
+    assert!(matches!(outcome, Ok(Outcome::Granted(_))), "{outcome:?}");
+    world.now() - began
+}
+
+#[tokio::test(start_paused = true)]
+async fn vanished_waiters_delay_the_next_one_within_the_documented_bounds() {
+    // Only the leader's own host cancels its requests in the simulation.
+    for (offset, bound) in [(0, 2000), (1, 7000)] {
+        let world = World::with_group(0, 3).await;
+        let host = world.leader(3).await + offset;
+        let delay = delay_behind_vanished(&world, host, Duration::from_secs(30)).await;
+        assert!(delay < Duration::from_millis(bound), "{delay:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vanished_waiters_prolong_a_short_wait_by_only_a_second() {
+    let world = World::with_group(0, 3).await;
+    let delay = delay_behind_vanished(&world, 3, Duration::from_millis(100)).await;
+    assert!(delay < Duration::from_millis(1400), "{delay:?}");
+}

@@ -42,6 +42,7 @@ async fn two_groups_block_requests_and_agents_stay_with_their_own() {
             group: group.unwrap(),
             to,
             via: None,
+            is_probe: None,
             request: Request::Status,
         };
         assert_eq!(
@@ -227,4 +228,34 @@ async fn a_group_grows_to_five_and_shrinks_to_three_with_its_locks() {
     gateway.set_voters(&names(2..5)).await.unwrap();
     world.kill(2).await;
     assert_eq!(client.acquire(1).await.token, token);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_removes_the_leader_returns_with_a_new_one() {
+    for seed in 0..4 {
+        let world = World::with_group(seed, 3).await;
+        let (gateway, old) = (world.gateway(3), world.leader(3).await);
+        gateway
+            .set_voters(&names((0..4).filter(|host| *host != old)))
+            .await
+            .unwrap();
+        let overview = gateway.overview().await;
+        assert!(
+            overview.voters.iter().any(|it| it.role == Role::Leader),
+            "{overview:?}"
+        );
+        assert_eq!(overview.voters[old].role, Role::Spare);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_knows_no_group_mentions_replacing_one() {
+    let overview = World::new(0, 3).await.gateway(0).overview().await;
+    assert_eq!(overview.state, GroupState::NoGroup);
+    assert!(
+        overview
+            .problem
+            .unwrap()
+            .contains("if locks were used before, add --replaces")
+    );
 }

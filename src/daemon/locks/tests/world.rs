@@ -1,6 +1,6 @@
 //! Simulated hosts `n0`, `n1` and so on, and the network between them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -68,6 +68,8 @@ pub(super) struct World {
     pub(super) history: History,
     /// Revisions whose expiry is in the history.
     pub(super) expiries: Mutex<BTreeSet<u64>>,
+    /// The number of claims with an unknown outcome, by holder.
+    pub(super) open_claims: Mutex<BTreeMap<String, usize>>,
     pub(super) tenures: Mutex<Vec<Tenure>>,
     pub(super) snapshots_sent: Mutex<u64>,
 }
@@ -99,6 +101,7 @@ impl World {
             timing: Mutex::new(Timing::LAN),
             history: History::default(),
             expiries: Mutex::default(),
+            open_claims: Mutex::default(),
             tenures: Mutex::default(),
             snapshots_sent: Mutex::default(),
         });
@@ -179,6 +182,25 @@ impl World {
 
     pub(super) fn hang_disk(&self, host: usize) {
         *locked(&locked(&self.hosts)[host].stalled) = Some(Vec::new());
+    }
+
+    /// Makes each transaction take `milliseconds`, until the world heals.
+    pub(super) fn slow_disk(&self, host: usize, milliseconds: u64) {
+        self.hang_disk(host);
+        let hosts = locked(&self.hosts);
+        let (stalled, disk) = (
+            Arc::clone(&hosts[host].stalled),
+            Arc::clone(&hosts[host].disk),
+        );
+        tokio::spawn(async move {
+            let is_idle = || locked(&stalled).as_ref().map(Vec::is_empty);
+            while let Some(is_idle) = is_idle() {
+                pause(if is_idle { 10 } else { milliseconds }).await;
+                if !is_idle && let Some(jobs) = &mut *locked(&stalled) {
+                    jobs.remove(0)(&mut locked(&disk));
+                }
+            }
+        });
     }
 
     /// Keeps all other hosts from sending requests to `host`.
@@ -405,8 +427,30 @@ impl Transport for Link {
         {
             tokio::spawn(Arc::clone(&self).deliver(envelope.clone(), world.random(5000)));
         }
-        // A message stays on its way when its sender gives up.
+        let (world, from) = (Arc::clone(world), self.from);
+        let claimant = match &envelope.request {
+            Request::Write(Command::Acquire(claim)) => Some(claim.holder.clone()),
+            _ => None,
+        };
+        if let Some(holder) = claimant.clone() {
+            *locked(&world.open_claims).entry(holder).or_default() += 1;
+        }
+        // As in an agent, a read from the host's own voter ends with its caller.
+        if matches!(envelope.request, Request::Read { .. })
+            && world.host_of(from, envelope.to) == Some(from)
+        {
+            return Box::pin(self.deliver(envelope, 0));
+        }
+        // Any other message stays on its way when its sender gives up.
         let delivery = tokio::spawn(self.deliver(envelope, 0));
-        Box::pin(async { delivery.await.unwrap() })
+        Box::pin(async move {
+            let reply = delivery.await.unwrap();
+            if let Some(holder) =
+                claimant.filter(|_| !matches!(reply, Err(LockError::OutcomeUnknown)))
+            {
+                *locked(&world.open_claims).entry(holder).or_default() -= 1;
+            }
+            reply
+        })
     }
 }

@@ -11,17 +11,37 @@ use tokio::time::Instant;
 use crate::daemon::locks::format::MembershipData;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{Latency, Status};
+use crate::daemon::locks::store::speed::DiskSpeed;
 use crate::daemon::locks::timing::Timing;
 
 /// A voter that nobody has probed for this long is unreachable. Release 0.2.0 probes the leader
 /// once per second.
 const PROBE_SILENCE: Duration = Duration::from_millis(2500);
 
+/// Why a voter leaves the office to the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum Impairment {
+    #[error("another member runs with a copy of its locks.db")]
+    Duplicate,
+    #[error("the other voters cannot connect to it")]
+    Unreachable,
+    #[error("its latency to the other voters is too high")]
+    Distant,
+    #[error("its disk is too slow")]
+    SlowDisk,
+}
+
 /// Another voter's answer to the latest probe.
 struct Answer {
     sent: Instant,
     has_leader: bool,
     is_near_majority: bool,
+    /// Since when it has answered and known both itself and this voter as voters. Until then it
+    /// neither probes this voter nor could succeed it.
+    peer_since: Option<Instant>,
+    /// Whether it runs release 0.2.0.
+    is_legacy: bool,
+    commit: Duration,
     /// The latest two, because one may include a handshake or a pause.
     round_trips: [Duration; 2],
 }
@@ -32,12 +52,14 @@ pub(super) struct Contacts {
     answers: BTreeMap<VoterId, Answer>,
     /// The sender and time of the last accepted heartbeat or log entry.
     pub(super) leader: Option<(VoterId, Instant)>,
-    /// When another agent last asked for this voter's status.
-    pub(super) probed: Instant,
+    /// When another voter last probed this one.
+    probed: Instant,
     /// When Raft last updated its metrics. It stops doing so while it waits for the disk.
     pub(super) reported: Instant,
     /// Whether this voter sends no Raft messages, so that the others elect one of themselves.
     pub(super) is_yielding: bool,
+    /// Why this voter is yielding, while Raft still has it as the leader.
+    resignation: Option<Impairment>,
 }
 
 impl Contacts {
@@ -50,6 +72,14 @@ impl Contacts {
             probed: Instant::now(),
             reported: Instant::now(),
             is_yielding: false,
+            resignation: None,
+        }
+    }
+
+    /// Records a status request. An unmarked one may be a probe if a voter runs release 0.2.0.
+    pub(super) fn record_request(&mut self, is_probe: Option<bool>) {
+        if is_probe.unwrap_or_else(|| self.answers.values().any(|answer| answer.is_legacy)) {
+            self.probed = Instant::now();
         }
     }
 
@@ -57,11 +87,17 @@ impl Contacts {
     pub(super) fn record(&mut self, voter: VoterId, sent: Instant, status: Option<&Status>) {
         let previous = self.answers.remove(&voter);
         let Some(status) = status else { return };
+        let voters = status.membership.voter_ids();
+        let is_peer = voters.contains(&voter) && voters.contains(&self.own);
+        let peer_since = previous.as_ref().and_then(|answer| answer.peer_since);
         let earlier = previous.map_or(Duration::ZERO, |answer| answer.round_trips[0]);
         let answer = Answer {
             sent,
             has_leader: status.leads || status.follows.is_some(),
             is_near_majority: status.latency.is_some_and(|it| !it.is_excessive()),
+            peer_since: is_peer.then(|| peer_since.unwrap_or_else(Instant::now)),
+            is_legacy: status.term.is_none(),
+            commit: status.disk.unwrap_or_default().commit,
             round_trips: [sent.elapsed(), earlier],
         };
         self.answers.insert(voter, answer);
@@ -97,16 +133,108 @@ impl Contacts {
         membership.has_majority(|id| id == self.own || self.answered(id, agrees))
     }
 
-    /// Whether this voter is unreachable or too distant, and the others are a majority without it.
-    pub(super) fn should_yield(&self, membership: &MembershipData) -> bool {
-        let is_unreachable = self.probed.elapsed() > PROBE_SILENCE
-            && membership.has_majority(|id| self.answered(id, |it| it.sent > self.probed));
-        let is_distant = self.latency(membership).is_some_and(Latency::is_excessive)
-            && membership.has_majority(|id| self.answered(id, |it| it.is_near_majority));
-        is_unreachable || is_distant
+    /// A fault of this voter that a majority of the others does not share.
+    pub(super) fn impairment(
+        &self,
+        membership: &MembershipData,
+        disk: DiskSpeed,
+    ) -> Option<Impairment> {
+        let others = |condition: &dyn Fn(&Answer) -> bool| {
+            membership
+                .has_majority(|id| self.answered(id, |it| it.peer_since.is_some() && condition(it)))
+        };
+        let is_silent = |answer: &Answer| {
+            answer.sent > self.probed
+                && answer
+                    .peer_since
+                    .is_some_and(|since| since.elapsed() > PROBE_SILENCE)
+        };
+        if self.probed.elapsed() > PROBE_SILENCE && others(&is_silent) {
+            Some(Impairment::Unreachable)
+        } else if self.latency(membership).is_some_and(Latency::is_excessive)
+            && others(&|it| it.is_near_majority)
+        {
+            Some(Impairment::Distant)
+        } else if disk.is_slow && others(&|it| it.commit < disk.commit / 2) {
+            Some(Impairment::SlowDisk)
+        } else {
+            None
+        }
+    }
+
+    /// Yields while there is an impairment. Returns it once if it costs this voter its office.
+    pub(super) fn yield_for(
+        &mut self,
+        impairment: Option<Impairment>,
+        is_leader: bool,
+    ) -> Option<Impairment> {
+        self.is_yielding = impairment.is_some();
+        let resignation = impairment.filter(|_| is_leader);
+        let previous = std::mem::replace(&mut self.resignation, resignation);
+        resignation.filter(|_| resignation != previous)
     }
 
     fn answered(&self, voter: VoterId, condition: impl Fn(&Answer) -> bool) -> bool {
         self.answers.get(&voter).is_some_and(condition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::daemon::locks::group::GroupSpec;
+
+    /// The verdict of voter 0 after status requests with `is_probe`, while the others have `term`.
+    async fn verdict(is_probe: Option<bool>, term: Option<u64>) -> Option<Impairment> {
+        let status = Status {
+            spec: GroupSpec {
+                founders: BTreeMap::new(),
+                replaces: None,
+                token_floor: 0,
+                earlier: Vec::new(),
+            },
+            membership: MembershipData {
+                voters: vec![BTreeSet::from([0, 1, 2])],
+                names: BTreeMap::new(),
+            },
+            leads: false,
+            is_open: true,
+            applied: None,
+            locks: 0,
+            term,
+            follows: None,
+            latency: None,
+            disk: None,
+        };
+        let mut contacts = Contacts::new(0, Timing::LAN);
+        for _ in 0..5 {
+            contacts.record_request(is_probe);
+            advance(Duration::from_secs(1)).await;
+            for voter in [1, 2] {
+                contacts.record(voter, Instant::now(), Some(&status));
+            }
+        }
+        contacts.impairment(&status.membership, DiskSpeed::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unmarked_requests_count_as_probes_only_among_legacy_voters() {
+        let unreachable = Some(Impairment::Unreachable);
+        assert_eq!(verdict(Some(true), Some(1)).await, None);
+        assert_eq!(verdict(Some(false), Some(1)).await, unreachable);
+        assert_eq!(verdict(None, Some(1)).await, unreachable);
+        assert_eq!(verdict(None, None).await, None);
+    }
+
+    #[test]
+    fn only_a_leader_reports_an_impairment_and_only_once() {
+        let (mut contacts, cause) = (Contacts::new(0, Timing::LAN), Some(Impairment::Duplicate));
+        let reports = [false, true, true].map(|is_leader| contacts.yield_for(cause, is_leader));
+        assert_eq!(reports, [None, cause, None]);
+        assert!(contacts.is_yielding);
     }
 }

@@ -10,10 +10,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::contacts::Impairment;
 use super::replica::Replica;
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::message::{Request, status_of};
-use crate::daemon::locks::transport::{call, duplicates};
+use crate::daemon::locks::message::status_of;
+use crate::daemon::locks::transport::{duplicates, send_probe};
 
 const TICK: Duration = Duration::from_millis(100);
 const PROBE_INTERVAL: Duration = Duration::from_millis(700);
@@ -36,6 +37,7 @@ pub(super) async fn run(replica: Arc<Replica>) {
                 probes.spawn(probe(Arc::clone(&replica), voter));
             }
         }
+        replica.database.retest_if_slow();
         decide(&replica);
         sleep(TICK).await;
     }
@@ -44,23 +46,24 @@ pub(super) async fn run(replica: Arc<Replica>) {
 fn decide(replica: &Replica) {
     let membership = replica.membership();
     let is_duplicate = duplicates(&replica.transport.peers(), replica.id).is_some();
+    let is_leader = replica.raft.metrics().borrow().state.is_leader();
     let mut contacts = replica.contacts();
-    let is_voter = membership.voter_ids().contains(&replica.id);
-    let yields = is_duplicate || (is_voter && contacts.should_yield(&membership));
-    if yields && !contacts.is_yielding {
-        tracing::warn!(
-            "this voter will not lead while the others cannot reach it in time; see `rumord doctor`"
-        );
+    let impairment = if is_duplicate {
+        Some(Impairment::Duplicate)
+    } else {
+        contacts.impairment(&membership, replica.database.speed())
+    };
+    if let Some(cause) = contacts.yield_for(impairment, is_leader) {
+        tracing::warn!("this voter stops leading because {cause}");
     }
-    contacts.is_yielding = yields;
-    let may_campaign = !yields && contacts.majority_lacks_leader(&membership);
+    let may_campaign = impairment.is_none() && contacts.majority_lacks_leader(&membership);
     replica.raft.runtime_config().elect(may_campaign);
 }
 
 /// Returns `voter` when its next probe is due.
 async fn probe(replica: Arc<Replica>, voter: VoterId) -> VoterId {
     let (transport, sent) = (Arc::clone(&replica.transport), Instant::now());
-    let reply = call(transport, replica.spec.id(), voter.into(), Request::Status).await;
+    let reply = send_probe(transport, replica.spec.id(), voter).await;
     replica.contacts().record(voter, sent, status_of(&reply));
     let has_leader = replica.leadership().is_some() || replica.contacts().follows().is_some();
     let interval = if has_leader {

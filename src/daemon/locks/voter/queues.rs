@@ -5,7 +5,7 @@
 //! therefore never becomes a holder.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,48 +15,95 @@ use crate::daemon::mutex::locked;
 
 /// Maximum waiters for all locks together.
 const PLACES_MAX: usize = 4096;
+/// How long an overdue waiter can return to its place. It delays nobody meanwhile.
+const OVERDUE_RETENTION: Duration = Duration::from_secs(10);
 
 struct Place {
     holder: String,
-    expires: Instant,
+    /// Each request in progress holds a clone.
+    requests: Arc<()>,
+    /// When the waiter's next request is due, if none is in progress.
+    due: Instant,
+}
+
+impl Place {
+    fn is_kept(&self, now: Instant, tolerance: Duration) -> bool {
+        Arc::strong_count(&self.requests) > 1 || now < self.due + tolerance
+    }
+}
+
+/// Keeps a place during a request, and for `grace` after it ends or is cancelled.
+pub(super) struct Presence<'a> {
+    queues: &'a Queues,
+    name: &'a str,
+    holder: &'a str,
+    pub(super) grace: Duration,
+    _request: Arc<()>,
+}
+
+impl Drop for Presence<'_> {
+    fn drop(&mut self) {
+        self.queues.keep(self.name, self.holder, self.grace);
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Queues(Mutex<BTreeMap<String, Vec<Place>>>);
 
 impl Queues {
-    /// Appends `holder` unless it has a place, and keeps the place for `length`.
-    pub(super) fn join(&self, name: &str, holder: &str, length: Duration) -> Result<(), LockError> {
-        if self.keep(name, holder, length) {
-            return Ok(());
-        }
+    /// Appends `holder` unless it has a place.
+    pub(super) fn join<'a>(
+        &'a self,
+        name: &'a str,
+        holder: &'a str,
+        grace: Duration,
+    ) -> Result<Presence<'a>, LockError> {
+        let presence = |requests: &Arc<()>| Presence {
+            queues: self,
+            name,
+            holder,
+            grace,
+            _request: Arc::clone(requests),
+        };
         let mut queues = locked(&self.0);
-        if queues.values().map(Vec::len).sum::<usize>() >= PLACES_MAX {
-            return Err(LockError::Busy);
+        let mut places = queues.get(name).into_iter().flatten();
+        if let Some(place) = places.find(|place| place.holder == holder) {
+            return Ok(presence(&place.requests));
         }
+        let is_full = |queues: &BTreeMap<String, Vec<Place>>| {
+            queues.values().map(Vec::len).sum::<usize>() >= PLACES_MAX
+        };
+        if is_full(&queues) {
+            remove_overdue(&mut queues, Duration::ZERO);
+            if is_full(&queues) {
+                return Err(LockError::Busy);
+            }
+        }
+        let requests = Arc::default();
         queues.entry(name.into()).or_default().push(Place {
             holder: holder.into(),
-            expires: Instant::now() + length,
+            requests: Arc::clone(&requests),
+            due: Instant::now(),
         });
-        Ok(())
+        Ok(presence(&requests))
     }
 
-    /// Keeps the place of `holder` for `length` from now. Returns whether it has one.
-    pub(super) fn keep(&self, name: &str, holder: &str, length: Duration) -> bool {
+    /// Keeps the place of `holder`, if it has one, for `length` from now.
+    pub(super) fn keep(&self, name: &str, holder: &str, length: Duration) {
         let mut queues = locked(&self.0);
         let mut places = queues.get_mut(name).into_iter().flatten();
-        let Some(place) = places.find(|place| place.holder == holder) else {
-            return false;
-        };
-        place.expires = Instant::now() + length;
-        true
+        if let Some(place) = places.find(|place| place.holder == holder) {
+            place.due = Instant::now() + length;
+        }
     }
 
-    /// Whether nobody waits ahead of `holder`.
+    /// Whether only overdue waiters are ahead of `holder`.
     pub(super) fn is_next(&self, name: &str, holder: &str) -> bool {
-        let queues = locked(&self.0);
-        let first = queues.get(name).and_then(|queue| queue.first());
-        first.is_none_or(|place| place.holder == holder)
+        let (queues, now) = (locked(&self.0), Instant::now());
+        let places = queues.get(name).into_iter().flatten();
+        !places
+            .take_while(|place| place.holder != holder)
+            .any(|place| place.is_kept(now, Duration::ZERO))
     }
 
     pub(super) fn leave(&self, name: &str, holder: &str) {
@@ -67,12 +114,51 @@ impl Queues {
 
     /// Removes the expired places, and returns whether there was any queue.
     pub(super) fn prune(&self) -> bool {
-        let (mut queues, now) = (locked(&self.0), Instant::now());
+        let mut queues = locked(&self.0);
         let had_queues = !queues.is_empty();
-        queues.retain(|_, queue| {
-            queue.retain(|place| place.expires > now);
-            !queue.is_empty()
-        });
+        remove_overdue(&mut queues, OVERDUE_RETENTION);
         had_queues
+    }
+}
+
+fn remove_overdue(queues: &mut BTreeMap<String, Vec<Place>>, tolerance: Duration) {
+    let now = Instant::now();
+    queues.retain(|_, queue| {
+        queue.retain(|place| place.is_kept(now, tolerance));
+        !queue.is_empty()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const GRACE: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overdue_waiter_delays_nobody_and_can_return_to_its_place() {
+        let queues = Queues::default();
+        drop(queues.join("a", "early", GRACE));
+        let _late = queues.join("a", "late", GRACE);
+        for (absence, keeps_place) in [(5 * GRACE, true), (GRACE + OVERDUE_RETENTION, false)] {
+            assert!(!queues.is_next("a", "late"));
+            advance(absence).await;
+            queues.prune();
+            assert!(queues.is_next("a", "late"));
+            drop(queues.join("a", "early", GRACE));
+            assert_eq!(queues.is_next("a", "early"), keeps_place);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancelled_request_does_not_shorten_its_repetition() {
+        let queues = Queues::default();
+        let cancelled = queues.join("a", "first", GRACE);
+        let _repeated = queues.join("a", "first", GRACE);
+        drop(cancelled);
+        advance(2 * GRACE).await;
+        assert!(!queues.is_next("a", "second"));
     }
 }

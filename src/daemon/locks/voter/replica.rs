@@ -33,7 +33,7 @@ use crate::daemon::mutex::locked;
 const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
 /// A voter whose Raft task makes no progress for this long reports a storage error.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a waiter keeps its place between two requests.
+/// How long the others wait for a waiter that is between two requests.
 const RETURN_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long the others wait for the claim of a waiter whose turn has come.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,6 +84,7 @@ pub(super) struct Replica {
     pub(super) spec: GroupSpec,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) raft: Raft,
+    pub(super) database: Database,
     pub(super) machine: Machine,
     pub(super) proposals: Proposals,
     pub(super) queues: Queues,
@@ -106,7 +107,7 @@ impl Replica {
     ) -> Result<Self, LockError> {
         let id = database.voter;
         let machine = Machine::load(database.clone()).await?;
-        let log = Log::new(database).purging_after(machine.clone());
+        let log = Log::new(database.clone()).purging_after(machine.clone());
         log.resign().await?;
         let timing = transport.timing();
         let contacts = Arc::new(sync::Mutex::new(Contacts::new(id, timing.clone())));
@@ -129,6 +130,7 @@ impl Replica {
             contacts,
             confirmation: SingleFlight::default(),
             raft,
+            database,
             machine,
             changing: Mutex::default(),
             waiters: Semaphore::new(WAITERS_MAX),
@@ -191,6 +193,7 @@ impl Replica {
             term: Some(term),
             follows,
             latency,
+            disk: Some(self.database.speed()),
         }
     }
 
@@ -243,9 +246,20 @@ impl Replica {
         let (name, holder) = (claim.name.clone(), claim.holder.clone());
         self.queues
             .keep(&name, &holder, RETURN_TIMEOUT * self.timing.scale);
-        let is_settled =
-            |state: &State| state.table.get(&name).is_some() || self.queues.is_next(&name, &holder);
-        let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_until(is_settled)).await;
+        let may_claim = |state: &State| {
+            state.table.holder(&name) == Some(holder.as_str())
+                || self.queues.is_next(&name, &holder)
+        };
+        if !may_claim(&self.machine.state()) {
+            // A refusal is answered as a read, because a proposal could overtake the waiters.
+            self.confirm_open().await?;
+            let is_settled = |state: &State| state.table.get(&name).is_some() || may_claim(state);
+            let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_until(is_settled)).await;
+            let state = self.machine.state();
+            if let Some(lock) = state.table.get(&name).filter(|_| !may_claim(&state)) {
+                return Ok(Outcome::Held(lock.clone()));
+            }
+        }
         let outcome = self.propose(Command::Acquire(claim)).await?;
         if !matches!(outcome, Outcome::Held(_)) {
             self.queues.leave(&name, &holder);
@@ -257,19 +271,17 @@ impl Replica {
     pub(super) async fn await_turn(&self, name: &str, holder: &str, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
         let pause = RETURN_TIMEOUT * self.timing.scale;
-        self.queues.join(name, holder, wait.min(WAIT_MAX) + pause)?;
+        let mut presence = self.queues.join(name, holder, pause)?;
         let has_turn = |state: &State| match state.table.holder(name) {
             Some(current) => current == holder,
             None => self.queues.is_next(name, holder),
         };
         self.block(wait, has_turn).await;
         if has_turn(&self.machine.state()) {
-            self.queues
-                .keep(name, holder, CLAIM_TIMEOUT * self.timing.scale);
+            presence.grace = CLAIM_TIMEOUT * self.timing.scale;
             return Ok(Response::Turn);
         }
         self.confirm_open().await?;
-        self.queues.keep(name, holder, pause);
         Ok(Response::Queued(
             self.machine.state().table.get(name).cloned(),
         ))

@@ -1,0 +1,74 @@
+//! Times the store's commits.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+const SLOW_COMMIT: Duration = Duration::from_millis(500);
+/// A disk is slow once consecutive slow commits have taken this long in total.
+const SLOW_TOTAL: Duration = Duration::from_millis(1500);
+/// How long a slow disk may be idle before it is measured again.
+const RETEST_INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct DiskSpeed {
+    /// The duration of the latest commit, or of the current one if that is already longer.
+    pub(crate) commit: Duration,
+    pub(crate) is_slow: bool,
+}
+
+/// Follows transactions that run one at a time.
+pub(super) struct CommitTimer {
+    pending: usize,
+    /// When the current transaction began, or else when the last one ended.
+    since: Instant,
+    latest: Duration,
+    slow_total: Duration,
+}
+
+impl CommitTimer {
+    pub(super) fn new() -> Self {
+        CommitTimer {
+            pending: 0,
+            since: Instant::now(),
+            latest: Duration::ZERO,
+            slow_total: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn submit(&mut self) {
+        if self.pending == 0 {
+            self.since = Instant::now();
+        }
+        self.pending += 1;
+    }
+
+    /// A transaction that has only read says nothing about syncs.
+    pub(super) fn finish(&mut self, has_written: bool) {
+        if has_written {
+            self.latest = self.since.elapsed();
+            self.slow_total = if self.latest >= SLOW_COMMIT {
+                self.slow_total + self.latest
+            } else {
+                Duration::ZERO
+            };
+        }
+        self.pending -= 1;
+        self.since = Instant::now();
+    }
+
+    pub(super) fn speed(&self) -> DiskSpeed {
+        let current = Some(self.since.elapsed())
+            .filter(|elapsed| self.pending > 0 && *elapsed >= SLOW_COMMIT)
+            .unwrap_or_default();
+        DiskSpeed {
+            commit: self.latest.max(current),
+            is_slow: self.slow_total + current >= SLOW_TOTAL,
+        }
+    }
+
+    pub(super) fn needs_retest(&self) -> bool {
+        self.pending == 0 && self.speed().is_slow && self.since.elapsed() >= RETEST_INTERVAL
+    }
+}
