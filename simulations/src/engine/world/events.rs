@@ -87,17 +87,20 @@ impl World {
             process.clock.local(self.now),
             process.store.peers.as_deref(),
         );
-        for command in [
+        let origins = process.store.origins(cutoff);
+        let mut commands = vec![
             Command::AttachEventStore { gaps: &gaps },
-            Command::OfferEventsOf(&process.store.origins(cutoff)),
-        ]
-        .into_iter()
-        // No event precedes the start of the world.
-        .chain((unix_ms > 0).then_some(Command::SetFirstStart {
-            unix_ms,
-            age,
-            peers,
-        })) {
+            Command::OfferEventsOf(&origins),
+        ];
+        // No event precedes the start of the world, and large clusters are spared the state.
+        if now_ms > 0 {
+            commands.push(Command::SetFirstStart {
+                unix_ms,
+                age,
+                peers,
+            });
+        }
+        for command in commands {
             process
                 .node
                 .handle_command(local, command, &mut self.effects);
