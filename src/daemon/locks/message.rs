@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::error::LockError;
 use super::format::{EntryData, LogIdData, MembershipData, SnapshotHeader, VoteData};
 use super::group::{GroupId, GroupSpec, VoterId};
-use super::store::speed::DiskSpeed;
 use super::table::{Command, Lock, Outcome};
 use super::timing::Timing;
 
@@ -136,6 +135,14 @@ pub(super) enum RaftResponse {
     ChunkReceived(VoteData),
     /// The recipient lacks the earlier chunks, so the transfer must start again.
     ChunkUnexpected,
+}
+
+/// The speed of a voter's commits.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct DiskSpeed {
+    /// The duration of the latest commit, or of the current one if that is already longer.
+    pub(crate) commit: Duration,
+    pub(crate) is_slow: bool,
 }
 
 /// One voter's view of its group. No quorum has confirmed it.

@@ -13,10 +13,11 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::checksums::{self, STATE_ROWS};
-use super::speed::{CommitTimer, DiskSpeed};
+use super::speed::CommitTimer;
 use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
+use crate::daemon::locks::message::DiskSpeed;
 use crate::daemon::mutex::locked;
 
 const FILE_NAME: &str = "locks.db";

@@ -2,21 +2,15 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+
+use crate::daemon::locks::message::DiskSpeed;
 
 const SLOW_COMMIT: Duration = Duration::from_millis(500);
 /// A disk is slow once consecutive slow commits have taken this long in total.
 const SLOW_TOTAL: Duration = Duration::from_millis(1500);
 /// How long a slow disk may be idle before it is measured again.
 const RETEST_INTERVAL: Duration = Duration::from_secs(3);
-
-#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct DiskSpeed {
-    /// The duration of the latest commit, or of the current one if that is already longer.
-    pub(crate) commit: Duration,
-    pub(crate) is_slow: bool,
-}
 
 /// Follows transactions that run one at a time.
 pub(super) struct CommitTimer {

@@ -10,8 +10,7 @@ use tokio::time::Instant;
 
 use crate::daemon::locks::format::MembershipData;
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::message::{Latency, Status};
-use crate::daemon::locks::store::speed::DiskSpeed;
+use crate::daemon::locks::message::{DiskSpeed, Latency, Status};
 use crate::daemon::locks::timing::Timing;
 
 /// A voter that nobody has probed for this long is unreachable. Release 0.2.0 probes the leader
