@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn unacknowledged_events_are_evicted_last_and_cause_backpressure() {
-        let (mut cache, now) = (EventCache::new(Duration::MAX), Instant::ORIGIN);
+        let (mut cache, now) = (EventCache::new(Duration::from_secs(10)), Instant::ORIGIN);
         for number in 1..=UNACKED_MAX as u64 {
             assert!(!cache.is_full(), "{number}");
             cache.insert_local(&event("n1", number, 0), now);

@@ -206,7 +206,7 @@ mod tests {
             round.into_iter().map(|(_, asked)| asked).collect()
         };
         let first = inquiries(&mut diagnosis);
-        assert_eq!(first.len(), 5);
+        assert_eq!(first.len(), 6);
         let findings = diagnosis.of(who(1)).expect("asked");
         findings.datagram = Some(ROUND);
         findings.back = true;
@@ -232,6 +232,7 @@ mod tests {
             datagram: Some(ROUND),
             largest_answered: true,
             stream: Some(ROUND),
+            full_stream: true,
             back: true,
             streams_unknown: true,
             ..Findings::default()

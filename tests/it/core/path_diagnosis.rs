@@ -157,7 +157,7 @@ fn every_transport_is_probed_and_success_is_reported_immediately() {
     let requests = datagrams
         .iter()
         .filter(|it| matches!(it.0, Message::PingReq(_)));
-    assert_eq!((requests.count(), streams.len()), (2, 1));
+    assert_eq!((requests.count(), streams.len()), (2, 2));
 
     let first = answer_all(&mut node, soon, "n2", &asked, address(2));
     assert_eq!(report(&first), None, "n3 has not answered");

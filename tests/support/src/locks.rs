@@ -82,10 +82,12 @@ impl Wrapper {
 
     /// Like [`Wrapper::start`], through a `launcher` that executes its arguments.
     pub fn start_by(launcher: &[&str], http: &str, arguments: &[&str], script: &str) -> Self {
-        let program = [launcher, &[binary::path()]].concat();
-        let mut command = binary::isolated(program[0]);
-        command.args(&program[1..]);
-        command.args(["lock", "--http", http]).args(arguments);
+        // A test run in the background of a script inherits these signals as ignored.
+        let mut command = binary::isolated("env");
+        command.arg("--default-signal=INT,QUIT").args(launcher);
+        command
+            .args([binary::path(), "lock", "--http", http])
+            .args(arguments);
         if !arguments.contains(&"--wait") {
             command.args(["--wait", "2m"]);
         }
