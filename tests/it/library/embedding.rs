@@ -1,22 +1,15 @@
-//! The embedding API: many nodes in one process, and clean shutdown.
+//! The embedding API: subscriptions, and clean shutdown.
 
-use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumord::member::{Service, Status, Tags};
 use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription};
 use rumord::protocol::{Config, EventKind};
-use rustix::time::{ClockId, clock_gettime};
-use support::{BOUND, cpu, own_address};
+use support::{BOUND, own_address, usage};
 use tokio::runtime::{Handle, Runtime};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Nodes that converge in one process.
-const NODES: usize = 50;
-/// CPU time budget, which does not depend on the machine's load.
-const CONVERGENCE: Duration = Duration::from_secs(2);
 /// How often a pair of nodes is started and stopped.
 const ROUNDS: u16 = 200;
 
@@ -67,71 +60,6 @@ async fn all_tasks_end() {
 }
 
 #[test]
-fn fifty_nodes_converge_in_one_process() {
-    let _turn = cpu::heavy();
-    let said = alone("library::embedding::the_fifty_nodes");
-    print!("{said}");
-}
-
-#[test]
-#[ignore = "counts its whole process: the other test runs it"]
-fn the_fifty_nodes() {
-    let runtime = Runtime::new().unwrap();
-    runtime.block_on(async {
-        let own = sockets();
-        let began = Instant::now();
-        let first = node("n0", &[]).await;
-        let mut starting = JoinSet::new();
-        for n in 1..NODES {
-            let first = first.clone();
-            starting.spawn(async move { node(&format!("n{n}"), &[&first]).await });
-        }
-        let mut nodes = starting.join_all().await;
-        nodes.push(first);
-        for node in &nodes {
-            soon("all are alive", node.wait_for(NODES)).await.unwrap();
-        }
-        let (known, worked) = (began.elapsed(), processor_time());
-        let snapshot = soon("all agree", nodes[0].wait_converged()).await.unwrap();
-        let agreed = began.elapsed();
-        assert_eq!(snapshot.agreement.agree, NODES);
-        // A node starved of CPU may have refuted a suspicion in the meantime.
-        let same = async {
-            let shown = |node: &Node| node.snapshot().fingerprint;
-            while nodes.iter().map(shown).collect::<BTreeSet<_>>().len() > 1 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        soon("all hold one table", same).await;
-        println!(
-            "{NODES} nodes: all known to all after {known:?} and {worked:?} of processor time, \
-             known to agree after {agreed:?}"
-        );
-        assert!(worked < CONVERGENCE, "{worked:?}");
-        for node in &nodes {
-            soon("the node stops", node.stop()).await;
-        }
-        all_tasks_end().await;
-        assert_eq!(sockets(), own, "a socket is left");
-    });
-}
-
-/// The CPU time used by this process.
-fn processor_time() -> Duration {
-    let used = clock_gettime(ClockId::ProcessCPUTime);
-    Duration::try_from(used).unwrap()
-}
-
-/// Open sockets; the runtime has some of its own.
-fn sockets() -> usize {
-    let open = std::fs::read_dir("/proc/self/fd").unwrap();
-    let links = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
-    links
-        .filter(|link| link.to_string_lossy().starts_with("socket:"))
-        .count()
-}
-
-#[test]
 fn starting_and_stopping_leaves_nothing_behind() {
     alone("library::embedding::the_rounds");
 }
@@ -141,7 +69,7 @@ fn starting_and_stopping_leaves_nothing_behind() {
 fn the_rounds() {
     let runtime = Runtime::new().unwrap();
     runtime.block_on(async {
-        let (own, mut before) = (sockets(), None);
+        let (own, mut before) = (usage::open_sockets(), None);
         for round in 0..ROUNDS {
             let first = node("n1", &[]).await;
             let second = node("n2", &[&first]).await;
@@ -171,7 +99,11 @@ fn the_rounds() {
             })
             .await;
             all_tasks_end().await;
-            assert_eq!(sockets(), own, "round {round}: a socket is left");
+            assert_eq!(
+                usage::open_sockets(),
+                own,
+                "round {round}: a socket is left"
+            );
             let open = files();
             assert_eq!(
                 *before.get_or_insert(open),

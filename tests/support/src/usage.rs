@@ -48,6 +48,15 @@ fn memory_mib(agent: &Child, label: &str) -> f64 {
     field(&format!("/proc/{}/status", agent.id()), label, 0) / 1024.0
 }
 
+/// The sockets that this process has open.
+pub fn open_sockets() -> usize {
+    let open = fs::read_dir("/proc/self/fd").expect("list the open files");
+    let links = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    links
+        .filter(|link| link.to_string_lossy().starts_with("socket:"))
+        .count()
+}
+
 /// The UDP and TCP packets sent in this network namespace so far.
 pub fn loopback_packets() -> f64 {
     field("/proc/self/net/dev", "lo:", 1)
