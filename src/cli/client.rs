@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -14,6 +14,7 @@ use ureq::{Agent, Body, RequestBuilder};
 use zeroize::Zeroizing;
 
 use super::auth::{Auth, HEADING};
+use super::output::print_stderr;
 use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
 use crate::daemon::credentials::redact::redact;
@@ -25,9 +26,9 @@ const HTTP: &str = "http://";
 const HTTPS: &str = "https://";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for plain reads, which the agent answers immediately.
+/// Timeout for plain reads. A busy agent queues them for a few seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum retries of a read that a busy agent has refused, and the pause before each.
+/// Retries of a read that a busy agent has refused, and the pause before each.
 const BUSY_RETRIES: usize = 3;
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// Added to the wait time of a blocking query to get its timeout.
@@ -51,6 +52,36 @@ pub(super) struct Client {
     base: String,
     agent: Agent,
     token: Option<Arc<Secret>>,
+    patience: Patience,
+}
+
+/// How long reads are repeated, beyond [`BUSY_RETRIES`], while the agent is busy.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Patience {
+    /// No longer, for commands that print one answer.
+    None,
+    /// Until the command's own deadline.
+    Until(Instant),
+    /// Until the agent answers, for commands that run until they are interrupted.
+    Unlimited,
+}
+
+impl Patience {
+    /// The patience of a command that has a `--watch` flag.
+    pub(super) fn of_watch(watch: bool) -> Self {
+        match watch {
+            true => Patience::Unlimited,
+            false => Patience::None,
+        }
+    }
+
+    fn lasts(self) -> bool {
+        match self {
+            Patience::None => false,
+            Patience::Until(deadline) => Instant::now() < deadline,
+            Patience::Unlimited => true,
+        }
+    }
 }
 
 /// An HTTP response.
@@ -156,7 +187,13 @@ impl Client {
             base,
             agent: config.into(),
             token: None,
+            patience: Patience::None,
         }
+    }
+
+    /// Sets how long reads outlast a busy agent.
+    pub(super) fn with_patience(self, patience: Patience) -> Self {
+        Client { patience, ..self }
     }
 
     /// The URL of `path` at this agent.
@@ -212,7 +249,13 @@ impl Client {
         query: &[(&str, String)],
         wait: Duration,
     ) -> Result<T, Failure> {
-        self.get_within(path, query, wait + BLOCKING_MARGIN)
+        let margin = match self.patience {
+            // A busy agent can queue a read at several budgets in turn.
+            Patience::Unlimited => RESPONSE_TIMEOUT,
+            Patience::None if wait.is_zero() => READ_TIMEOUT,
+            Patience::None | Patience::Until(_) => BLOCKING_MARGIN,
+        };
+        self.get_within(path, query, wait + margin)
     }
 
     fn get_within<T: DeserializeOwned>(
@@ -233,9 +276,12 @@ impl Client {
             response.status() == 503 && response.headers().contains_key("Retry-After")
         };
         let mut response = call();
-        for _ in 0..BUSY_RETRIES {
+        for retry in (0..).take_while(|&retry| retry < BUSY_RETRIES || self.patience.lasts()) {
             if !response.as_ref().is_ok_and(is_busy) {
                 break;
+            }
+            if retry == BUSY_RETRIES {
+                print_stderr(&format!("{}; retrying", self.read(response)?.problem()));
             }
             std::thread::sleep(BUSY_PAUSE);
             response = call();
@@ -406,6 +452,9 @@ impl Client {
             ureq::Error::Protocol(_) if base.starts_with(HTTP) => {
                 "if it uses TLS, pass --http https://HOST:PORT"
             }
+            ureq::Error::Timeout(ureq::Timeout::RecvResponse) => {
+                "it accepted the connection, so it may be overloaded or paused"
+            }
             _ => hint
                 .as_deref()
                 .unwrap_or("start one with `rumord agent`, or check --http"),
@@ -492,20 +541,30 @@ mod tests {
 
     /// Serves `body` to one request, and returns the server's URL.
     fn serve_once(body: &'static str) -> String {
+        serve(0, Duration::ZERO, body)
+    }
+
+    /// Answers `refusals` requests as a busy agent does, and the next one with `body`, each after
+    /// `delay`.
+    fn serve(refusals: usize, delay: Duration, body: &'static str) -> String {
         use std::io::Write;
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
+        let busy = std::iter::repeat_n("503 Busy\r\nRetry-After: 1", refusals);
         std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("a client");
-            BufReader::new(&stream)
-                .lines()
-                .map_while(Result::ok)
-                .find(String::is_empty);
-            write!(
-                stream,
-                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            )
+            busy.chain(["200 OK"]).try_for_each(|head| {
+                let (mut stream, _) = listener.accept().expect("a client");
+                BufReader::new(&stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .find(String::is_empty);
+                std::thread::sleep(delay);
+                let length = body.len();
+                write!(
+                    stream,
+                    "HTTP/1.1 {head}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+                )
+            })
         });
         url
     }
@@ -525,6 +584,32 @@ mod tests {
             });
             assert_eq!(selected == fallback, falls_back);
         }
+    }
+
+    #[test]
+    fn only_a_patient_client_outlasts_a_busy_agent() {
+        let read = |patience| {
+            let client = Client::new(serve(BUSY_RETRIES + 1, Duration::ZERO, "7"));
+            client.with_patience(patience).get::<u8>("/").ok()
+        };
+        let later = Instant::now() + Duration::from_secs(600);
+        std::thread::scope(|scope| {
+            for (patience, expected) in [
+                (Patience::None, None),
+                (Patience::Until(Instant::now()), None),
+                (Patience::Until(later), Some(7)),
+                (Patience::Unlimited, Some(7)),
+            ] {
+                scope.spawn(move || assert_eq!(read(patience), expected, "{patience:?}"));
+            }
+        });
+    }
+
+    #[test]
+    fn a_streaming_command_waits_for_a_read_that_the_agent_has_queued() {
+        let url = serve(0, BLOCKING_MARGIN + Duration::from_secs(1), "7");
+        let client = Client::new(url).with_patience(Patience::Unlimited);
+        assert_eq!(client.get_blocking("/", &[], Duration::ZERO), Ok(7));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use self::patterns::Patterns;
 use super::api::{self, blocking};
-use super::client::{Client, Target};
+use super::client::{Client, Patience, Target};
 use super::output::{ListFormat, refresh};
 use super::reconnect::Reconnect;
 use super::rtt::Locations;
@@ -70,7 +70,10 @@ enum Status {
 
 /// Prints the table, once or whenever it changes.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.client()?;
+    let client = arguments
+        .target
+        .client()?
+        .with_patience(Patience::of_watch(arguments.watch));
     let filter = arguments.filter()?;
     let patterns = Patterns::new(arguments.name.as_deref(), &arguments.tag)?;
     let read = |after| arguments.locate(&client, patterns.apply(read(&client, &filter, after)?));

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::api::read;
-use super::client::Target;
+use super::client::{Patience, Target};
 use super::names::{FullNames, natural_order};
 use super::output::{ListFormat, escape, refresh, show};
 use super::reconnect::Reconnect;
@@ -36,7 +36,10 @@ pub(super) struct Arguments {
 
 /// Prints the unreachable pairs, once or on every change. Finding some is not an error.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.client()?;
+    let client = arguments
+        .target
+        .client()?
+        .with_patience(Patience::of_watch(arguments.watch));
     let fetch = || client.get::<Value>("/v1/reachability");
     let mut names = FullNames::default();
     let mut parse = |body: &Value| -> Result<Reachability, Failure> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::client::{Client, Target};
+use super::client::{Client, Patience, Target};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
@@ -64,8 +64,11 @@ struct State {
 
 /// Waits for the conditions, even if the agent has not started yet.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.client()?;
     let deadline = Instant::now() + arguments.timeout.min(TIMEOUT_MAX);
+    let client = arguments
+        .target
+        .client()?
+        .with_patience(Patience::Until(deadline));
     let mut state = State::default();
     let progress = Progress::start("contacting the agent");
     let read_wait = if progress.is_shown() {

@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
 
-use super::client::{Client, Target};
+use super::client::{Client, Patience, Target};
 use super::names::FullNames;
 use super::output::{Format, escape};
 use super::reconnect::Reconnect;
@@ -71,7 +71,10 @@ pub(super) type Page = Events<Value>;
 
 /// Prints events until interrupted, reconnecting if the agent restarts.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.client()?;
+    let client = arguments
+        .target
+        .client()?
+        .with_patience(Patience::Unlimited);
     let mut after = match arguments.after {
         Some(after) => after,
         None => read(&client, &[], 0, 0, Duration::ZERO)?.head,

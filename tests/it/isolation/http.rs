@@ -196,7 +196,7 @@ pub(super) fn replay_large_events(agent: &Agent) {
     let mut command = binary::command();
     command.args(["watch", "--after", "0", "--name", "large", "--http"]);
     command.arg(format!("http://{}", agent.http));
-    let mut watch = Process::spawn(command.stdout(Stdio::piped()));
+    let mut watch = Process::spawn_logged("watch", command.stdout(Stdio::piped()));
     let lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     let (sender, receiver) = std::sync::mpsc::channel();
     thread::spawn(move || {
