@@ -95,7 +95,7 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
         Opcode::SetFirstStart => execute(Command::SetFirstStart {
             unix_ms: 1000 * u64::from(number),
             age: Duration::from_secs(payload.len() as u64),
-            peers: (number % 2 == 1).then_some(&[name(1)][..]),
+            peers: &[name(1)][..usize::from(number % 2)],
         }),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),

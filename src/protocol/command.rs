@@ -96,8 +96,8 @@ pub enum Command<'a> {
         unix_ms: u64,
         /// The time that has passed since.
         age: Duration,
-        /// The members that the last run knew, or `None` if no run has known another member.
-        peers: Option<&'a [NodeName]>,
+        /// The members that the last run knew.
+        peers: &'a [NodeName],
     },
     /// Answers a [`Notification::ReadEvents`].
     EventsRead {

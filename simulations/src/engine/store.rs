@@ -39,8 +39,8 @@ pub struct EventStore {
     attached: bool,
     /// The time at which the first of its processes started, in milliseconds.
     pub(crate) first_start_ms: Option<u64>,
-    /// The members that the last process knew, unless none has known another member.
-    pub(crate) peers: Option<Vec<NodeName>>,
+    /// The members that the last process knew.
+    pub(crate) peers: Vec<NodeName>,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
 }

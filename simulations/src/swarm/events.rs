@@ -146,8 +146,8 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
     Ok(())
 }
 
-/// Checks that no new member gets an event from before its first start on meeting the origin, except
-/// from a broadcast that was still going on or that one of the `faults` held up.
+/// Checks that no member gets an event from before its first start on meeting the origin, except from
+/// a broadcast that was still going on or that one of the `faults` held up.
 ///
 /// # Errors
 /// Names such an event.
@@ -176,7 +176,7 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
                 _ => end,
             })
     };
-    for process in world.processes().filter(|it| it.store.peers.is_none()) {
+    for process in world.processes() {
         let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
         let mut met = BTreeMap::new();
         for (at, event) in &process.events {
@@ -184,6 +184,7 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
                 Event::Member(change) => _ = met.entry(&change.member).or_insert(*at),
                 Event::User(event)
                     if broadcast_end(Duration::from_millis(event.unix_ms)) < first_start
+                        && !process.store.peers.contains(&event.origin)
                         && met
                             .get(&event.origin)
                             .is_none_or(|&met| at.since(met) < INTRODUCTION) =>

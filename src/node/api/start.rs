@@ -262,7 +262,7 @@ fn set_first_start(core: &mut protocol::Node, now: Instant, restored: &Restored,
         Some(Command::SetFirstStart {
             unix_ms: since_epoch.as_millis().try_into().ok()?,
             age: wall.duration_since(time).ok()?,
-            peers: (!is_new).then_some(&peers[..]),
+            peers: &peers,
         })
     });
     if let Some(command) = command {

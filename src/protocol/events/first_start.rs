@@ -5,7 +5,7 @@
 //! that is not broadcast live is therefore skipped if its timestamp precedes the first start.
 //!
 //! Clocks can be wrong, so they decide nothing once the node knows the origin: it has delivered one
-//! of its events, has seen it alive for a while, or lists it after a restart.
+//! of its events, has seen it alive for a while, or remembers it from an earlier run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,8 +32,6 @@ pub struct FirstStart {
     noted: Instant,
     /// The most by which a member's clock was seen to be behind the local one.
     lag: Duration,
-    /// Whether no earlier run knew another member.
-    is_new: bool,
     known: BTreeSet<NameHash>,
     /// The members that were active, but not yet known, at `reviewed`.
     introduced: Vec<NameHash>,
@@ -55,21 +53,20 @@ impl FirstStart {
 }
 
 impl UserEvents {
-    /// Sets the first start, which was `age` ago. `peers` are those of an earlier run that had any.
+    /// Sets the first start, which was `age` ago. `peers` are the members that the last run knew.
     pub fn set_first_start(
         &mut self,
         cx: &Context,
         unix_ms: u64,
         age: Duration,
-        peers: Option<&[NodeName]>,
+        peers: &[NodeName],
     ) {
         self.first_start = Some(FirstStart {
             unix_ms,
             age,
             noted: cx.now,
             lag: Duration::ZERO,
-            is_new: peers.is_none(),
-            known: peers.into_iter().flatten().map(NodeName::hash).collect(),
+            known: peers.iter().map(NodeName::hash).collect(),
             introduced: Vec::new(),
             reviewed: cx.now,
         });
@@ -102,19 +99,16 @@ impl UserEvents {
     }
 
     /// The first start, if the events of `origin` may precede it.
-    fn first_start_for(&self, cx: &Context, origin: NameHash) -> Option<&FirstStart> {
-        self.first_start.as_ref().filter(|start| {
-            (start.is_new || cx.table.get(origin).is_none())
-                && !start.known.contains(&origin)
-                && !self.cache.has_origin(origin)
-        })
+    fn first_start_for(&self, origin: NameHash) -> Option<&FirstStart> {
+        let start = self.first_start.as_ref();
+        start.filter(|start| !start.known.contains(&origin) && !self.cache.has_origin(origin))
     }
 
     /// Skips `event` and all earlier ones of its origin if it precedes the first start. Returns
     /// whether it did.
     pub(super) fn skip_if_before_start(&mut self, cx: &mut Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
-        let start = self.first_start_for(cx, reference.origin);
+        let start = self.first_start_for(reference.origin);
         if !start.is_some_and(|it| it.follows(cx, event.unix_ms)) || self.sequencer.has(&reference)
         {
             return false;
@@ -139,8 +133,7 @@ impl UserEvents {
         let is_young = |start: &FirstStart| start.age(cx.now) < retention;
         let expiry = series.generation.0.saturating_add(retention.as_secs());
         let has_expired = !self.has_start && Some(expiry) < cx.wall.seconds(cx.now);
-        self.first_start_for(cx, series.origin)
-            .is_some_and(is_young)
+        self.first_start_for(series.origin).is_some_and(is_young)
             && self.sequencer.head(series) == 0
             && !self.gaps.has_local(series.origin)
             && (has_expired || self.sequencer.started_after(series).next().is_some())
@@ -161,7 +154,7 @@ mod tests {
 
     fn newcomer() -> (UserEvents, Context) {
         let (mut state, cx) = receiver(WireRange::CURRENT);
-        state.set_first_start(&cx, START_MS, Duration::ZERO, None);
+        state.set_first_start(&cx, START_MS, Duration::ZERO, &[]);
         (state, cx)
     }
 
@@ -209,13 +202,14 @@ mod tests {
 
         let origin = [event(9, 1).origin.clone()];
         for (is_listed, peers, expected) in [
-            (true, &[][..], true),
+            (true, &origin[..], true),
+            (true, &[], false),
             (false, &origin, true),
             (false, &[], false),
         ] {
             let (mut state, listing) = newcomer();
             let cx = if is_listed { listing } else { context(0, 1) };
-            state.set_first_start(&cx, START_MS, Duration::ZERO, Some(peers));
+            state.set_first_start(&cx, START_MS, Duration::ZERO, peers);
             assert_eq!(is_delivered((state, cx), 120, Freshness::Unknown), expected);
         }
     }

@@ -64,11 +64,7 @@ impl World {
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
         let mut own = store::EventStore::of(id, Some(&left.store));
         let others = left.node.records().map(|record| &record.name);
-        let peers: Vec<_> = others.filter(|&it| *it != left.name).cloned().collect();
-        let has_others_events = marks.iter().any(|it| it.upto.origin != left.name.hash());
-        if own.peers.is_some() || !peers.is_empty() || has_others_events {
-            own.peers = Some(peers);
-        }
+        own.peers = others.filter(|&it| *it != left.name).cloned().collect();
         self.processes[id.0].store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
@@ -83,10 +79,7 @@ impl World {
         let process = &mut self.processes[id.0];
         let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
         let age = Duration::from_millis(now_ms - unix_ms);
-        let (local, peers) = (
-            process.clock.local(self.now),
-            process.store.peers.as_deref(),
-        );
+        let (local, peers) = (process.clock.local(self.now), &process.store.peers);
         let origins = process.store.origins(cutoff);
         let mut commands = vec![
             Command::AttachEventStore { gaps: &gaps },
