@@ -74,32 +74,23 @@ fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
 
 #[test]
 fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
-    let (seed, origin) = (Agent::start("n1", &[]), Agent::start("n2", &[]));
-    publish(&origin, "old");
-    let member = Agent::start("n3", &["--join", &seed.gossip]);
-    all_alive([&seed, &member]);
-    assert!(seed.command(&["join", &origin.gossip]).status.success());
-    all_alive([&seed, &origin, &member]);
-    publish(&origin, "new");
-    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
-    assert_eq!(wait_for_payloads(&member, 1), ["new"]);
-}
-
-#[test]
-fn a_restarted_member_skips_the_old_events_of_a_cluster_that_its_own_joins() {
-    let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
-    publish(&origin, "old");
-    let member = Member::new("n3", &dir, &["--join", &seed.gossip]);
-    let mut first_run = member.start();
-    all_alive([&seed, &first_run]);
-    terminate(&mut first_run);
-    let member = member.start();
-    all_alive([&seed, &member]);
-    assert!(seed.command(&["join", &origin.gossip]).status.success());
-    all_alive([&seed, &origin, &member]);
-    publish(&origin, "new");
-    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
-    assert_eq!(wait_for_payloads(&member, 1), ["new"]);
+    for restarts in [false, true] {
+        let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
+        publish(&origin, "old");
+        let stored = Member::new("n3", &dir, &["--join", &seed.gossip]);
+        let mut member = stored.start();
+        all_alive([&seed, &member]);
+        if restarts {
+            terminate(&mut member);
+            member = stored.start();
+            all_alive([&seed, &member]);
+        }
+        assert!(seed.command(&["join", &origin.gossip]).status.success());
+        all_alive([&seed, &origin, &member]);
+        publish(&origin, "new");
+        assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
+        assert_eq!(wait_for_payloads(&member, 1), ["new"]);
+    }
 }
 
 #[test]
