@@ -11,7 +11,7 @@ use crate::cli::Failure;
 use crate::cli::client::{Answer, Client, Target};
 use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
-use crate::daemon::locks::lease::{Lease, RETRY_PAUSE, now};
+use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
 
 /// The command was not started.
 pub(super) const EXIT_NOT_ACQUIRED: u8 = 75;
@@ -25,12 +25,6 @@ const RELEASE_ATTEMPTS: usize = 2;
 pub(super) struct Identity {
     pub(super) name: String,
     pub(super) id: String,
-}
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Grant {
-    pub(super) token: u64,
-    pub(super) lease: Lease,
 }
 
 pub(super) enum Renewal {
@@ -160,9 +154,5 @@ pub(super) fn parse_grant(answer: Answer, sent: Duration) -> Result<Grant, Strin
     let body = answer.done().map_err(|failure| failure.message)?.body;
     let lock: Lock = serde_json::from_value(body)
         .map_err(|error| format!("unexpected response ({error}); check --http"))?;
-    let ttl = Duration::from_millis(lock.ttl_ms);
-    Ok(Grant {
-        token: lock.token,
-        lease: Lease { sent, ttl },
-    })
+    Ok(lock.grant(sent))
 }

@@ -14,8 +14,8 @@ use rustix::net::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::holder::{Grant, Identity};
-use crate::daemon::locks::lease::Lease;
+use super::holder::Identity;
+use crate::daemon::locks::lease::{Grant, Lease};
 
 /// The running binary. This path also works after an upgrade has replaced the file.
 pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";

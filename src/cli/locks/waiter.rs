@@ -4,10 +4,10 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::holder::{Grant, Holder, Renewal, parse_grant};
+use super::holder::{Holder, Renewal, parse_grant};
 use super::signals::Latest;
 use crate::cli::output::print_stderr;
-use crate::daemon::locks::lease::{RETRY_PAUSE, WAIT_ROUND, now};
+use crate::daemon::locks::lease::{Grant, RETRY_PAUSE, WAIT_ROUND, now};
 
 /// The first request is short, so that the reason for a wait is printed at once.
 const FIRST_ROUND: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::low_level::emulate_default_handler;
 
 use super::descendants::Descendants;
-use super::holder::{EXIT_NOT_ACQUIRED, Grant, Holder, Identity, Renewal};
+use super::holder::{EXIT_NOT_ACQUIRED, Holder, Identity, Renewal};
 use super::link::{Instruction, Link, OWN_PROGRAM, Report};
 use super::signals::{self, Burst, Latest, TERMINATING};
 use super::waiter::{Refusal, Waiter};
@@ -22,7 +22,7 @@ use super::{guard, witness};
 use crate::cli::client::Target;
 use crate::cli::output::print_stderr;
 use crate::cli::{Failure, input};
-use crate::daemon::locks::lease::{self, now};
+use crate::daemon::locks::lease::{self, Grant, now};
 
 const EXIT_LOST: u8 = 69;
 const AFTER_HELP: &str = "\

@@ -6,28 +6,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::error::{ElectionError, Outage};
-use crate::daemon::locks::lease::{Lease, RETRY_PAUSE, WAIT_ROUND, now};
-use crate::daemon::locks::{Claim, Command, Gateway, Lock, LockError, Outcome};
+use crate::daemon::locks::lease::{Grant, RETRY_PAUSE, WAIT_ROUND, now};
+use crate::daemon::locks::{Claim, Command, Gateway, LockError, Outcome};
 
 pub(super) struct Candidate {
     gateway: Arc<Gateway>,
     claim: Claim,
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Grant {
-    pub(super) token: u64,
-    pub(super) lease: Lease,
-}
-
-impl Grant {
-    fn new(lock: &Lock, sent: Duration) -> Self {
-        let ttl = Duration::from_millis(lock.ttl_ms);
-        Grant {
-            token: lock.token,
-            lease: Lease { sent, ttl },
-        }
-    }
 }
 
 impl Candidate {
@@ -77,7 +61,7 @@ impl Candidate {
     async fn attempt(&self, wait: Duration) -> Result<Result<Grant, Outcome>, LockError> {
         let sent = now();
         let grant = match self.gateway.acquire(self.claim.clone(), wait).await? {
-            Outcome::Granted(lock) => Grant::new(&lock, sent),
+            Outcome::Granted(lock) => lock.grant(sent),
             refusal => return Ok(Err(refusal)),
         };
         if now() < grant.lease.renew_at() {
@@ -101,7 +85,7 @@ impl Candidate {
             },
         );
         Ok(match self.gateway.write(command).await? {
-            Outcome::Granted(lock) => Some(Grant::new(&lock, sent)),
+            Outcome::Granted(lock) => Some(lock.grant(sent)),
             _ => None,
         })
     }

@@ -6,9 +6,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::candidate::{Candidate, Grant};
+use super::candidate::Candidate;
 use super::error::{ElectionError, Outage};
-use crate::daemon::locks::lease::{Lease, RETRY_PAUSE, now};
+use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
 use crate::node::Node;
 
 /// Timers do not count the time in which the host is suspended, so the clock is also polled.

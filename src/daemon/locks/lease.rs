@@ -38,6 +38,13 @@ pub(crate) struct Lease {
     pub(crate) ttl: Duration,
 }
 
+/// What the holder of a lock needs to use and renew it.
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) token: u64,
+    pub(crate) lease: Lease,
+}
+
 impl Lease {
     pub(crate) fn renew_at(self) -> Duration {
         self.sent + self.ttl / 5

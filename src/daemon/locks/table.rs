@@ -1,8 +1,11 @@
 //! The replicated state: a pure function of the committed commands, without a clock.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use super::lease;
 
 /// Maximum locks held at once.
 pub(crate) const LOCKS_MAX: usize = 1024;
@@ -20,6 +23,17 @@ pub(crate) struct Lock {
     pub(crate) value: String,
     /// The agent through which the lock was acquired.
     pub(crate) member: String,
+}
+
+impl Lock {
+    /// The holder's view of this lock, granted or renewed by a request that was `sent` at that time.
+    pub(crate) fn grant(&self, sent: Duration) -> lease::Grant {
+        let ttl = Duration::from_millis(self.ttl_ms);
+        lease::Grant {
+            token: self.token,
+            lease: lease::Lease { sent, ttl },
+        }
+    }
 }
 
 /// A request for a lock.

@@ -28,7 +28,7 @@ pub struct Route {
     collects: bool,
 }
 
-/// What the way in which an event arrived says about its age.
+/// The age of an event, as far as its route shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Freshness {
     /// It is being broadcast, so it was published just now.

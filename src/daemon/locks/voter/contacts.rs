@@ -1,4 +1,4 @@
-//! What a voter has recently heard from the others, and what follows from that for elections.
+//! Tracks the other voters' answers, and decides from them whether to campaign or step down.
 //!
 //! These rules affect only availability. They can withhold a campaign or a message, which Raft
 //! tolerates at any time.
@@ -17,7 +17,7 @@ use crate::daemon::locks::timing::Timing;
 /// once per second.
 const PROBE_SILENCE: Duration = Duration::from_millis(2500);
 
-/// Why a voter leaves the office to the others.
+/// The reason why a voter should not lead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Impairment {
     #[error("another member runs with a copy of its locks.db")]
