@@ -21,6 +21,7 @@ pub(crate) mod serf;
 mod services;
 mod sources;
 mod suggest;
+mod syntax;
 mod targets;
 mod validate;
 mod values;

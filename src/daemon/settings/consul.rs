@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::error::{Place, SettingsError};
 use super::sources::RawSettings;
+use super::syntax;
 use crate::daemon::consul_format::{self, Fields, Source};
 
 /// Whether the file is one of Consul's.
@@ -19,8 +20,13 @@ fn is_json(text: &str) -> bool {
 }
 
 pub(super) fn has_hcl_name(path: &Path) -> bool {
-    path.extension()
-        .is_some_and(|extension| extension.eq_ignore_ascii_case("hcl"))
+    syntax::has_extension(path, "hcl")
+}
+
+pub(super) fn parse_json(path: &Path, text: &str) -> Result<Fields, SettingsError> {
+    Fields::parse(text.as_bytes()).map_err(|error| {
+        syntax::json_comment(path, text).unwrap_or_else(|| SettingsError::file(path.into(), &error))
+    })
 }
 
 /// Adds the definitions in `text`. Other settings are never dropped silently, because one such as
@@ -28,7 +34,7 @@ pub(super) fn has_hcl_name(path: &Path) -> bool {
 /// a `consul.hcl` beside the definitions.
 pub(super) fn read(path: &Path, text: &str, raw: &mut RawSettings) -> Result<(), SettingsError> {
     let mut file = if is_json(text) {
-        Fields::parse(text.as_bytes()).map_err(|error| SettingsError::file(path.into(), &error))?
+        parse_json(path, text)?
     } else {
         Fields::parse_hcl(text).map_err(|error| {
             SettingsError::at(&Place::Line(path.into(), error.line), error.problem)

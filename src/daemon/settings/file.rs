@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, consul, services, suggest, targets, validate};
+use super::{Phase, Profile, consul, services, suggest, syntax, targets, validate};
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -245,8 +245,13 @@ impl File<'_> {
         Ok(())
     }
 
-    /// Names look-alike characters, which text pasted from a web page or document often has.
+    /// Recognises other formats, and the look-alike characters that pasted text often has.
     fn syntax_error(&self, error: &toml::de::Error) -> SettingsError {
+        if syntax::resembles_json(self.path, self.text)
+            && let Err(error) = consul::parse_json(self.path, self.text)
+        {
+            return error;
+        }
         let span = error.span().unwrap_or_default();
         let line = self
             .text
@@ -261,7 +266,8 @@ impl File<'_> {
                     Some("; replace the curly quotes with straight ones")
                 }
                 _ => None,
-            });
+            })
+            .or_else(|| syntax::other_format(self.path, self.text));
         let problem = format!(
             "invalid TOML: {}{}",
             error.message(),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::error::SettingsError;
 use super::keys::{self, Kind};
-use super::{Phase, check_text, file};
+use super::{Phase, check_text, file, syntax};
 use crate::node::DEFAULT_GOSSIP_PORT;
 
 const SERF_PORT: &str = ":7946";
@@ -186,7 +186,8 @@ fn parse(path: &Path) -> Result<Map<String, Value>, SettingsError> {
     let text = file::decode(path, &bytes)?.trim_start_matches('\u{feff}');
     serde_json::from_str(text).map_err(|error| {
         let problem = format!("invalid JSON ({error}); expected a Serf configuration object");
-        SettingsError::file(path.into(), &problem)
+        syntax::json_comment(path, text)
+            .unwrap_or_else(|| SettingsError::file(path.into(), &problem))
     })
 }
 
@@ -216,8 +217,11 @@ fn merge(options: &mut BTreeMap<String, Value>, file: Map<String, Value>) {
 fn reason_to_skip(option: &str) -> &'static str {
     match option {
         "rpc_addr" => "clients use the HTTP API; set http to move it from 127.0.0.1:7481",
-        "tags_file" => "copy its tags to the setting tags; changes at run time are not saved",
-        "discover" => "there is no mDNS discovery; join through host names or SRV records",
+        "tags_file" => {
+            "copy its tags to the setting tags; with a data_dir, `rumord tags set --persist` saves \
+             later changes"
+        }
+        "discover" | "mdns" => "there is no mDNS discovery; join through host names or SRV records",
         "statsd_addr" | "statsite_addr" => "metrics are served at /metrics for Prometheus",
         "enable_syslog" | "syslog_facility" => "logs go to stderr",
         "leave_on_terminate" | "skip_leave_on_interrupt" => {
@@ -233,7 +237,10 @@ fn reason_to_skip(option: &str) -> &'static str {
         "query_size_limit" | "query_response_size_limit" | "user_event_size_limit" => {
             "the size limits are fixed, and above Serf's defaults"
         }
-        "protocol" | "enable_compression" | "disable_coordinates" | "disable_name_resolution" => {
+        "disable_coordinates" => "network coordinates are always computed",
+        "disable_name_resolution" => "name conflicts are always resolved",
+        "validate_node_names" => "names are always validated",
+        "protocol" | "enable_compression" | "msgpack_use_new_time_format" => {
             "it applies only to Serf's protocol"
         }
         _ => "the option is unknown, or its value has the wrong type",

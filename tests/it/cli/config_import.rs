@@ -71,6 +71,38 @@ fn invalid_json_is_an_error_with_its_position() {
 }
 
 #[test]
+fn a_tags_file_is_replaced_by_persistent_tags() {
+    let (_, notes) = import(&[r#"{"tags_file": "/var/lib/serf/tags"}"#]);
+    assert!(notes.contains("`rumord tags set --persist`"), "{notes}");
+}
+
+#[test]
+fn a_syntax_error_names_the_format_of_the_file() {
+    let dir = Dir::new();
+    let check = |name: &str, text: &str| {
+        dir.write(name, text);
+        binary::run(&["config", "check", &dir.path(name)], &[])
+    };
+    let comment = "invalid JSON: comments are not allowed";
+    for (name, text, place, problem) in [
+        ("a.json", "// web\n{}", "a.json:1", comment),
+        ("a.json", "\u{feff}\n/* web */ {}", "a.json:2", comment),
+        ("a.json", "{\n\"service\": {} # web\n}", "a.json:2", comment),
+        ("a.conf", "# web\n{}", "a.conf:1", comment),
+        ("a.json", "[{}]", "a.json", "expected a JSON object"),
+        ("a.conf", "service {\n}", "a.conf:1", "extension .hcl"),
+        ("a.yaml", "name: n1", "a.yaml:1", "YAML is not supported"),
+    ] {
+        let output = check(name, text);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(78), "{text}");
+        assert!(error.contains(place) && error.contains(problem), "{error}");
+    }
+    clean(&check("toml.json", "# A comment\nname = 'n1'"));
+    assert!(import(&["// n1\n{}"]).1.contains(comment));
+}
+
+#[test]
 fn invalid_handlers_are_rejected_with_a_remedy() {
     for (text, remedy) in [
         ("event_handlers = 'member-dead=./a'", "member-failed"),
