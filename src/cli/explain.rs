@@ -161,7 +161,14 @@ fn current_phi(explanation: &Explanation) -> String {
         let (verdict, heartbeats) = (parts.witnesses, parts.heartbeats);
         return format!("{phi:.1} = verdict {verdict:.1} + heartbeats {heartbeats:.1}");
     }
-    format!("{phi:.1} = {}", sum(parts))
+    // The reporter's evidence, on which the status rests, may be stronger.
+    let is_local = explanation.case.is_some() && explanation.told_by.is_some();
+    let scope = if is_local {
+        " (this node's evidence only)"
+    } else {
+        ""
+    };
+    format!("{phi:.1} = {}{scope}", sum(parts))
 }
 
 fn sum(parts: &Parts) -> String {

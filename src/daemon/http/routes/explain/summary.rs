@@ -160,10 +160,11 @@ fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
     )
 }
 
-/// Describes what this node's own probes add to a received status.
+/// Describes what this node's own probes add to a received status. Their phi is left out, because it
+/// may be below the threshold that the deciding node has reached.
 fn local_view(member: &MemberView, what: &Explanation) -> String {
     match (&what.case, member.status) {
-        (Some(case), _) => format!(" This node's probes are failing; {}.", confirmations(case)),
+        (Some(case), _) => format!(" This node's probes are failing; {}.", witnesses(case)),
         (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
         (None, Status::Dead) => local_evidence(what),
         (None, _) => String::new(),
@@ -182,10 +183,7 @@ fn local_evidence(what: &Explanation) -> String {
         1 => ", as did those of 1 peer".to_owned(),
         count => format!(", as did those of {count} peers"),
     };
-    format!(
-        " This node's probes also failed{others} (phi {:.1}; dead at {:.1}).",
-        last.phi, what.thresholds.phi_dead
-    )
+    format!(" This node's probes also failed{others}.")
 }
 
 fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
@@ -259,15 +257,21 @@ fn decided(
     text
 }
 
-fn confirmations(report: &CaseReport) -> String {
-    let witnesses = match report.witness_count {
+fn witnesses(report: &CaseReport) -> String {
+    match report.witness_count {
         0 => "no peer has confirmed the failure".to_owned(),
         1 => "1 peer confirmed the failure".to_owned(),
         count => format!("{count} peers confirmed the failure"),
-    };
+    }
+}
+
+fn confirmations(report: &CaseReport) -> String {
     format!(
-        "{witnesses} (phi {:.1}; suspect at {:.1}, dead at {:.1})",
-        report.phi, report.thresholds.phi_suspect, report.thresholds.phi_dead
+        "{} (phi {:.1}; suspect at {:.1}, dead at {:.1})",
+        witnesses(report),
+        report.phi,
+        report.thresholds.phi_suspect,
+        report.thresholds.phi_dead
     )
 }
 
@@ -305,30 +309,16 @@ mod tests {
     use super::*;
     use crate::protocol::{OwnReport, Thresholds};
 
-    #[test]
-    fn the_summary_mentions_indirect_only_reachability() {
+    fn explanation(probes: Vec<ProbeReport>) -> Explanation {
         let second = Duration::from_secs(1);
-        let probe = |way, observer: &str, ago: u32, outcome, round_trip| ProbeReport {
-            way,
-            observer: Some(observer.parse().expect("valid")),
-            asked_by: None,
-            ago: ago * second,
-            outcome,
-            round_trip,
-        };
-        let trip = |milliseconds| Some(Duration::from_millis(milliseconds));
-        let mut what = Explanation {
+        Explanation {
             name: "n2".parse().expect("valid"),
             rule: "answered".into(),
             rule_ago: Some(10 * second),
             told_by: None,
             case: None,
             verdict: None,
-            probes: vec![
-                probe(ProbeWay::Direct, "n1", 10, ProbeOutcome::Acked, trip(2)),
-                probe(ProbeWay::Relayed, "n3", 4, ProbeOutcome::Acked, trip(7)),
-                probe(ProbeWay::Direct, "n1", 3, ProbeOutcome::Missed, None),
-            ],
+            probes,
             phi: Vec::new(),
             accusers: Vec::new(),
             refutations: Vec::new(),
@@ -347,7 +337,26 @@ mod tests {
                 phi_dead: 9.0,
                 pause_tolerance: 5 * second,
             },
+        }
+    }
+
+    #[test]
+    fn the_summary_mentions_indirect_only_reachability() {
+        let second = Duration::from_secs(1);
+        let probe = |way, observer: &str, ago: u32, outcome, round_trip| ProbeReport {
+            way,
+            observer: Some(observer.parse().expect("valid")),
+            asked_by: None,
+            ago: ago * second,
+            outcome,
+            round_trip,
         };
+        let trip = |milliseconds| Some(Duration::from_millis(milliseconds));
+        let mut what = explanation(vec![
+            probe(ProbeWay::Direct, "n1", 10, ProbeOutcome::Acked, trip(2)),
+            probe(ProbeWay::Relayed, "n3", 4, ProbeOutcome::Acked, trip(7)),
+            probe(ProbeWay::Direct, "n1", 3, ProbeOutcome::Missed, None),
+        ]);
         let now = SystemTime::UNIX_EPOCH + 60 * second;
         let said = answered("n2", &what, now);
         let expected = "n2 is alive: it last answered this node at 1970-01-01T00:00:50.000Z \
@@ -357,5 +366,22 @@ mod tests {
         let nack = probe(ProbeWay::Relayed, "n4", 1, ProbeOutcome::Nacked, trip(9));
         what.probes.push(nack);
         assert!(!answered("n2", &what, now).contains("through n3"));
+    }
+
+    #[test]
+    fn a_received_death_does_not_quote_a_lower_local_phi() {
+        let mut what = explanation(Vec::new());
+        what.phi.push(PhiSample {
+            ago: Duration::from_secs(11),
+            phi: 7.8,
+            own_misses: 4.0,
+            witnessed: 3.8,
+            heartbeats: 0.0,
+            late_phi: 0.0,
+            witnesses: 1,
+            heartbeat_phi: 0.0,
+        });
+        let expected = " This node's probes also failed, as did those of 1 peer.";
+        assert_eq!(local_evidence(&what), expected);
     }
 }
