@@ -45,7 +45,9 @@ mod restart;
 mod ring;
 mod rtt;
 mod service;
+mod switching;
 mod table;
+mod tag_filter;
 mod tags;
 mod top;
 mod url;
@@ -218,8 +220,12 @@ pub fn run() -> ExitCode {
     let matches = ignore_keyword_case(Cli::command()).try_get_matches();
     let outcome = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
-        Err(error) if is_help(&error) => error.exit(),
-        Err(error) => Err(Failure::new(EXIT_USAGE, one_line(&error))),
+        // Advice takes precedence over help, because clap reads `-http-addr` as `-h`.
+        Err(error) => match switching::advice(&Cli::command(), &words()) {
+            Some(advice) => Err(Failure::new(EXIT_USAGE, advice)),
+            None if is_help(&error) => error.exit(),
+            None => Err(Failure::new(EXIT_USAGE, one_line(&error))),
+        },
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -230,6 +236,12 @@ pub fn run() -> ExitCode {
             ExitCode::from(failure.code)
         }
     }
+}
+
+/// The process arguments after the program's name.
+fn words() -> Vec<String> {
+    let words = std::env::args_os().skip(1);
+    words.map(|word| word.to_string_lossy().into()).collect()
 }
 
 /// Makes every argument with a fixed set of values case-insensitive.

@@ -47,6 +47,13 @@ impl Client {
         self.get_blocking("/v1/members", &blocking(after, wait), wait)
     }
 
+    /// Whether a member has the tag `key`. True if the table cannot be read, so that the key is
+    /// used as it was written.
+    pub(super) fn is_tag_key(&self, key: &str) -> bool {
+        let table = self.table(0, Duration::ZERO).ok();
+        table.is_none_or(|table| table.members.iter().any(|it| it.tags.contains_key(key)))
+    }
+
     /// Waits up to `wait` for the cluster to converge, and returns its state.
     ///
     /// # Errors

@@ -1,15 +1,20 @@
 //! `rumord info`: the agent's identity, health and counters.
 
-use clap::Args;
-use serde_json::Value;
+use std::time::Duration;
 
-use super::client::Target;
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use super::client::{Client, Target};
 use super::output::{Format, escape};
+use super::service::groups::Group;
+use super::service::list;
 use super::table::align;
 use super::{Failure, print};
+use crate::api::ServiceInstances;
 
 /// Fields printed first. The others follow in alphabetical order, with the counters last.
-const LEADING: [&str; 10] = [
+const LEADING: [&str; 11] = [
     "name",
     "full_name",
     "cluster",
@@ -20,6 +25,7 @@ const LEADING: [&str; 10] = [
     "maintenance",
     "tags",
     "services",
+    "service_health",
 ];
 
 /// Arguments of `rumord info`.
@@ -32,12 +38,57 @@ pub(super) struct Arguments {
     format: Format,
 }
 
-/// Prints the fields of `/v1/self`.
+/// Prints the fields of `/v1/self`, and the health of the node's services.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let body: Value = arguments.target.client()?.get("/v1/self")?;
+    let client = arguments.target.client()?;
+    let mut body: Value = client.get("/v1/self")?;
+    if let Some(groups) = own_services(&client, &body) {
+        add_services(&mut body, &groups, arguments.format);
+    }
     match arguments.format {
         Format::Json => print(&format!("{body:#}\n")),
         Format::Text => print(&text(&body)),
+    }
+}
+
+/// `None` if the agent cannot list instances, like those of version 0.1.0.
+fn own_services(client: &Client, body: &Value) -> Option<Vec<Group>> {
+    let query = [("name", body["name"].as_str()?.to_owned())];
+    let list = client.get_blocking::<ServiceInstances<'_>>(list::PATH, &query, Duration::ZERO);
+    Some(Group::all(list.ok()?.instances))
+}
+
+/// Adds `service_health`. The API's `services` omits critical instances, so the text, but not the
+/// JSON, also gains the services that are missing there.
+fn add_services(body: &mut Value, groups: &[Group], format: Format) {
+    let health = |group: &Group| match format {
+        Format::Json => json!(group),
+        Format::Text => {
+            let (status, healthy, total) = (group.status.as_str(), group.healthy, group.total);
+            let text = format!("{status}, {healthy} of {total} healthy");
+            match group.instances.first().filter(|it| !it.reason.is_empty()) {
+                Some(worst) => format!("{text} ({})", worst.reason).into(),
+                None => text.into(),
+            }
+        }
+    };
+    let health: Map<_, _> = groups
+        .iter()
+        .map(|it| (it.name.clone(), health(it)))
+        .collect();
+    body["service_health"] = health.into();
+    if let (Format::Text, Some(Value::Array(services))) = (format, body.get_mut("services")) {
+        let listed = |service: &Value| service["name"].as_str().map(str::to_ascii_lowercase);
+        let listed: Vec<_> = services.iter().filter_map(listed).collect();
+        let missing = groups
+            .iter()
+            .filter(|group| !listed.contains(&group.name.to_ascii_lowercase()));
+        services.extend(missing.filter_map(|group| {
+            let best = group.instances.last()?;
+            Some(json!({
+                "name": group.name, "port": best.port, "tags": *best.meta, "health": best.health,
+            }))
+        }));
     }
 }
 

@@ -38,17 +38,7 @@ pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
     Ok(tags)
 }
 
-/// Converts a `--tag` filter to `KEY[:VALUE]`, the query syntax that every agent version accepts.
-pub(super) fn tag_filter(text: &str) -> Result<String, Failure> {
-    if text.is_empty() || text.starts_with(['=', ':']) {
-        let message = format!("--tag: invalid filter {text:?}: expected KEY or KEY=VALUE");
-        return Err(Failure::new(EXIT_USAGE, message));
-    }
-    warn_of_tag_list(text);
-    Ok(text.replacen(['=', ':'], ":", 1))
-}
-
-fn warn_of_tag_list(text: &str) {
+pub(super) fn warn_of_tag_list(text: &str) {
     if let Some(warning) = tag_list_warning(text) {
         print_stderr(&format!("warning: {warning}"));
     }
@@ -70,11 +60,5 @@ mod tests {
         for invalid in ["=a", "a=1 a=2"] {
             assert_eq!(parse(invalid).expect_err(invalid).code, EXIT_USAGE);
         }
-    }
-
-    #[test]
-    fn only_the_first_separator_of_a_filter_counts() {
-        assert_eq!(tag_filter("url=a:b").as_deref(), Ok("url:a:b"));
-        assert_eq!(tag_filter("query:a=b").as_deref(), Ok("query:a=b"));
     }
 }

@@ -11,10 +11,11 @@ use serde_json::Value;
 use self::patterns::Patterns;
 use super::api::{self, blocking};
 use super::client::{Client, Patience, Target};
-use super::output::{ListFormat, refresh};
+use super::output::{ListFormat, escape, print_stderr, refresh};
 use super::reconnect::Reconnect;
 use super::rtt::Locations;
-use super::{Failure, colours, input, print, table};
+use super::tag_filter::{self, Equals, TagFilter};
+use super::{Failure, colours, print, table};
 
 /// Wait time of each blocking query with `--watch`.
 const WATCH_WAIT: Duration = Duration::from_secs(60);
@@ -40,11 +41,11 @@ pub(super) struct Arguments {
     /// Filter by a regular expression that matches the whole name, ignoring case
     #[arg(long, value_name = "REGEX")]
     name: Option<String>,
-    /// Filter by tag. A bare key matches any value, and KEY~REGEX matches the whole value against
-    /// a regular expression. May be repeated
+    /// Filter by tag: KEY for any value, KEY=VALUE or KEY:VALUE for an exact one, or KEY~REGEX for
+    /// a regular expression that matches the whole value. May be repeated
     #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
-    /// Filter by service
+    /// Show only members with an instance of this service that has no critical check
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     /// Sort by estimated round-trip time from a member, by default the agent, and show it as RTT
@@ -74,12 +75,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .client()?
         .with_patience(Patience::of_watch(arguments.watch));
-    let filter = arguments.filter()?;
-    let patterns = Patterns::new(arguments.name.as_deref(), &arguments.tag)?;
+    let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
+    let filter = arguments.filter(&tags);
+    let patterns = Patterns::new(arguments.name.as_deref(), &tags)?;
     let read = |after| arguments.locate(&client, patterns.apply(read(&client, &filter, after)?));
     if !arguments.watch {
         let body = read(0)?;
-        return print(&render(&body, arguments)?);
+        print(&render(&body, arguments)?)?;
+        arguments.explain_if_empty(&body, &tags);
+        return Ok(());
     }
     let (mut shown, mut reconnect) = (0, Reconnect::default());
     loop {
@@ -89,6 +93,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
         if index != shown {
             redraw(&body, arguments)?;
+            if shown == 0 {
+                arguments.explain_if_empty(&body, &tags);
+            }
         }
         // The index can decrease if the agent restarts without its data.
         shown = index;
@@ -114,22 +121,38 @@ impl Arguments {
         Ok(table)
     }
 
-    fn filter(&self) -> Result<Vec<(&'static str, String)>, Failure> {
+    /// Names a filter that may not mean what the user expects.
+    fn explain_if_empty(&self, table: &Value, tags: &[TagFilter<'_>]) {
+        if !table["members"].as_array().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let service = self.service.as_deref();
+        let service = service.filter(|_| self.format == ListFormat::Table);
+        let critical = service.map(escape).map(|name| {
+            format!("--service omits critical instances; `rumord service list {name}` shows all")
+        });
+        if let Some(hint) = tag_filter::hint(tags).or(critical) {
+            print_stderr(&format!("no member matches: {hint}"));
+        }
+    }
+
+    fn filter(&self, tags: &[TagFilter<'_>]) -> Vec<(&'static str, String)> {
         let mut filter = Vec::new();
         for status in self.status.iter().filter_map(ValueEnum::to_possible_value) {
             filter.push(("status", status.get_name().to_owned()));
         }
-        for tag in &self.tag {
+        for tag in tags {
             // For a pattern, the agent selects the members that have the key.
-            let tag = patterns::split(tag).map_or(tag.as_str(), |(key, _)| key);
-            filter.push(("tag", input::tag_filter(tag)?));
+            let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
+            let parameter = tag.parameter().or(key.map(String::from));
+            filter.extend(parameter.map(|parameter| ("tag", parameter)));
         }
         filter.extend(
             self.service
                 .iter()
                 .map(|service| ("service", service.clone())),
         );
-        Ok(filter)
+        filter
     }
 }
 
@@ -185,10 +208,8 @@ mod tests {
 
     fn filter(line: &[&str]) -> Result<Vec<(&'static str, String)>, Failure> {
         let words = std::iter::once("members").chain(line.iter().copied());
-        Line::try_parse_from(words)
-            .expect("parses")
-            .arguments
-            .filter()
+        let arguments = Line::try_parse_from(words).expect("parses").arguments;
+        Ok(arguments.filter(&TagFilter::parse_all(&arguments.tag, Equals::Exact)?))
     }
 
     #[test]

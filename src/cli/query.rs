@@ -7,9 +7,10 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::api::read;
-use super::client::Target;
+use super::client::{Client, Target};
 use super::names::{self, FullNames};
 use super::output::{Format, count, escape, print_stderr};
+use super::tag_filter::{self, Equals, TagFilter};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, event, input, print};
 use crate::api::QueryReply;
 use crate::member::QUERY_TIMEOUT_MAX;
@@ -23,7 +24,7 @@ at least one member responded and all others have no handler.
 Examples:
   rumord agent --event-handler query:load=uptime
   rumord query load
-  rumord query deploy v1.4.2 --tag 'role=web|api' --timeout 2m";
+  rumord query deploy v1.4.2 --tag 'role~web|api' --timeout 2m";
 
 /// Arguments of `rumord query`.
 #[derive(Args, Debug)]
@@ -39,10 +40,11 @@ pub(super) struct Arguments {
     /// Ask only these members; separate several with commas
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     node: Vec<String>,
-    /// Filter by tag. The expression must match the whole value. May be repeated
+    /// Filter by tag: KEY for any value, KEY:VALUE for an exact one, or KEY~REGEX or KEY=REGEX for
+    /// a regular expression that matches the whole value. May be repeated
     #[arg(long, value_name = "KEY[=REGEX]")]
     tag: Vec<String>,
-    /// Filter by service
+    /// Filter by service, whatever its health
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     /// Maximum wait for responses, up to 5m
@@ -60,7 +62,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut by_status = BTreeMap::<String, Vec<String>>::new();
     let mut full_names = FullNames::default();
     let mut replies = Vec::new();
-    client.post_lines("/v1/queries", &arguments.body()?, wait, |body| {
+    let tags = TagFilter::parse_all(&arguments.tag, Equals::Pattern)?;
+    let request = arguments.body(&client, &tags)?;
+    client.post_lines("/v1/queries", &request, wait, |body| {
         let reply: QueryReply = read(&body)?;
         let mut member = reply.member.clone();
         if arguments.format == Format::Text {
@@ -81,6 +85,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let replies: Vec<_> = replies.into_iter().map(|(_, body)| body).collect();
         print(&format!("{:#}\n", json!({"replies": replies})))?;
     }
+    if by_status.is_empty() {
+        let hint = tag_filter::hint(&tags);
+        let hint = hint.as_deref().unwrap_or(match arguments.service {
+            Some(_) => "`rumord service list` shows the services, and `rumord members` the tags",
+            None => "`rumord members` lists the tags",
+        });
+        let message = format!("no member matches the filters; {hint}");
+        return Err(Failure::new(EXIT_FAILED, message));
+    }
     let summary = summarize(by_status)?;
     if arguments.format == Format::Text {
         print_stderr(&summary);
@@ -89,14 +102,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
-    fn body(&self) -> Result<Value, Failure> {
+    fn body(&self, client: &Client, filters: &[TagFilter<'_>]) -> Result<Value, Failure> {
         let mut tags = BTreeMap::new();
-        for tag in &self.tag {
-            // `~` is how `rumord members` introduces a pattern.
-            let (key, pattern) = tag.split_once(['=', '~']).unwrap_or((tag, ".*"));
-            if key.is_empty() || tags.insert(key, pattern).is_some() {
-                let message =
-                    format!("--tag {tag:?}: give each key once, as KEY, KEY=VALUE or 'KEY=A|B'");
+        for filter in filters {
+            let condition = filter.resolve(|key| client.is_tag_key(key));
+            let key = condition.key;
+            if tags.insert(key, condition.pattern()).is_some() {
+                let message = format!("--tag: give the key {key:?} once; 'KEY~A|B' matches either");
                 return Err(Failure::new(EXIT_USAGE, message));
             }
         }
@@ -130,9 +142,6 @@ fn print_reply(member: &str, reply: &QueryReply) -> Result<(), Failure> {
 fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Failure> {
     let failed = |message: String| Err(Failure::new(EXIT_FAILED, message));
     let selected = by_status.values().map(Vec::len).sum();
-    if selected == 0 {
-        return failed("no member matches the filters; `rumord members` lists the tags".into());
-    }
     let responded = by_status
         .remove("responded")
         .map_or(0, |members| members.len());

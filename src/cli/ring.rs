@@ -9,6 +9,7 @@ use super::api::{Member, read};
 use super::client::{Target, path_segment};
 use super::output::{ListFormat, escape, or_dash, show};
 use super::table::{align, maintenance_column};
+use super::tag_filter::{self, Accepts, Equals, TagFilter};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 use crate::api::Owners;
 
@@ -23,10 +24,11 @@ pub(super) struct Arguments {
     #[arg(short, long, value_name = "COUNT", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     n: u32,
-    /// Consider only members with this service
+    /// Consider only members with an instance of this service that has no critical check
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
-    /// Consider only members with this tag. A bare key matches any value. May be repeated
+    /// Consider only members with this tag: KEY for any value, KEY=VALUE or KEY:VALUE for an exact
+    /// one, or KEY~REGEX for a regular expression that matches the whole value. May be repeated
     #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
     /// Output format
@@ -39,13 +41,19 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.key.is_empty() {
         return Err(Failure::new(EXIT_USAGE, "the key must not be empty"));
     }
-    let query = arguments.query()?;
+    let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
     let path = format!("/v1/ring/{}", path_segment(&arguments.key));
     let client = arguments.target.client()?;
+    let query = arguments.query(&tags, |key| client.is_tag_key(key));
     let body: Value = client.get_blocking(&path, &query, Duration::ZERO)?;
     let ring: Owners = read(&body)?;
     if ring.owners.is_empty() {
-        let message = "no eligible members; check --service, --tag and the members' weight tags";
+        let hint = tag_filter::hint(&tags);
+        let hint = hint.as_deref().unwrap_or(match arguments.service {
+            Some(_) => "check `rumord service summary`, --tag and the weights",
+            None => "check --tag and the members' weight tags",
+        });
+        let message = format!("no eligible members; {hint}");
         return Err(Failure::new(EXIT_FAILED, message));
     }
     let members = match arguments.format {
@@ -56,14 +64,27 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
-    fn query(&self) -> Result<Vec<(&'static str, String)>, Failure> {
+    fn query(
+        &self,
+        tags: &[TagFilter<'_>],
+        is_key: impl Fn(&str) -> bool,
+    ) -> Vec<(&'static str, String)> {
         let mut query = vec![("n", self.n.to_string())];
         let service = self.service.iter().cloned();
         query.extend(service.map(|service| ("service", service)));
-        for tag in &self.tag {
-            query.push(("tag", super::input::tag_filter(tag)?));
-        }
-        Ok(query)
+        query.extend(tags.iter().map(|tag| match tag.parameter() {
+            Some(parameter) => ("tag", parameter),
+            None => {
+                let condition = tag.resolve(&is_key);
+                let key = condition.key;
+                match condition.accepts {
+                    // Agents of any version can apply this.
+                    Accepts::Exact(value) => ("tag", format!("{key}:{value}")),
+                    _ => ("tag_pattern", format!("{key}={}", condition.pattern())),
+                }
+            }
+        }));
+        query
     }
 }
 
@@ -101,10 +122,9 @@ mod tests {
 
     fn query(line: &[&str]) -> Result<Vec<(&'static str, String)>, Failure> {
         let words = ["ring", "k"].iter().chain(line).copied();
-        Line::try_parse_from(words)
-            .expect("parses")
-            .arguments
-            .query()
+        let arguments = Line::try_parse_from(words).expect("parses").arguments;
+        let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
+        Ok(arguments.query(&tags, |_| false))
     }
 
     #[test]

@@ -1,24 +1,34 @@
 //! `rumord service`: lists the cluster's service instances and manages those of this node.
 
 mod add;
+pub(super) mod groups;
 pub(super) mod list;
+mod lookup;
+mod summary;
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use self::lookup::Namesakes;
 use super::Failure;
-use super::client::{Target, path_segment};
+use super::client::{Answer, Client, Target, path_segment};
 use super::output::{Format, escape, show};
 use crate::member::{Health, NodeName};
 
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
+const NOT_FOUND: u16 = 404;
+/// Precedes the instance ID in the default ID of a check.
+const CHECK_PREFIX: &str = "service:";
 
 /// Subcommands of `rumord service`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
+    /// List the cluster's services with their healthy and total instances
+    #[command(alias = "status")]
+    Summary(summary::Arguments),
     /// List the cluster's service instances and why any are failing
     #[command(alias = "ls")]
     List(list::Arguments),
@@ -60,11 +70,11 @@ pub(super) struct InstanceArguments {
 
 /// Arguments of `rumord service report`.
 #[derive(Args, Debug)]
-#[command(after_help = "Example: rumord service report service:web passing")]
+#[command(after_help = "Example: rumord service report web passing")]
 pub(super) struct ReportArguments {
     #[command(flatten)]
     target: Target,
-    /// Check ID. The only check of the instance ID is named service:ID
+    /// Check ID, or the ID of an instance that has one TTL check
     check: String,
     /// passing, warning or critical
     status: Health,
@@ -79,31 +89,23 @@ pub(super) struct ReportArguments {
 /// Runs `rumord service`.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
+        Command::Summary(arguments) => summary::run(arguments),
         Command::List(arguments) => list::run(arguments),
         Command::Add(arguments) => add::run(arguments),
         Command::Remove(instance) => {
-            instance
-                .target
-                .client()?
-                .delete(&path(instance.id()), WAIT)?
-                .done()?;
-            instance.show("removed")
+            instance.change("removed", |client, path| client.delete(path, WAIT))
         }
-        Command::Disable { instance, reason } => {
+        Command::Disable { instance, reason } => instance.change("disabled", |client, path| {
             let reason = path_segment(reason.as_deref().unwrap_or_default());
-            let path = format!("{}/maintenance?reason={reason}", path(instance.id()));
-            instance
-                .target
-                .client()?
-                .post(&path, &json!({}), WAIT)?
-                .done()?;
-            instance.show("disabled")
-        }
-        Command::Enable(instance) => {
-            let path = format!("{}/maintenance", path(instance.id()));
-            instance.target.client()?.delete(&path, WAIT)?.done()?;
-            instance.show("enabled")
-        }
+            client.post(
+                &format!("{path}/maintenance?reason={reason}"),
+                &json!({}),
+                WAIT,
+            )
+        }),
+        Command::Enable(instance) => instance.change("enabled", |client, path| {
+            client.delete(&format!("{path}/maintenance"), WAIT)
+        }),
         Command::Report(arguments) => report(arguments),
     }
 }
@@ -116,7 +118,18 @@ impl InstanceArguments {
             .unwrap_or_default()
     }
 
-    fn show(&self, done: &str) -> Result<(), Failure> {
+    /// Sends a request for the instance's path, and prints that it is `done`.
+    fn change(
+        &self,
+        done: &str,
+        request: impl FnOnce(&Client, &str) -> Result<Answer, Failure>,
+    ) -> Result<(), Failure> {
+        let client = self.target.client()?;
+        let answer = request(&client, &path(self.id()))?;
+        if answer.status == NOT_FOUND {
+            return Err(Namesakes::find(&client, self.id()).failure(&answer));
+        }
+        answer.done()?;
         let body = json!({ "service": self.id(), "done": done });
         show(self.format, &body, |_| {
             format!("service {} {done}\n", escape(self.id()))
@@ -124,19 +137,35 @@ impl InstanceArguments {
     }
 }
 
+/// Takes the argument as a check ID, or else as an instance ID.
 fn report(arguments: &ReportArguments) -> Result<(), Failure> {
-    let ReportArguments { check, status, .. } = arguments;
-    let path = format!("/v1/self/checks/{}", path_segment(check));
+    let (client, status) = (arguments.target.client()?, arguments.status);
     let body =
         json!({ "status": status, "output": arguments.reason.as_deref().unwrap_or_default() });
-    arguments
-        .target
-        .client()?
-        .put(&path, &body, None, WAIT)?
-        .done()?;
+    let put = |check: &str| {
+        let path = format!("/v1/self/checks/{}", path_segment(check));
+        client.put(&path, &body, None, WAIT)
+    };
+    let mut check = arguments.check.clone();
+    let answer = put(&check)?;
+    if answer.status == NOT_FOUND {
+        let given = arguments.check.as_str();
+        // The default check ID is tried first, because that needs no read access.
+        check = format!("{CHECK_PREFIX}{given}");
+        let second = put(&check)?;
+        if second.status == NOT_FOUND {
+            let found = Namesakes::find(&client, given.strip_prefix(CHECK_PREFIX).unwrap_or(given));
+            check = found.ttl_check()?.ok_or_else(|| found.failure(&answer))?;
+            put(&check)?.done()?;
+        } else {
+            second.done()?;
+        }
+    } else {
+        answer.done()?;
+    }
     let result = json!({ "check": check, "status": status });
     show(arguments.format, &result, |_| {
-        format!("check {} is {status}\n", escape(check))
+        format!("check {} is {status}\n", escape(&check))
     })
 }
 

@@ -5,12 +5,14 @@
 
 mod actions;
 mod columns;
+mod events;
 mod feed;
 mod history;
 mod model;
 mod panels;
 mod rows;
 mod screen;
+mod services;
 mod style;
 mod view;
 
@@ -122,7 +124,6 @@ fn show(
             }
         }
         feed.explain(model.wanted_explanation());
-        feed.show_services(model.open.services);
     }
 }
 

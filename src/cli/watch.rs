@@ -161,6 +161,13 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         line.push(' ');
         line.push_str(&escape(field));
     }
+    Ok(line + &details(event))
+}
+
+/// The part of a line after the member and its address. It starts with a space unless it is empty.
+pub(super) fn details(event: &Value) -> String {
+    let text = |field: &str| event.get(field).and_then(Value::as_str);
+    let mut line = String::new();
     if let Some(to) = text("to") {
         let from = text("from").unwrap_or("new");
         let change = match from == to {
@@ -175,7 +182,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
     }
     line.push_str(&user_details(event));
-    if let (GAP_KIND, Some(origin)) = (kind, text("origin")) {
+    if let (Some(GAP_KIND), Some(origin)) = (text("kind"), text("origin")) {
         let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
         let generation = &event["origin_generation"];
         let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
@@ -192,7 +199,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
             line.push_str(&format!(" witnesses={witnesses} silence={silence}ms"));
         }
     }
-    Ok(line)
+    line
 }
 
 /// ` deploy from n1 #4 at-least-once: v1`, for a user event.

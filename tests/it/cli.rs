@@ -11,6 +11,8 @@ mod output;
 mod query;
 mod ring;
 mod rtt;
+mod services;
+mod tag_filters;
 mod top;
 mod usage;
 mod watch;

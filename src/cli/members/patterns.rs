@@ -3,23 +3,22 @@
 use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
+use crate::cli::tag_filter::{Condition, TagFilter};
 use crate::cli::{EXIT_USAGE, Failure};
 
 pub(super) struct Patterns<'a> {
     name: Option<Regex>,
-    tags: Vec<(&'a str, Regex)>,
+    /// For each filter, the keys and patterns of which one must match.
+    tags: Vec<Vec<(&'a str, Regex)>>,
 }
 
 impl<'a> Patterns<'a> {
-    /// Compiles `name`, and those of `tags` that have the form `KEY~REGEX`.
-    pub(super) fn new(name: Option<&str>, tags: &'a [String]) -> Result<Self, Failure> {
+    /// Compiles `name`, and those of `tags` that the agent cannot apply.
+    pub(super) fn new(name: Option<&str>, tags: &[TagFilter<'a>]) -> Result<Self, Failure> {
+        let tags = tags.iter().filter(|tag| tag.parameter().is_none());
         Ok(Patterns {
             name: name.map(|name| compile("--name", name, true)).transpose()?,
-            tags: tags
-                .iter()
-                .filter_map(|tag| split(tag))
-                .map(|(key, pattern)| compile("--tag", pattern, false).map(|regex| (key, regex)))
-                .collect::<Result<_, _>>()?,
+            tags: tags.map(alternatives).collect::<Result<_, _>>()?,
         })
     }
 
@@ -37,18 +36,20 @@ impl<'a> Patterns<'a> {
         let has_name =
             |regex| is_match(regex, &member["name"]) || is_match(regex, &member["full_name"]);
         self.name.as_ref().is_none_or(has_name)
-            && self
-                .tags
-                .iter()
-                .all(|(key, regex)| is_match(regex, &member["tags"][key]))
+            && self.tags.iter().all(|alternatives| {
+                let mut alternatives = alternatives.iter();
+                alternatives.any(|(key, regex)| is_match(regex, &member["tags"][key]))
+            })
     }
 }
 
-/// Splits `KEY~REGEX`. A tilde in the value of `KEY=VALUE` is not a separator.
-pub(super) fn split(filter: &str) -> Option<(&str, &str)> {
-    filter
-        .split_once('~')
-        .filter(|(key, _)| !key.contains(['=', ':']))
+/// The second reading need not be valid: `url:http://a/~(` is just a value.
+fn alternatives<'a>(tag: &TagFilter<'a>) -> Result<Vec<(&'a str, Regex)>, Failure> {
+    let compiled =
+        |it: Condition<'a>| compile("--tag", &it.pattern(), false).map(|re| (it.key, re));
+    let mut all = vec![compiled(tag.condition)?];
+    all.extend(tag.with_colon_in_key.and_then(|it| compiled(it).ok()));
+    Ok(all)
 }
 
 fn compile(flag: &str, pattern: &str, ignore_case: bool) -> Result<Regex, Failure> {

@@ -98,7 +98,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .client()?
         .put(&path, &body, None, WAIT)?
-        .done()?;
+        .done()
+        .map_err(with_flag_name)?;
     let done = if answer.status == 201 {
         "added"
     } else {
@@ -112,6 +113,18 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     show(arguments.format, &result, |_| {
         format!("service {} on port {port} {done}\n", escape(id))
     })
+}
+
+/// Names the flag in an error about a field of the check, such as `checks[0].ttl: expected ...`.
+fn with_flag_name(failure: Failure) -> Failure {
+    let message = match failure.message.strip_prefix("checks[0].") {
+        Some(rest) if rest.starts_with("deregister_after") => {
+            format!("--{}", rest.replacen('_', "-", 1))
+        }
+        Some(rest) => format!("--check-{rest}"),
+        None => return failure,
+    };
+    Failure { message, ..failure }
 }
 
 impl Arguments {

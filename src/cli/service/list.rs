@@ -5,14 +5,17 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
+use super::groups::{self, Group, Status};
 use crate::api::ServiceInstances;
-use crate::cli::Failure;
 use crate::cli::api::{Instance, read};
-use crate::cli::client::Target;
+use crate::cli::client::{Client, Target};
 use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::table::align;
+use crate::cli::{Failure, names};
 
 pub(in crate::cli) const PATH: &str = "/v1/services";
+/// Maximum number of services named in a warning.
+const NAMES_MAX: usize = 20;
 
 /// Arguments of `rumord service list`.
 #[derive(Args, Debug)]
@@ -36,22 +39,37 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut query = vec![("failing", arguments.failing.to_string())];
     query.extend(arguments.name.clone().map(|name| ("service", name)));
     query.extend(arguments.member.clone().map(|name| ("name", name)));
-    let body: Value = arguments
-        .target
-        .client()?
-        .get_blocking(PATH, &query, Duration::ZERO)?;
+    let (body, list) = fetch(&arguments.target.client()?, &query)?;
+    show(arguments.format, &body, |_| table(&list.instances))?;
+    // A filter may hide the healthy instances of a service.
+    if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
+        let down = groups::names(&Group::all(list.instances), Status::Down);
+        if !down.is_empty() {
+            let down = names::list(&down, NAMES_MAX);
+            print_stderr(&format!("warning: no healthy instance of {down}"));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the instances as JSON and as values, and warns if some may be missing.
+pub(super) fn fetch(
+    client: &Client,
+    query: &[(&str, String)],
+) -> Result<(Value, ServiceInstances<'static>), Failure> {
+    let body: Value = client.get_blocking(PATH, query, Duration::ZERO)?;
     let list: ServiceInstances<'_> = read(&body)?;
     if !list.complete {
         print_stderr("warning: the agent is not ready or is isolated; the list may be incomplete");
     }
-    show(arguments.format, &body, |_| table(&list.instances))
+    Ok((body, list))
 }
 
 /// Formats a heading and one line per instance.
-pub(in crate::cli) fn table<'a>(instances: impl IntoIterator<Item = &'a Instance>) -> String {
+fn table(instances: &[Instance]) -> String {
     let mut rows =
         vec![["SERVICE", "ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
-    rows.extend(instances.into_iter().map(Instance::cells));
+    rows.extend(instances.iter().map(Instance::cells));
     align(&rows)
 }
 

@@ -9,13 +9,13 @@ use super::rows::Order;
 pub(super) enum Action {
     /// End the program.
     Quit,
-    /// Close the help, the explanation or the filter, in that order, or else quit.
+    /// Close the topmost panel or the filter, or else quit.
     Close,
-    /// Select another member.
+    /// Select another row.
     Select(Move),
     /// Sort by this order, or reverse it if it is already active.
     Sort(Order),
-    /// Show or hide why the selected member has its status.
+    /// Show or hide the details of the selected row.
     Explain,
     /// Scroll the explanation by this many lines.
     Scroll(i16),
@@ -35,7 +35,7 @@ pub(super) enum Action {
     DropFilter,
 }
 
-/// Which member to select.
+/// Which row to select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Move {
     /// This many rows down.
@@ -46,6 +46,18 @@ pub(super) enum Move {
     Last,
 }
 
+impl Move {
+    /// The position after this move in a list of `count` rows.
+    pub(super) fn apply(self, position: usize, count: usize) -> usize {
+        let last = count.saturating_sub(1);
+        match self {
+            Move::By(by) => position.saturating_add_signed(by as isize).min(last),
+            Move::First => 0,
+            Move::Last => last,
+        }
+    }
+}
+
 /// Rows moved by Page Up and Page Down.
 const PAGE: i32 = 10;
 /// Lines per scroll step in the explanation.
@@ -54,13 +66,13 @@ const LINES: i16 = 5;
 /// The key bindings shown in the help.
 pub(super) const HELP: [(&str, &str); 10] = [
     ("q, Ctrl-C", "quit"),
-    ("Esc", "close help, explanation or filter; then quit"),
-    ("up, down, k, j", "select a member"),
+    ("Esc", "close a panel or the filter; then quit"),
+    ("up, down, k, j", "select a row"),
     (
         "PgUp, PgDn, Home, End",
-        "move by a page, or to the first or last member",
+        "move by a page, or to the first or last row",
     ),
-    ("Enter, e", "explain the selected member's status"),
+    ("Enter, e", "explain a member or instance; open a service"),
     ("v", "switch between members and services"),
     ("[ and ]", "scroll the explanation"),
     ("s n p t c", "sort by status, name, phi, RTT, last change"),

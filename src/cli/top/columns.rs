@@ -7,6 +7,7 @@ use ratatui::text::{Line, Span};
 use super::history::SAMPLES_MAX;
 use super::model::Model;
 use super::rows::Order;
+use super::services::Services;
 use super::style::Palette;
 use crate::cli::api::Member;
 use crate::cli::output::{escape, or_dash};
@@ -179,7 +180,7 @@ pub(super) fn cell(
         Column::RttBars => {
             return Span::styled(model.histories.rtt(&member.name), palette.bars()).into();
         }
-        Column::Tags => labels(member),
+        Column::Tags => labels(member, &model.services),
     };
     Line::from(text)
 }
@@ -189,13 +190,21 @@ fn status(member: &Member) -> String {
     escape(&member.status) + suffix
 }
 
-fn labels(member: &Member) -> String {
+fn labels(member: &Member, services: &Services) -> String {
+    // The status column already explains the instances of a member that is not running.
+    let is_running = member.status != "dead" && member.maintenance.is_none();
+    let critical = services.critical_on(&member.name).filter(|_| is_running);
+    let critical = critical.map(|service| format!("{service}:critical"));
     let maintenance = member.maintenance.iter();
     let maintenance = maintenance.map(|lease| format!("maintenance until {}", lease.until));
     let services = member.services.iter();
     let services = services.map(|service| format!("{}:{}", service.name, service.port));
     let tags = tag_labels(&member.tags);
-    let all: Vec<String> = maintenance.chain(services).chain(tags).collect();
+    let all: Vec<String> = maintenance
+        .chain(critical)
+        .chain(services)
+        .chain(tags)
+        .collect();
     escape(&all.join(" "))
 }
 
@@ -273,7 +282,10 @@ mod tests {
             .0
             .to_mut()
             .insert("zone".into(), "a\u{1b}[2J".into());
-        assert_eq!(labels(&member), "web:80 zone=a\\u{1b}[2J");
+        assert_eq!(
+            labels(&member, &Services::default()),
+            "web:80 zone=a\\u{1b}[2J"
+        );
         member.services.clear();
         member.tags.0.to_mut().clear();
         let until = "2026-01-01T00:01:00.000Z".to_owned();
@@ -282,7 +294,7 @@ mod tests {
             reason: "".into(),
         });
         assert_eq!(
-            labels(&member),
+            labels(&member, &Services::default()),
             "maintenance until 2026-01-01T00:01:00.000Z"
         );
     }

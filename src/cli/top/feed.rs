@@ -1,14 +1,16 @@
 //! Background threads that poll the agent.
 
 use std::cell::RefCell;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
 use super::Message;
+use super::events::Event;
 use super::model::Update;
+use super::services::Catalog;
 use crate::api::ServiceInstances;
-use crate::cli::api::AgentInfo;
+use crate::cli::api::{AgentInfo, blocking};
 use crate::cli::client::Client;
 use crate::cli::names::FullNames;
 use crate::cli::output::escape;
@@ -23,6 +25,11 @@ const TABLE_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Wait time of each blocking query for events.
 const EVENTS_WAIT: Duration = Duration::from_secs(20);
+/// Wait time of each blocking query for services. Its result also renews `complete`.
+const SERVICES_WAIT: Duration = Duration::from_secs(10);
+/// Extends the pause between service updates, so that a large catalog costs a bounded share of the
+/// agent's time: 5,000 instances are read at most every 2 s.
+const PAUSE_PER_INSTANCE: Duration = Duration::from_micros(400);
 /// Number of past events shown at startup.
 const EVENTS_AT_START: u64 = 50;
 /// Maximum events per request.
@@ -30,14 +37,9 @@ const PAGE: u64 = 200;
 
 /// Handle to the polling threads.
 pub(super) struct Feed {
-    explanation: Demand<String>,
-    services: Demand<()>,
-}
-
-/// Tells a thread what to poll, if anything.
-struct Demand<T> {
-    wanted: Sender<Option<T>>,
-    current: RefCell<Option<T>>,
+    /// Tells the thread for explanations which member to poll, if any.
+    wanted: Sender<Option<String>>,
+    explained: RefCell<Option<String>>,
 }
 
 /// Reports a thread's exit, even after a panic.
@@ -56,76 +58,28 @@ impl Feed {
     /// # Errors
     /// A thread cannot be spawned.
     pub(super) fn start(client: &Client, sender: &Sender<Message>) -> Result<Self, Failure> {
-        let (one, two) = (client.clone(), client.clone());
+        let [one, two, three, four] = std::array::from_fn(|_| client.clone());
+        let (wanted, selections) = channel();
         spawn("members", sender, move |sender| follow_table(&one, sender))?;
         spawn("events", sender, move |sender| follow_events(&two, sender))?;
-        let explanation =
-            Demand::start("explanations", client, sender, |client, member: String| {
-                let text = explain::fetch_text(client, &member)
-                    .unwrap_or_else(|failure| escape(&failure.message));
-                Update::Explained { member, text }
-            })?;
-        let services = Demand::start("services", client, sender, |client, ()| {
-            let read = client.get::<ServiceInstances<'_>>(list::PATH);
-            Update::Services(
-                read.map(|list| list.instances)
-                    .map_err(|failure| failure.message),
-            )
+        spawn("services", sender, move |sender| {
+            follow_services(&three, sender)
+        })?;
+        spawn("explanations", sender, move |sender| {
+            follow_explanation(&four, &selections, sender);
         })?;
         Ok(Feed {
-            explanation,
-            services,
+            wanted,
+            explained: RefCell::default(),
         })
     }
 
     /// Selects the member whose explanation is polled.
     pub(super) fn explain(&self, member: Option<&str>) {
-        self.explanation.set(member.map(str::to_owned));
-    }
-
-    /// Starts or stops polling the services.
-    pub(super) fn show_services(&self, shown: bool) {
-        self.services.set(shown.then_some(()));
-    }
-}
-
-impl<T: Clone + PartialEq + Send + 'static> Demand<T> {
-    /// Starts a thread that calls `fetch` once a second while something is wanted.
-    fn start(
-        name: &'static str,
-        client: &Client,
-        sender: &Sender<Message>,
-        fetch: fn(&Client, T) -> Update,
-    ) -> Result<Self, Failure> {
-        let (wanted, selections) = channel::<Option<T>>();
-        let client = client.clone();
-        spawn(name, sender, move |sender| {
-            let mut wanted = None;
-            loop {
-                match selections.recv_timeout(SAMPLE_PERIOD) {
-                    Ok(selection) => wanted = selections.try_iter().last().unwrap_or(selection),
-                    Err(RecvTimeoutError::Timeout) => {}
-                    Err(RecvTimeoutError::Disconnected) => return,
-                }
-                if let Some(wanted) = wanted.clone()
-                    && sender
-                        .send(Message::Update(fetch(&client, wanted)))
-                        .is_err()
-                {
-                    return;
-                }
-            }
-        })?;
-        Ok(Demand {
-            wanted,
-            current: RefCell::default(),
-        })
-    }
-
-    fn set(&self, wanted: Option<T>) {
-        if self.current.replace(wanted.clone()) != wanted {
+        let member = member.map(str::to_owned);
+        if self.explained.replace(member.clone()) != member {
             // If the thread has exited, its guard reports that.
-            let _ = self.wanted.send(wanted);
+            let _ = self.wanted.send(member);
         }
     }
 }
@@ -168,6 +122,70 @@ fn follow_table(client: &Client, sender: &Sender<Message>) {
     }
 }
 
+/// Sends the explanation of the latest selection once a second.
+fn follow_explanation(
+    client: &Client,
+    selections: &Receiver<Option<String>>,
+    sender: &Sender<Message>,
+) {
+    let mut wanted = None;
+    loop {
+        match selections.recv_timeout(SAMPLE_PERIOD) {
+            Ok(selection) => wanted = selections.try_iter().last().unwrap_or(selection),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        let Some(member) = wanted.clone() else {
+            continue;
+        };
+        let text =
+            explain::fetch_text(client, &member).unwrap_or_else(|failure| escape(&failure.message));
+        let update = Update::Explained { member, text };
+        if sender.send(Message::Update(update)).is_err() {
+            return;
+        }
+    }
+}
+
+/// Sends the services whenever they change.
+fn follow_services(client: &Client, sender: &Sender<Message>) {
+    let mut index = 0;
+    loop {
+        let wait = if index == 0 {
+            Duration::ZERO
+        } else {
+            SERVICES_WAIT
+        };
+        let read =
+            client.get_blocking::<ServiceInstances<'_>>(list::PATH, &blocking(index, wait), wait);
+        let (catalog, pause) = match read {
+            Ok(list) => {
+                // An incomplete view is polled, because its end need not change any instance.
+                index = if list.complete { list.index } else { 0 };
+                let base = if list.complete {
+                    TABLE_PAUSE
+                } else {
+                    SAMPLE_PERIOD
+                };
+                let count = u32::try_from(list.instances.len()).unwrap_or(u32::MAX);
+                let catalog = Catalog::new(list.instances, list.complete);
+                (Ok(catalog), base + PAUSE_PER_INSTANCE * count)
+            }
+            Err(failure) => {
+                index = 0;
+                (Err(failure.message), SAMPLE_PERIOD)
+            }
+        };
+        if sender
+            .send(Message::Update(Update::Services(catalog)))
+            .is_err()
+        {
+            return;
+        }
+        thread::sleep(pause);
+    }
+}
+
 /// Sends recent events, then follows new ones.
 fn follow_events(client: &Client, sender: &Sender<Message>) {
     let mut after = None;
@@ -182,17 +200,14 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
             continue;
         };
         names.expand_events(client, &mut page.events);
-        let mut lines: Vec<String> = Vec::new();
-        if after.is_some() && page.reset.is_some() {
-            lines.push("-- some events were missed --".into());
-        }
-        lines.extend(page.events.iter().filter_map(|event| {
-            let line = watch::line(event).ok()?;
-            // The time of day is enough.
-            Some(line.get("2026-01-01T".len()..).unwrap_or(&line).to_owned())
-        }));
+        let missed = (after.is_some() && page.reset.is_some()).then_some(Event::Missed);
+        let events = page.events.iter().filter_map(Event::new);
+        let events = missed.into_iter().chain(events).collect();
         after = Some(page.next);
-        if sender.send(Message::Update(Update::Events(lines))).is_err() {
+        if sender
+            .send(Message::Update(Update::Events(events)))
+            .is_err()
+        {
             return;
         }
     }

@@ -6,9 +6,11 @@ use std::time::{Duration, SystemTime};
 use ratatui::crossterm::event::KeyEvent;
 
 use super::actions::{self, Action, Move};
+use super::events::Event;
 use super::history::Histories;
 use super::rows::{self, Order};
-use crate::cli::api::{AgentInfo, Instance, Member, Table};
+use super::services::{Catalog, Services};
+use crate::cli::api::{AgentInfo, Member, Table};
 
 /// Events kept.
 const EVENTS_MAX: usize = 200;
@@ -23,9 +25,9 @@ pub(super) enum Update {
     /// The agent's own state.
     AgentInfo(Box<AgentInfo>),
     /// The service instances, or an error message.
-    Services(Result<Vec<Instance>, String>),
-    /// Events, a line each.
-    Events(Vec<String>),
+    Services(Result<Catalog, String>),
+    /// New events.
+    Events(Vec<Event>),
     /// The explanation of a member's status.
     Explained {
         member: String,
@@ -61,7 +63,7 @@ pub(super) enum Step {
 pub(super) struct Open {
     /// The help.
     pub(super) help: bool,
-    /// The explanation of the selected member.
+    /// The explanation of the selected member or instance.
     pub(super) explanation: bool,
     /// The services, in place of the members.
     pub(super) services: bool,
@@ -85,16 +87,14 @@ pub(super) struct Model {
     pub(super) table: Option<Table>,
     /// The agent's own node.
     pub(super) own: Option<AgentInfo>,
-    /// The service instances, or an error message.
-    pub(super) services: Option<Result<Vec<Instance>, String>>,
-    /// The first row of the services that is shown.
-    pub(super) first_service: usize,
+    /// The services, and the selection among them.
+    pub(super) services: Services,
     /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
     /// Recent phi and RTT samples.
     pub(super) histories: Histories,
     /// The latest events, the oldest first.
-    pub(super) events: VecDeque<String>,
+    pub(super) events: VecDeque<Event>,
     /// The panels that are open.
     pub(super) open: Open,
     /// The sort order, and whether it is reversed.
@@ -116,8 +116,7 @@ impl Model {
             url,
             table: None,
             own: None,
-            services: None,
-            first_service: 0,
+            services: Services::default(),
             lost: None,
             histories: Histories::default(),
             events: VecDeque::new(),
@@ -145,9 +144,12 @@ impl Model {
                 self.keep_selection();
             }
             Update::AgentInfo(own) => self.own = Some(*own),
-            Update::Services(services) => self.services = Some(services),
-            Update::Events(lines) => {
-                self.events.extend(lines);
+            Update::Services(services) => {
+                self.services.update(services);
+                self.keep_selection();
+            }
+            Update::Events(events) => {
+                self.events.extend(events);
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);
                 self.events.drain(..surplus);
             }
@@ -170,10 +172,18 @@ impl Model {
         match action {
             Action::Quit => return Step::Quit,
             Action::Close => return self.close(),
-            Action::Services => self.open.services = !self.open.services,
-            Action::Select(to) if self.open.services => {
-                self.first_service = moved(self.first_service, to, self.service_rows().len());
+            Action::Services => {
+                self.open.services = !self.open.services;
+                self.open.explanation = false;
             }
+            Action::Select(to) if self.open.services => {
+                self.services.select(to, &self.filter);
+                self.scroll = 0;
+            }
+            Action::Explain if self.open.services && self.services.opened.is_none() => {
+                self.services.open(&self.filter);
+            }
+            Action::Sort(_) if self.open.services => {}
             Action::Select(to) => self.select(to),
             Action::Sort(order) => {
                 let same = self.order.0 == order;
@@ -212,6 +222,8 @@ impl Model {
             self.open.explanation = false;
         } else if !self.filter.is_empty() {
             self.filter.clear();
+        } else if self.open.services && self.services.opened.is_some() {
+            self.services.opened = None;
         } else if self.open.services {
             self.open.services = false;
         } else {
@@ -223,18 +235,7 @@ impl Model {
     /// The members that are shown, in their order.
     pub(super) fn rows(&self) -> Vec<&Member> {
         let members = self.table.as_ref().map_or(&[][..], |table| &table.members);
-        rows::shown(members, &self.filter, self.order)
-    }
-
-    /// The service instances that match the filter, failing ones first.
-    pub(super) fn service_rows(&self) -> Vec<&Instance> {
-        let filter = self.filter.to_lowercase();
-        let mut rows: Vec<_> = self.services.iter().flatten().flatten().collect();
-        rows.retain(|row| {
-            filter.is_empty() || row.cells().join(" ").to_lowercase().contains(&filter)
-        });
-        rows.sort_by_key(|row| std::cmp::Reverse(row.severity()));
-        rows
+        rows::shown(members, &self.services, &self.filter, self.order)
     }
 
     /// The index of the selected member in `rows`.
@@ -246,7 +247,7 @@ impl Model {
     fn select(&mut self, to: Move) {
         let rows = self.rows();
         let position = self.position(&rows).unwrap_or(0);
-        let chosen = moved(position, to, rows.len());
+        let chosen = to.apply(position, rows.len());
         self.selected = rows.get(chosen).map(|row| row.name.to_string());
         self.scroll = 0;
     }
@@ -266,23 +267,14 @@ impl Model {
 
     /// The member whose explanation should be fetched.
     pub(super) fn wanted_explanation(&self) -> Option<&str> {
-        self.selected().filter(|_| self.open.explanation)
+        self.selected()
+            .filter(|_| self.open.explanation && !self.open.services)
     }
 
     /// The selected member's explanation, once it has arrived.
     pub(super) fn explanation(&self) -> Option<&str> {
         let (member, text) = self.explanation.as_ref()?;
         (Some(member.as_str()) == self.selected()).then_some(text)
-    }
-}
-
-/// The position after a move in a list of `count` rows.
-fn moved(position: usize, to: Move, count: usize) -> usize {
-    let last = count.saturating_sub(1);
-    match to {
-        Move::By(by) => position.saturating_add_signed(by as isize).min(last),
-        Move::First => 0,
-        Move::Last => last,
     }
 }
 

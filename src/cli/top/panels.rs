@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 pub(super) const WIDTH_MIN: u16 = 40;
 pub(super) const HEIGHT_MIN: u16 = 6;
 
-/// Minimum height for the three-line header.
+/// Minimum height for the full header.
 const HEIGHT_OF_LONG_HEAD: u16 = 12;
 /// Minimum height for the key hints.
 const HEIGHT_OF_KEYS: u16 = 10;
@@ -17,7 +17,7 @@ const EVENTS_MAX: u16 = 10;
 
 /// The layout rules as described in `--help`.
 pub(super) const LAYOUT_HELP: &str = "\
-Press ? for key bindings and q to quit. Narrow terminals hide columns in this order: services and \
+Press v for the services, ? for key bindings and q to quit. Narrow terminals hide columns in this order: services and \
 tags, RTT history, phi history, address, status age, RTT. Short terminals hide the events, then \
 most of the header, then the key hints. The minimum size is 40 columns by 6 lines.
 
@@ -26,7 +26,7 @@ Example: rumord top --http http://10.0.0.7:7481 --sort phi";
 /// The screen area of each panel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Panels {
-    /// The cluster and the agent's node; one line or three.
+    /// The cluster and the agent's node; one line, or three and one for services.
     pub(super) header: Rect,
     /// The members.
     pub(super) members: Option<Rect>,
@@ -40,15 +40,20 @@ pub(super) struct Panels {
 
 impl Panels {
     /// Lays out `area`, or returns `None` if it is too small. `explaining` adds the explanation
-    /// panel, and `typing` the filter prompt.
-    pub(super) fn new(area: Rect, explaining: bool, typing: bool) -> Option<Self> {
+    /// panel, `typing` the filter prompt, and `has_services` a line of the header.
+    pub(super) fn new(
+        area: Rect,
+        explaining: bool,
+        typing: bool,
+        has_services: bool,
+    ) -> Option<Self> {
         if area.width < WIDTH_MIN || area.height < HEIGHT_MIN {
             return None;
         }
         let header = if area.height < HEIGHT_OF_LONG_HEAD {
             1
         } else {
-            3
+            3 + u16::from(has_services)
         };
         let keys = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
         let middle = area.height - header - keys;
@@ -81,7 +86,8 @@ mod tests {
     use super::*;
 
     fn heights(height: u16, explaining: bool) -> [u16; 5] {
-        let panels = Panels::new(Rect::new(0, 0, 80, height), explaining, false).expect("fits");
+        let panels =
+            Panels::new(Rect::new(0, 0, 80, height), explaining, false, false).expect("fits");
         let lines = |area: Option<Rect>| area.map_or(0, |area| area.height);
         [
             panels.header.height,
@@ -110,7 +116,7 @@ mod tests {
         }
         for (width, height) in [(WIDTH_MIN - 1, 50), (80, HEIGHT_MIN - 1), (0, 0)] {
             assert_eq!(
-                Panels::new(Rect::new(0, 0, width, height), false, false),
+                Panels::new(Rect::new(0, 0, width, height), false, false, false),
                 None
             );
         }

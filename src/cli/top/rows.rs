@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use clap::ValueEnum;
 
+use super::services::Services;
 use crate::cli::api::Member;
 use crate::cli::names::natural_order;
 
@@ -63,13 +64,14 @@ fn rank(status: &str) -> u8 {
 /// The members that match `filter`, sorted.
 pub(super) fn shown<'a>(
     members: &'a [Member],
+    services: &Services,
     filter: &str,
     (order, reversed): (Order, bool),
 ) -> Vec<&'a Member> {
     let wanted = filter.to_lowercase();
     let mut shown: Vec<&Member> = members
         .iter()
-        .filter(|member| matches(member, &wanted))
+        .filter(|member| matches(member, services, &wanted))
         .collect();
     shown.sort_by(|one, other| {
         let by = order.compare(one, other);
@@ -79,13 +81,14 @@ pub(super) fn shown<'a>(
 }
 
 /// Whether any displayed field of `member` contains the lower-case text `wanted`.
-fn matches(member: &Member, wanted: &str) -> bool {
+fn matches(member: &Member, services: &Services, wanted: &str) -> bool {
     let contains = |text: &str| text.to_lowercase().contains(wanted);
     wanted.is_empty()
         || contains(&member.name)
         || contains(member.display_name())
         || (member.maintenance.is_some() && contains("maintenance"))
         || contains(&member.status)
+        || services.critical_on(&member.name).any(contains)
         || member
             .address
             .is_some_and(|address| contains(&address.to_string()))
@@ -124,7 +127,7 @@ mod tests {
     #[test]
     fn unhealthy_members_sort_first_and_orders_reverse() {
         let all = some();
-        let by = |order, reversed| names(&shown(&all, "", (order, reversed)));
+        let by = |order, reversed| names(&shown(&all, &Services::default(), "", (order, reversed)));
         assert_eq!(by(Order::Status, false), ["n3", "n4", "n1", "n5", "n2"]);
         assert_eq!(by(Order::Name, true), ["n5", "n4", "n3", "n2", "n1"]);
         assert_eq!(by(Order::Phi, false)[..2], ["n4", "n1"]);
@@ -139,7 +142,14 @@ mod tests {
     #[test]
     fn the_filter_searches_all_fields() {
         let all = some();
-        let left = |filter| names(&shown(&all, filter, (Order::Name, false)));
+        let left = |filter| {
+            names(&shown(
+                &all,
+                &Services::default(),
+                filter,
+                (Order::Name, false),
+            ))
+        };
         assert_eq!(left("DEAD"), ["n4"]);
         assert_eq!(left("zone=east"), ["n2"]);
         assert_eq!(left("127.0.0.1"), ["n1", "n2", "n3", "n4", "n5"]);

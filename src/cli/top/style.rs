@@ -2,6 +2,9 @@
 
 use ratatui::style::{Color, Modifier, Style};
 
+use crate::cli::service::groups::Status;
+use crate::member::Health;
+
 /// The styles, with colours or without.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Palette {
@@ -29,6 +32,24 @@ impl Palette {
             "dead" => self.colour(Color::Red).add_modifier(Modifier::BOLD),
             _ => self.dim(),
         }
+    }
+
+    /// The style of an instance's row.
+    pub(super) fn health(self, health: Health) -> Style {
+        match health {
+            Health::Passing => Style::new(),
+            Health::Warning => self.status("suspect"),
+            Health::Critical => self.alarm(),
+        }
+    }
+
+    /// The style of a service's row.
+    pub(super) fn service(self, status: Status) -> Style {
+        self.health(match status {
+            Status::Passing => Health::Passing,
+            Status::Degraded => Health::Warning,
+            Status::Down => Health::Critical,
+        })
     }
 
     /// The style of healthy values.

@@ -3,13 +3,17 @@
 mod header;
 mod services;
 
+use std::ops::Range;
+
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Rect};
 use ratatui::text::{Line, Text};
 use ratatui::widgets::{Block, Borders, Clear, Paragraph, Row, Table, Wrap};
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::actions::HELP;
 use super::columns::{Column, GAP, cell, fitting};
+use super::events;
 use super::model::Model;
 use super::panels::{HEIGHT_MIN, Panels, WIDTH_MIN};
 use super::style::Palette;
@@ -17,13 +21,32 @@ use crate::cli::api::Member;
 use crate::cli::names::abbreviate;
 use crate::cli::output::{count, escape};
 
-const KEYS: &str = "q quit  ? help  / filter  Enter explain  v services  sort: s status  n name  \
-     p phi  t RTT  c change";
+/// Key hints. The first of a list that fits is shown.
+const MEMBER_KEYS: [&str; 3] = [
+    "q quit  ? help  / filter  Enter explain  v services  sort: s status  n name  p phi  t RTT  \
+     c change",
+    "q quit  ? help  / filter  Enter explain  v services  s n p t c sort",
+    "q quit  ? help  / filter  v services",
+];
+const SERVICE_KEYS: [&str; 2] = [
+    "q quit  ? help  / filter  Enter instances  v members",
+    "q quit  ? help  Enter open  v members",
+];
+const INSTANCE_KEYS: [&str; 2] = [
+    "q quit  ? help  / filter  Enter details  Esc services  v members",
+    "q quit  ? help  Enter details  Esc back",
+];
 
 /// Draws one frame.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     let area = frame.area();
-    let Some(panels) = Panels::new(area, model.open.explanation, model.open.filter) else {
+    let has_services = !model.services.groups().is_empty();
+    let Some(panels) = Panels::new(
+        area,
+        model.open.explanation,
+        model.open.filter,
+        has_services,
+    ) else {
         return draw_too_small(frame, area);
     };
     frame.render_widget(header::of(model, palette, panels.header), panels.header);
@@ -65,12 +88,10 @@ fn titled(title: String, palette: Palette) -> Block<'static> {
 
 fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
     let rows = model.rows();
-    // The title and the headings take a line each.
-    let room = usize::from(area.height.saturating_sub(2));
     let selected = model.position(&rows);
-    let first = first_shown(selected.unwrap_or(0), rows.len(), room);
-    let shown = &rows[first..rows.len().min(first + room)];
-    let block = titled(title(model, (first, shown.len(), rows.len())), palette);
+    let range = visible(selected.unwrap_or(0), rows.len(), area);
+    let block = titled(title(model, &range, rows.len()), palette);
+    let (first, shown) = (range.start, &rows[range]);
     if rows.is_empty() {
         let message = match model.table {
             None => "loading...",
@@ -110,40 +131,63 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
     frame.render_widget(table, area);
 }
 
-/// The scroll offset that centres the selected row where possible.
-fn first_shown(selected: usize, count: usize, room: usize) -> usize {
-    selected
+/// The rows that fit `area`, with the selected one in the middle where possible.
+fn visible(selected: usize, count: usize, area: Rect) -> Range<usize> {
+    // The title and the headings take a line each.
+    let room = usize::from(area.height.saturating_sub(2));
+    let first = selected
         .saturating_sub(room / 2)
-        .min(count.saturating_sub(room))
+        .min(count.saturating_sub(room));
+    first..count.min(first + room)
 }
 
 /// `members 1 to 20 of 1000, by status, matching "web"`
-fn title(model: &Model, (first, shown, of): (usize, usize, usize)) -> String {
+fn title(model: &Model, range: &Range<usize>, total: usize) -> String {
     let (order, reversed) = model.order;
-    let mut title = match shown {
-        0 => "members".to_owned(),
-        _ if shown == of => count(of, "member"),
-        _ => format!("members {} to {} of {of}", first + 1, first + shown),
-    };
-    title.push_str(&format!(", by {}", order.as_str()));
-    if reversed {
-        title.push_str(" (reversed)");
+    let reversed = if reversed { " (reversed)" } else { "" };
+    let rows = range_title("member", range, total);
+    format!("{rows}, by {}{reversed}{}", order.as_str(), matching(model))
+}
+
+/// `3 members` or `members 1 to 20 of 1000`
+fn range_title(noun: &str, range: &Range<usize>, total: usize) -> String {
+    match range.len() {
+        0 => format!("{noun}s"),
+        shown if shown == total => count(total, noun),
+        _ => format!("{noun}s {} to {} of {total}", range.start + 1, range.end),
     }
-    if !model.filter.is_empty() {
-        title.push_str(&format!(", matching \"{}\"", escape(&model.filter)));
+}
+
+/// The end of a title, which names the filter if there is one.
+fn matching(model: &Model) -> String {
+    match model.filter.is_empty() {
+        true => String::new(),
+        false => format!(", matching \"{}\"", escape(&model.filter)),
     }
-    title
+}
+
+/// Cuts `text` to `width` columns, and marks the cut.
+fn clipped(text: &str, width: u16) -> String {
+    let width = usize::from(width);
+    if text.width() <= width {
+        return text.into();
+    }
+    let mut used = 0;
+    let kept = text.chars().take_while(|character| {
+        used += character.width().unwrap_or(0);
+        used < width
+    });
+    kept.chain(['…']).collect()
 }
 
 fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
     let room = usize::from(area.height.saturating_sub(1));
     let first = model.events.len().saturating_sub(room);
-    let lines: Vec<Line<'_>> = model
-        .events
-        .range(first..)
-        .map(|line| Line::from(line.as_str()))
+    let lines: Vec<Line<'_>> = events::lines(model.events.range(first..), area.width.into())
+        .iter()
+        .map(|line| Line::from(clipped(line, area.width)))
         .collect();
-    let block = titled("events".into(), palette);
+    let block = titled("events (UTC)".into(), palette);
     let text = match lines.is_empty() {
         true => Text::styled("none yet", palette.dim()),
         false => Text::from(lines),
@@ -153,10 +197,15 @@ fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palett
 
 fn draw_explanation(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
     let block = titled("explanation ([ and ] scroll, Esc closes)".into(), palette);
-    let text = match (model.selected(), model.explanation()) {
-        (None, _) => "no member is selected",
-        (Some(_), None) => "loading...",
-        (Some(_), Some(text)) => text,
+    let details = model.open.services.then(|| {
+        let (rows, selected) = model.services.instance_rows(&model.filter);
+        rows.get(selected).map(|row| services::details(row))
+    });
+    let text = match (&details, model.selected(), model.explanation()) {
+        (Some(details), ..) => details.as_deref().unwrap_or("no instance is selected"),
+        (_, None, _) => "no member is selected",
+        (.., None) => "loading...",
+        (.., Some(text)) => text,
     };
     let lines = u16::try_from(text.lines().count()).unwrap_or(u16::MAX);
     let paragraph = Paragraph::new(text)
@@ -167,12 +216,18 @@ fn draw_explanation(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: P
 }
 
 fn draw_keys(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
+    let hints = match (model.open.services, &model.services.opened) {
+        (false, _) => &MEMBER_KEYS[..],
+        (true, None) => &SERVICE_KEYS,
+        (true, Some(_)) => &INSTANCE_KEYS,
+    };
+    let hint = hints.iter().find(|hint| hint.len() <= area.width.into());
     let line = match model.open.filter {
         true => Line::from(format!(
             "filter: {}_   Enter applies, Esc clears",
             escape(&model.filter)
         )),
-        false => Line::styled(KEYS, palette.dim()),
+        false => Line::styled(*hint.unwrap_or(&""), palette.dim()),
     };
     frame.render_widget(Paragraph::new(line), area);
 }
@@ -189,6 +244,7 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
             "RTT: round-trip time; a full bar is the member's recent maximum",
             "in sync: members with the same member table as this node",
             "(maint): the member is in maintenance mode",
+            "healthy: instances that discovery returns; a service with none is down",
             "Esc closes this help",
         ]
         .map(Line::from),

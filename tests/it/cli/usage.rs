@@ -100,6 +100,30 @@ fn invalid_usage_exits_2_and_invalid_environment_78() {
 }
 
 #[test]
+fn commands_and_flags_of_serf_and_consul_name_their_equivalents() {
+    for (line, advice) in [
+        ("members -status=alive", "-status: use --status"),
+        ("members -http-addr=x", "-http-addr: use --http"),
+        ("monitor -log-level=debug", "`rumord watch`"),
+        ("force-leave n3", "`rumord forget NAME`"),
+        ("catalog services", "`rumord service summary`"),
+        ("agent -node=a -join b", "use --name; -join: use --join"),
+        ("agent --retry-join b", "--retry-join: use --join"),
+        ("agent -encrypt=SECRET", "use --key-file"),
+        ("keyring -install=SECRET", "`rumord keys install KEY`"),
+        ("tags -set a=b", "`rumord tags set KEY=VALUE`"),
+        ("maint -enable", "`rumord maintenance on"),
+        ("services register -name=web", "`rumord service add NAME"),
+        ("-version", "use --version"),
+    ] {
+        let output = binary::run(&line.split(' ').collect::<Vec<_>>(), &[]);
+        assert_fails(&output, 2, &[advice]);
+        assert!(!String::from_utf8_lossy(&output.stderr).contains("SECRET"));
+    }
+    assert!(binary::run(&["members", "-help"], &[]).status.success());
+}
+
+#[test]
 fn a_taken_http_port_is_named_with_the_remedy() {
     let holder = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = holder.local_addr().unwrap().to_string();

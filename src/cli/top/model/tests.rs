@@ -164,9 +164,13 @@ fn repeating_a_sort_key_reverses_and_events_are_bounded() {
     type_in(&mut model, "p");
     assert_eq!(model.order, (Order::Phi, false));
     for n in 0..3 {
-        let lines = (0..EVENTS_MAX).map(|line| format!("{n} {line}")).collect();
-        model.update(Update::Events(lines), at(61));
+        let events = (0..EVENTS_MAX).map(|line| Event::Logged {
+            head: format!("{n} {line}"),
+            member: None,
+            details: String::new(),
+        });
+        model.update(Update::Events(events.collect()), at(61));
     }
     assert_eq!(model.events.len(), EVENTS_MAX);
-    assert_eq!(model.events[0], "2 0");
+    assert!(matches!(&model.events[0], Event::Logged { head, .. } if head == "2 0"));
 }

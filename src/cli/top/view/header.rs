@@ -1,4 +1,4 @@
-//! The header: member counts, convergence and the agent's health.
+//! The header: member and service counts, convergence and the agent's health.
 
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span, Text};
@@ -11,11 +11,14 @@ use crate::api::Agreement;
 use crate::cli::api::AgentInfo;
 use crate::cli::names;
 use crate::cli::output::{count, escape, local_health};
+use crate::cli::service::groups::{self, Status};
 
 /// Width of the convergence gauge.
 const GAUGE_WIDTH: usize = 10;
 /// Maximum number of lagging members listed.
 const LAGGARDS_NAMED: usize = 3;
+/// Maximum number of services listed as down.
+const DOWN_NAMED: usize = 3;
 /// Clock skew in seconds from which to warn. It matches the agent's own threshold.
 const CLOCK_OFF_FROM: u32 = 10;
 
@@ -25,7 +28,15 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
         // Show only the most important line.
         0 | 1 => vec![match &model.lost {
             Some(lost) => lost_line(lost, model, palette),
-            None => cluster_line(model, palette),
+            None => {
+                let mut line = cluster_line(model, palette);
+                let down = groups::names(model.services.groups(), Status::Down).len();
+                if down > 0 {
+                    let text = format!("{} down  ", count(down, "service"));
+                    line.spans.insert(0, Span::styled(text, palette.alarm()));
+                }
+                line
+            }
         }],
         _ => vec![
             identity_line(model, palette),
@@ -34,6 +45,8 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
                 Some(lost) => lost_line(lost, model, palette),
                 None => node_line(model, palette),
             },
+            // The area has no room for this line unless there are services.
+            services_line(model, palette),
         ],
     };
     Paragraph::new(Text::from(lines))
@@ -91,6 +104,32 @@ fn cluster_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from(parts)
 }
 
+/// `1 passing  1 degraded  2 down`, after the number of services and before the names of those down.
+fn services_line(model: &Model, palette: Palette) -> Line<'static> {
+    let services = &model.services;
+    let is_complete = services.catalog.as_ref().is_none_or(|it| it.complete);
+    let doubt = match (&services.error, is_complete) {
+        (Some(_), _) => " (out of date)",
+        (None, false) => " (incomplete)",
+        (None, true) => "",
+    };
+    let total = count(services.groups().len(), "service");
+    let mut parts = vec![Span::raw(format!("{total}{doubt}:"))];
+    for status in [Status::Passing, Status::Degraded, Status::Down] {
+        let named = groups::names(services.groups(), status);
+        let mut text = format!("{} {}", named.len(), status.as_str());
+        if status == Status::Down && !named.is_empty() {
+            text += &format!(" ({})", names::list(&named, DOWN_NAMED));
+        }
+        let style = match named.is_empty() {
+            true => palette.dim(),
+            false => palette.service(status),
+        };
+        parts.extend([Span::raw("  "), Span::styled(text, style)]);
+    }
+    Line::from(parts)
+}
+
 fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     let (agree, alive) = (agreement.agree, agreement.alive);
     let full = (GAUGE_WIDTH * agree).checked_div(alive).unwrap_or(0);
@@ -114,7 +153,8 @@ fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     ]
 }
 
-/// `encryption: off  local health: good  0 unreachable pairs`
+/// `encryption: off  local health: good  0 unreachable pairs`. Problems come first, so that a narrow
+/// terminal shows them.
 fn node_line(model: &Model, palette: Palette) -> Line<'static> {
     let Some(own) = &model.own else {
         return Line::default();
@@ -124,16 +164,16 @@ fn node_line(model: &Model, palette: Palette) -> Line<'static> {
         (None, _) => "encryption: off".to_owned(),
     };
     let health = own.local_health;
-    let mut parts = vec![
-        Span::raw(sealing),
-        Span::raw("  "),
-        Span::styled(local_health(health), marked(health > 0, palette)),
-    ];
-    for (text, is_problem) in conditions(own) {
-        parts.push(Span::raw("  "));
-        parts.push(Span::styled(text, marked(is_problem, palette)));
-    }
-    Line::from(parts)
+    let mut labels = vec![(sealing, false), (local_health(health), health > 0)];
+    labels.extend(conditions(own));
+    labels.sort_by_key(|&(_, is_problem)| !is_problem);
+    let spans = labels.into_iter().flat_map(|(text, is_problem)| {
+        [
+            Span::styled(text, marked(is_problem, palette)),
+            Span::raw("  "),
+        ]
+    });
+    Line::from_iter(spans)
 }
 
 fn marked(is_problem: bool, palette: Palette) -> ratatui::style::Style {

@@ -1,50 +1,146 @@
 //! The services view, which replaces the member list.
 
+use std::ops::Range;
+
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Wrap};
+use unicode_width::UnicodeWidthStr;
 
-use super::titled;
-use crate::cli::output::{count, escape};
-use crate::cli::service::list::table;
+use super::{clipped, matching, range_title, titled, visible};
+use crate::cli::api::Instance;
+use crate::cli::names::abbreviate;
+use crate::cli::output::escape;
+use crate::cli::service::groups::Group;
+use crate::cli::table::align;
 use crate::cli::top::model::Model;
 use crate::cli::top::style::Palette;
-use crate::member::Health;
+
+/// The address column is hidden if it would leave less than this for the reason.
+const REASON_MIN: usize = 24;
+
+/// The visible part of a list.
+struct List {
+    title: String,
+    /// The heading, and one line for each row.
+    text: String,
+    styles: Vec<Style>,
+    /// The position of the selection among the visible rows.
+    selected: usize,
+}
 
 pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
-    let rows = model.service_rows();
-    let failing = rows
-        .iter()
-        .filter(|row| row.severity() != Health::Passing)
-        .count();
-    let mut title = format!(
-        "{}, {failing} failing",
-        count(rows.len(), "service instance")
-    );
-    if !model.filter.is_empty() {
-        title.push_str(&format!(", matching \"{}\"", escape(&model.filter)));
-    }
-    let first = model.first_service.min(rows.len().saturating_sub(1));
-    let shown = || rows[first..].iter().copied().take(area.height.into());
-    let text = match &model.services {
-        None => "loading...".into(),
-        Some(Err(message)) => escape(message),
-        Some(Ok(_)) => table(shown()),
+    let list = match &model.services.opened {
+        None => services(area, model, palette),
+        Some(name) => instances(name, area, model, palette),
     };
-    let styles = shown().map(|row| match row.severity() {
-        Health::Passing => Style::new(),
-        Health::Warning => palette.status("suspect"),
-        Health::Critical => palette.alarm(),
-    });
-    let lines = text
-        .lines()
-        .zip(std::iter::once(palette.title()).chain(styles));
-    let lines: Vec<_> = lines
-        .map(|(line, style)| Line::styled(line, style))
-        .collect();
-    // Wrapping keeps the reason visible on a narrow terminal.
-    let paragraph = Paragraph::new(lines).wrap(Wrap { trim: false });
-    frame.render_widget(paragraph.block(titled(title, palette)), area);
+    let block = titled(list.title + &matching(model), palette);
+    if list.styles.is_empty() {
+        let paragraph = Paragraph::new(why_empty(model)).wrap(Wrap { trim: true });
+        return frame.render_widget(paragraph.block(block), area);
+    }
+    let mut styles = list.styles;
+    if let Some(style) = styles.get_mut(list.selected) {
+        *style = style.patch(palette.selected());
+    }
+    let styles = std::iter::once(palette.title()).chain(styles);
+    let line = |(text, style): (&str, Style)| {
+        let padding = " ".repeat(usize::from(area.width).saturating_sub(text.width()));
+        Line::styled(clipped(text, area.width) + &padding, style)
+    };
+    let lines: Vec<_> = list.text.lines().zip(styles).map(line).collect();
+    frame.render_widget(Paragraph::new(lines).block(block), area);
+}
+
+fn why_empty(model: &Model) -> String {
+    let services = &model.services;
+    match (&services.catalog, &services.error) {
+        (None, Some(message)) => escape(message),
+        (None, None) => "loading...".into(),
+        _ if !model.filter.is_empty() => "nothing matches the filter; press Esc to clear it".into(),
+        _ if services.opened.is_some() => "no instance is left; press Esc to go back".into(),
+        _ => "there are no services; register one with `rumord service add`".into(),
+    }
+}
+
+fn services(area: Rect, model: &Model, palette: Palette) -> List {
+    let (rows, selected) = model.services.service_rows(&model.filter);
+    let range = visible(selected, rows.len(), area);
+    let shown = &rows[range.clone()];
+    let mut cells = vec![Group::HEADING.map(String::from)];
+    cells.extend(shown.iter().map(|group| group.cells()));
+    shorten(&mut cells, 0..1, area.width / 3);
+    List {
+        title: range_title("service", &range, rows.len()),
+        text: align(&cells),
+        styles: shown.iter().map(|it| palette.service(it.status)).collect(),
+        selected: selected - range.start,
+    }
+}
+
+fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
+    let (rows, selected) = model.services.instance_rows(&model.filter);
+    let range = visible(selected, rows.len(), area);
+    let shown = &rows[range.clone()];
+    let mut cells = vec![["ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
+    cells.extend(shown.iter().map(|instance| {
+        let [_, rest @ ..] = instance.cells();
+        rest
+    }));
+    shorten(&mut cells, 0..2, area.width / 4);
+    let mut text = align(&cells);
+    let heading = text.lines().next().unwrap_or_default();
+    if heading.len() - "REASON".len() + REASON_MIN > area.width.into() {
+        let narrow = cells
+            .into_iter()
+            .map(|[id, member, _, health, reason]| [id, member, health, reason]);
+        text = align(&narrow.collect::<Vec<_>>());
+    }
+    let healthy = model.services.opened_group().map_or(0, |it| it.healthy);
+    let count = range_title("instance", &range, rows.len());
+    List {
+        title: format!("{}: {healthy} healthy, {count}", escape(name)),
+        text,
+        styles: shown
+            .iter()
+            .map(|it| palette.health(it.severity()))
+            .collect(),
+        selected: selected - range.start,
+    }
+}
+
+/// Abbreviates the names in `columns` to `width`.
+fn shorten<const N: usize>(rows: &mut [[String; N]], columns: Range<usize>, width: u16) {
+    for column in columns {
+        let names: Vec<_> = rows.iter().map(|row| row[column].clone()).collect();
+        let labels = abbreviate(names.iter().map(String::as_str), width.into());
+        for row in rows.iter_mut() {
+            if let Some(label) = labels.get(row[column].as_str()) {
+                row[column].clone_from(label);
+            }
+        }
+    }
+}
+
+/// Everything about `instance` that its row may have to cut off.
+pub(super) fn details(instance: &Instance) -> String {
+    let [_, id, member, address, health, reason] = instance.cells();
+    let traffic = match instance.routable {
+        true => "receives traffic",
+        false => "receives no traffic",
+    };
+    let mut text = format!("{id} on {member} at {address} is {health} and {traffic}\n");
+    if !instance.reason.is_empty() {
+        text += &format!("reason: {reason}\n");
+    }
+    if !instance.tags.is_empty() {
+        text += &format!("tags: {}\n", escape(&instance.tags.join(" ")));
+    }
+    for check in &instance.checks {
+        let line = format!("check {} ({}): {}", check.id, check.kind, check.status);
+        text += &(escape(&line) + "\n");
+    }
+    text
 }

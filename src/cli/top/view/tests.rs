@@ -9,8 +9,11 @@ use serde_json::json;
 
 use super::super::model::Update;
 use super::super::model::tests::{at, member, model, press, table, type_in};
+use super::super::services::Catalog;
 use super::*;
 use crate::api::tests::example;
+use crate::cli::api::Instance;
+use crate::cli::service::groups::tests::instance;
 
 fn drawn(model: &Model, (width, height): (u16, u16), coloured: bool) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("in memory");
@@ -59,9 +62,21 @@ fn five() -> Model {
     members[0].tags.0.to_mut().insert("zone".into(), "a".into());
     let mut model = model(members);
     model.update(own(), at(60));
-    let events = ["12:00:01.000Z 17 member-suspect   n3 alive -> suspect phi=7.2 rule=own"];
-    model.update(Update::Events(events.map(str::to_owned).into()), at(60));
+    model.update(suspicion_of("n3"), at(60));
     model
+}
+
+fn suspicion_of(member: &str) -> Update {
+    let event = json!({
+        "id": 3_675_923_594_346_503_u64, "time": "2026-01-01T12:00:01.000Z",
+        "kind": "member-suspect", "member": member, "address": "[2001:db8::17]:7480",
+        "from": "alive", "to": "suspect", "evidence": {"phi": 7.2, "rule": "own"},
+    });
+    Update::Events(Vec::from_iter(events::Event::new(&event)))
+}
+
+fn catalog(instances: impl IntoIterator<Item = Instance>) -> Update {
+    Update::Services(Ok(Catalog::new(instances.into_iter().collect(), true)))
 }
 
 #[test]
@@ -80,7 +95,7 @@ fn a_large_terminal_shows_everything() {
     );
     assert_eq!(
         lines[2],
-        "encryption: require (0123456789abcdef)  local health: good  2 unreachable pairs"
+        "2 unreachable pairs  encryption: require (0123456789abcdef)  local health: good"
     );
     assert!(lines[3].starts_with("5 members, by status"), "{text}");
     assert!(
@@ -99,7 +114,7 @@ fn a_large_terminal_shows_everything() {
     assert!(lines[7].ends_with("web:80 zone=a"), "{text}");
     assert!(text.contains("events"), "{text}");
     assert!(
-        text.contains("12:00:01.000Z 17 member-suspect   n3 alive -> suspect"),
+        text.contains("12:00:01 member-suspect   n3 alive -> suspect"),
         "{text}"
     );
     assert!(lines[29].starts_with("q quit  ? help"), "{text}");
@@ -143,8 +158,9 @@ fn a_small_terminal_keeps_status_and_phi_and_a_tiny_one_says_so() {
     );
     // Whatever the size, there is a frame.
     for size in [(0, 0), (1, 1), (40, 6), (41, 7), (300, 6), (40, 100)] {
-        for keys in ["", "e", "?", "/"] {
+        for keys in ["", "e", "?", "/", "v", "ve", "vee", "ve/x"] {
             let mut model = five();
+            model.update(catalog([instance("web", "web", "passing", "")]), at(60));
             type_in(&mut model, keys);
             drawn(&model, size, true);
         }
@@ -295,27 +311,80 @@ fn long_names_and_maintenance_are_readable_at_any_width() {
 }
 
 #[test]
-fn the_services_view_lists_failing_instances_first_with_their_reason() {
-    let instance = |id, health, reason| {
-        let instance = json!({
-            "service": "web", "id": id, "member": "n1", "address": "::1", "port": 80,
-            "health": health, "reason": reason,
-        });
-        example("/listServices/instances/0", instance)
-    };
-    let instances = vec![
-        instance("web-1", "passing", ""),
-        instance("web-2", "critical", "refused"),
-    ];
+fn events_and_key_hints_fit_80_columns() {
     let mut model = five();
-    type_in(&mut model, "v");
-    model.update(Update::Services(Ok(instances)), at(60));
-    let shown = lines(&model, (80, 24));
-    assert!(shown[3].starts_with("2 service instances, 1 failing"));
+    model.update(suspicion_of(&"long-name-".repeat(9)), at(60));
+    let lines = lines(&model, (80, 24));
     assert_eq!(
-        shown[5],
-        "web      web-2  n1      [::1]:80  critical  refused"
+        lines[18..20],
+        [
+            "12:00:01 member-suspect   n3 alive -> suspect phi=7.2 rule=own",
+            "12:00:01 member-suspect   long-name-…ong-name- alive -> suspect phi=7.2 rule=own",
+        ]
     );
-    type_in(&mut model, "/passing");
-    assert!(lines(&model, (80, 24))[5].contains("web-1"));
+    assert!(lines[23].ends_with("sort"), "{lines:#?}");
+}
+
+#[test]
+fn a_service_without_a_healthy_instance_is_evident_in_every_view() {
+    let mut model = five();
+    let instances = [
+        instance("api", "api", "passing", ""),
+        instance("db", "db", "critical", "refused"),
+        instance("web", "web-1", "passing", ""),
+        instance("web", "web-2", "critical", "disk full"),
+    ];
+    model.update(catalog(instances), at(60));
+    let header = "3 services:  1 passing  1 degraded  1 down (db)";
+    assert_eq!(lines(&model, (80, 24))[3], header);
+    assert!(lines(&model, (40, 6))[0].starts_with("1 service down"));
+    assert!(screen(&model, (160, 24)).contains("db:critical web:critical web:80"));
+    type_in(&mut model, "/db");
+    assert_eq!(model.rows().len(), 1);
+    press(&mut model, &[KeyCode::Esc]);
+
+    type_in(&mut model, "v");
+    assert_eq!(
+        lines(&model, (80, 24))[5..9],
+        [
+            "SERVICE  STATUS    HEALTHY  TOTAL  REASON",
+            "db       down      0        1      n1: refused",
+            "web      degraded  1        2      n1: disk full",
+            "api      passing   1        1      -",
+        ]
+    );
+    type_in(&mut model, "je");
+    let shown = lines(&model, (80, 24));
+    assert!(shown[4].starts_with("web: 1 healthy, 2 instances"));
+    assert_eq!(shown[6], "web-2  n1      [::1]:80  critical  disk full");
+    model.update(Update::Services(Err("refused".into())), at(61));
+    assert!(lines(&model, (80, 24))[3].starts_with("3 services (out of date)"));
+    press(&mut model, &[KeyCode::Esc]);
+    assert!(lines(&model, (80, 24))[4].starts_with("3 services"));
+}
+
+#[test]
+fn thousands_of_long_instances_take_one_line_each_and_keep_the_selection() {
+    let reason = format!("{}the end", "connection refused; ".repeat(6));
+    let id = |n| format!("web-3f2b8c1e-7a44-4e0b-9d51-{n:012}");
+    let instances = |failing| {
+        catalog((0..5000).map(|n| match n == failing {
+            true => instance("web", &id(n), "critical", &reason),
+            false => instance("web", &id(n), "passing", ""),
+        }))
+    };
+    let mut model = five();
+    model.update(instances(4000), at(60));
+    type_in(&mut model, "ve");
+    let shown = lines(&model, (80, 24));
+    assert!(shown[4].starts_with("web: 4999 healthy, instances 1 to 11 of 5000"));
+    assert!(shown[6].contains("4000  n1") && shown[6].ends_with('…'));
+    assert!(shown[7..17].iter().all(|line| line.contains("passing")));
+    type_in(&mut model, "e");
+    assert!(screen(&model, (80, 24)).contains("the end"));
+
+    type_in(&mut model, "G");
+    model.update(instances(4999), at(61));
+    let details = format!("{} on n1 at [::1]:80 is critical", id(4999));
+    assert!(screen(&model, (80, 24)).contains(&details));
 }

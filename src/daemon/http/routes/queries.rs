@@ -37,7 +37,7 @@ use crate::node::{
 use crate::value;
 
 /// Limits on tag filters: their number, and the size of each as text and when compiled.
-const PATTERNS_MAX: usize = 16;
+pub(super) const PATTERNS_MAX: usize = 16;
 const PATTERN_BYTES_MAX: usize = 1024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// A reply up to this size is sent even if memory is short.

@@ -1,5 +1,7 @@
 //! `GET /v1/ring/{key}`: who owns a key.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -9,6 +11,7 @@ use serde_json::json;
 
 use super::health::not_ready;
 use super::members::INDEX_HEADER;
+use super::queries::{PATTERNS_MAX, matching};
 use crate::api;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -17,9 +20,10 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
+use crate::daemon::http::work::{Cause, Meter};
 use crate::daemon::services::View;
-use crate::member::NodeName;
 use crate::member::ring::{Ring, ZONE_TAG};
+use crate::member::{NameHash, NodeName, Tags};
 use crate::node::{Readiness, Selection, Snapshot};
 
 /// The default for `n`.
@@ -34,7 +38,7 @@ pub(crate) async fn show(
     path: Result<Path<String>, PathRejection>,
     query: Parameters,
 ) -> Result<Response, Problem> {
-    query.allow(&["n", "service", "tag"])?;
+    query.allow(&["n", "service", "tag", "tag_pattern"])?;
     let key = path_text(path)?;
     if key.len() > KEY_BYTES_MAX {
         let detail = format!(
@@ -48,10 +52,17 @@ pub(crate) async fn show(
         _ => return Err(Problem::parameter("n", "expected a number from 1 to 1000")),
     };
     let filter = Filter::from_query(&query)?;
+    let patterns = patterns(&query)?;
     let view = app.view();
     let snapshot = &view.snapshot;
     check(snapshot)?;
-    let ring = ring(&view, &filter);
+    let mut matched = None;
+    if !patterns.is_empty() {
+        let snapshot = snapshot.clone();
+        let job = move |meter: &Meter| matching(&snapshot.members, &patterns, meter);
+        matched = Some(app.renderer.workers.run(Cause::Request, job).await?);
+    }
+    let ring = ring(&view, &filter, matched.as_ref());
     let owners = ring.owners(&key, wanted).into_iter();
     let body = api::Owners {
         key,
@@ -101,17 +112,42 @@ pub(crate) fn show_doc() -> Operation {
             "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
              require several.",
         )
+        .query(
+            "tag_pattern",
+            strings(),
+            "KEY=REGEX: only members whose value of this tag matches the regular expression as a \
+             whole. Repeat for up to 16 keys.",
+        )
         .json::<api::Owners>(200, "The owners.")
         .header(&[200], headers::INDEX)
         .error(503, "This node does not know the cluster yet.")
         .header(&[503], headers::RETRY_AFTER)
 }
 
-/// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value.
-fn ring(view: &View, filter: &Filter) -> Ring {
+/// The regular expressions by tag key.
+fn patterns(query: &Parameters) -> Result<Tags, Problem> {
+    let invalid = || {
+        let remedy = format!("expected KEY=REGEX, once for each of up to {PATTERNS_MAX} keys");
+        Problem::parameter("tag_pattern", &remedy)
+    };
+    let mut patterns = Tags::new();
+    for text in query.all("tag_pattern") {
+        let (key, pattern) = text.split_once('=').ok_or_else(invalid)?;
+        let is_repeated = patterns.insert(key.into(), pattern.into()).is_some();
+        if key.is_empty() || is_repeated || patterns.len() > PATTERNS_MAX {
+            return Err(invalid());
+        }
+    }
+    Ok(patterns)
+}
+
+/// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value, and the members
+/// can be limited to those that have `matched` patterns.
+fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> Ring {
     let eligible = filter
         .select(view)
-        .filter(|(member, ..)| member.is_present());
+        .filter(|(member, ..)| member.is_present())
+        .filter(|(member, ..)| matched.is_none_or(|it| it.contains(&member.name.hash())));
     Ring::new(eligible.map(|(member, tags, instance)| {
         Selection::place_instance(&member.name, tags, instance.map(|one| one.get()))
     }))

@@ -1,0 +1,40 @@
+//! `rumord service summary`: each service with its number of healthy instances.
+
+use clap::Args;
+use serde_json::json;
+
+use super::groups::Group;
+use super::list;
+use crate::cli::Failure;
+use crate::cli::client::Target;
+use crate::cli::output::{Format, show};
+use crate::cli::table::align;
+
+const AFTER_HELP: &str = "\
+HEALTHY counts the instances that discovery returns. A service is down if there are none, and \
+otherwise degraded if any instance is not passing. The worst services come first.";
+
+/// Arguments of `rumord service summary`.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Show only this service
+    name: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let query = Vec::from_iter(arguments.name.clone().map(|name| ("service", name)));
+    let (_, list) = list::fetch(&arguments.target.client()?, &query)?;
+    let groups = Group::all(list.instances);
+    let body = json!({"complete": list.complete, "services": groups});
+    show(arguments.format, &body, |_| {
+        let mut rows = vec![Group::HEADING.map(String::from)];
+        rows.extend(groups.iter().map(Group::cells));
+        align(&rows)
+    })
+}
