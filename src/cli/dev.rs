@@ -4,6 +4,8 @@ mod browser;
 mod child;
 mod cluster;
 mod follow;
+mod listener;
+mod samples;
 mod voters;
 
 use std::net::SocketAddr;
@@ -14,6 +16,7 @@ use clap::Args;
 
 use self::cluster::Cluster;
 use self::follow::Follower;
+use self::samples::Samples;
 use self::voters::Voters;
 use super::api::Table;
 use super::{EXIT_FAILED, Failure, colours, interrupts, print, table};
@@ -28,6 +31,9 @@ pub(super) struct Arguments {
     /// Make the first 3 or 5 nodes voters, so that `rumord lock` works
     #[arg(long, value_name = "N")]
     voters: Option<u16>,
+    /// Run sample services with HTTP checks, which you can break and repair
+    #[arg(long)]
+    services: bool,
     /// HTTP address of the first node; the others use free ports
     #[arg(long, value_name = "ADDR[:PORT]", default_value = "127.0.0.1:7481")]
     #[arg(value_parser = crate::daemon::settings::http_listen_address)]
@@ -45,6 +51,8 @@ enum Message {
     Ended { child: usize },
     /// The member table changed.
     Changed(Table),
+    /// The summary of the services' health after a change of the table.
+    Services(String),
     /// SIGINT or SIGTERM.
     Interrupted,
 }
@@ -57,7 +65,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let voters = arguments
         .voters
         .map(|count| Voters::new(count, arguments.nodes));
-    let mut cluster = Cluster::new(voters.transpose()?);
+    let samples = arguments
+        .services
+        .then(|| Samples::start(arguments.nodes.into()));
+    let mut cluster = Cluster::new(voters.transpose()?, samples.transpose()?);
     // Stop the children even if there was an error.
     let outcome = start_and_show(arguments, &mut cluster, &sender, &receiver);
     let ended = cluster.end();
@@ -83,12 +94,14 @@ fn start_and_show(
         return Ok(End::Interrupted);
     }
     print(&cluster.introduction())?;
+    print(&cluster.register_samples()?)?;
     print(&cluster.init_voters()?)?;
     if let (true, Some(page)) = (arguments.open, cluster.page()) {
         browser::open(&page);
     }
-    let follower = Follower::start(cluster.clients(), sender.clone())?;
+    let follower = Follower::start(cluster.clients(), arguments.services, sender.clone())?;
     let mut forming = true;
+    let (mut shown_members, mut shown_services) = (String::new(), String::new());
     for message in receiver {
         match message {
             Message::Interrupted => return Ok(End::Interrupted),
@@ -96,7 +109,14 @@ fn start_and_show(
             Message::Changed(table) if forming && table.members.len() < cluster.len() => {}
             Message::Changed(table) => {
                 forming = false;
-                print(&stamped(&members(&table)))?;
+                if update(&mut shown_members, outline(&table)) {
+                    print(&stamped(&members(&table)))?;
+                }
+            }
+            Message::Services(summary) => {
+                if !forming && update(&mut shown_services, summary) {
+                    print(&stamped(&shown_services))?;
+                }
             }
             Message::Ended { child } => {
                 follower.forget(child);
@@ -109,6 +129,21 @@ fn start_and_show(
         }
     }
     Ok(End::AllExited)
+}
+
+/// Stores `new` in `shown`, and returns whether it differs.
+fn update(shown: &mut String, new: String) -> bool {
+    std::mem::replace(shown, new) != *shown
+}
+
+/// The printed state of the members, without measurements. A change of a service leaves it alone.
+fn outline(table: &Table) -> String {
+    let rows = table.members.iter().map(|it| {
+        let maintenance = it.maintenance.as_ref().map(|lease| &lease.until);
+        let run = (it.generation, it.incarnation);
+        (&it.name, &it.status, run, &it.tags, maintenance)
+    });
+    format!("{:?}", rows.collect::<Vec<_>>())
 }
 
 fn members(table: &Table) -> String {

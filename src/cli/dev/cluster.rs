@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::Message;
 use super::child::{Node, Plan};
+use super::samples::Samples;
 use super::voters::Voters;
 use crate::cli::client::Client;
 use crate::cli::table::align;
@@ -24,14 +25,25 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Cluster {
     nodes: BTreeMap<usize, Node>,
     voters: Option<Voters>,
+    samples: Option<Samples>,
 }
 
 impl Cluster {
-    pub(super) fn new(voters: Option<Voters>) -> Self {
+    pub(super) fn new(voters: Option<Voters>, samples: Option<Samples>) -> Self {
         Cluster {
             nodes: BTreeMap::new(),
             voters,
+            samples,
         }
+    }
+
+    /// Registers the sample services, if they were requested, and returns hints for the user.
+    pub(super) fn register_samples(&self) -> Result<String, Failure> {
+        let Some(samples) = &self.samples else {
+            return Ok(String::new());
+        };
+        samples.register(&self.clients())?;
+        Ok(samples.introduction())
     }
 
     /// Forms the lock group, if one was requested, and returns a hint for the user.
@@ -111,7 +123,7 @@ impl Cluster {
                     return Err(Failure::new(EXIT_FAILED, message));
                 }
                 Ok(Message::Interrupted) => return Ok(false),
-                Ok(Message::Changed(_)) => {}
+                Ok(Message::Changed(_) | Message::Services(_)) => {}
                 Err(_) => {
                     let message = "a node did not start within 20 s; the machine may be too busy";
                     return Err(Failure::new(EXIT_FAILED, message));

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use super::Message;
+use super::{Message, samples};
 use crate::cli::client::Client;
 use crate::cli::{EXIT_FAILED, Failure};
 
@@ -21,18 +21,19 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Starts following.
+    /// Starts following. With `services`, it reports their health too.
     ///
     /// # Errors
     /// A thread cannot be spawned.
     pub(super) fn start(
         clients: BTreeMap<usize, Client>,
+        services: bool,
         sender: Sender<Message>,
     ) -> Result<Self, Failure> {
         let clients = Arc::new(Mutex::new(clients));
         let shared = clients.clone();
         let spawned = thread::Builder::new().name("follow".into()).spawn(move || {
-            follow(&shared, &sender);
+            follow(&shared, services, &sender);
         });
         spawned
             .map(|_| Follower { clients })
@@ -55,7 +56,7 @@ fn first(clients: &Mutex<BTreeMap<usize, Client>>) -> Option<(usize, Client)> {
         .map(|(number, client)| (*number, client.clone()))
 }
 
-fn follow(clients: &Mutex<BTreeMap<usize, Client>>, sender: &Sender<Message>) {
+fn follow(clients: &Mutex<BTreeMap<usize, Client>>, services: bool, sender: &Sender<Message>) {
     // Indexes are local to a node, so start from 0 after switching nodes.
     let mut seen = (0, 0);
     while let Some((number, client)) = first(clients) {
@@ -67,6 +68,10 @@ fn follow(clients: &Mutex<BTreeMap<usize, Client>>, sender: &Sender<Message>) {
                     return;
                 }
                 seen = (number, index);
+                // After a failed read, the next table causes another attempt.
+                if services && let Ok(summary) = samples::summary(&client) {
+                    let _ = sender.send(Message::Services(summary));
+                }
             }
             Err(_) => thread::sleep(RETRY_PAUSE),
         }

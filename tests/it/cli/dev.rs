@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::mpsc::channel;
+use std::thread;
 
 use rustix::process::Signal;
 use support::{Dir, Process, binary, http, poll};
@@ -50,6 +52,50 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
 
     cluster.signal(Signal::INT);
     assert_eq!(lines.last().as_deref(), Some("all nodes have left"));
+    let status = cluster.wait_for_end();
+    assert!(status.success(), "{status}");
+}
+
+#[test]
+fn a_sample_instance_fails_and_recovers_as_the_hints_say() {
+    let mut command = binary::command();
+    command
+        .args(["dev", "--nodes", "2", "--services", "--http", "127.0.0.1:0"])
+        .stdout(Stdio::piped());
+    let mut cluster = Process::spawn_logged("dev", &mut command);
+    let stdout = BufReader::new(cluster.stdout.take().unwrap());
+    let (sender, lines) = channel();
+    thread::spawn(move || {
+        let mut lines = stdout.lines().map_while(Result::ok);
+        lines.try_for_each(|line| sender.send(line))
+    });
+    let after = |prefix: &str| {
+        poll(prefix, || {
+            let mut new = lines.try_iter();
+            new.find_map(|line| line.strip_prefix(prefix).map(str::to_owned))
+        })
+    };
+    let post = |url: &str| {
+        let (address, path) = url.split_at(url.find('/').unwrap());
+        let answer = http::Client::new(address).post(path, "");
+        assert_eq!(answer.map(|answer| answer.status), Some(200), "{url}");
+    };
+    let agent = http::Client::new(after("see it live: http://").trim_end_matches('/'));
+    let fail = after("break web-1: curl -X POST http://");
+    let recover = after("repair it: curl -X POST http://");
+    after("healthy instances: api 2/2, db 1/1, web 3/3");
+
+    post(&fail);
+    after("healthy instances: api 2/2, db 1/1, web 2/3");
+    let failing = agent.json("/v1/services?failing").unwrap();
+    let instance = &failing["instances"][0];
+    assert_eq!(instance["id"], "web-1", "{failing}");
+    assert!(instance["reason"].to_string().contains("503"), "{failing}");
+    post(&recover);
+    after("healthy instances: api 2/2, db 1/1, web 3/3");
+
+    cluster.signal(Signal::INT);
+    after("all nodes have left");
     let status = cluster.wait_for_end();
     assert!(status.success(), "{status}");
 }
