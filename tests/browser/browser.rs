@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -26,20 +27,84 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens the page of the node that serves HTTP at `address`; `None` without a browser.
+    /// Opens the overview of the node that serves HTTP at `address`; `None` without a browser.
     pub fn open(address: &str) -> Option<Self> {
+        Self::open_at(address, "")
+    }
+
+    /// Like [`open`](Self::open), with a `fragment` such as `#/members`.
+    pub fn open_at(address: &str, fragment: &str) -> Option<Self> {
         let browser = Browser {
             driver: Driver::start()?,
             origin: format!("http://{address}"),
         };
-        browser.load();
+        let url = json!({"url": format!("{}/{fragment}", browser.origin)});
+        browser.driver.post("/url", &url);
         Some(browser)
     }
 
-    /// Loads or reloads the page.
-    pub fn load(&self) {
-        let url = json!({"url": format!("{}/", self.origin)});
-        self.driver.post("/url", &url);
+    pub fn reload(&self) {
+        self.driver.post("/refresh", &json!({}));
+    }
+
+    pub fn back(&self) {
+        self.driver.post("/back", &json!({}));
+    }
+
+    /// Follows a link within the page, and waits until the page has handled it.
+    pub fn visit(&self, fragment: &str) {
+        self.eval(&format!(
+            "new Promise((done) => {{
+              if (location.hash === {fragment:?}) done();
+              addEventListener('hashchange', () => done(), {{ once: true }});
+              location.hash = {fragment:?};
+            }})"
+        ));
+    }
+
+    /// Clicks an element with the mouse, which fails if it is hidden or covered.
+    pub fn click(&self, selector: &str) {
+        self.wait_for(&format!(
+            "document.querySelector({selector:?})?.checkVisibility() === true"
+        ));
+        let query = json!({"using": "css selector", "value": selector});
+        let found = self.driver.post("/element", &query);
+        let id = found.as_object().unwrap().values().next().unwrap();
+        let path = format!("/element/{}/click", id.as_str().unwrap());
+        self.driver.post(&path, &json!({}));
+    }
+
+    /// Waits until a visible element that matches `selector` contains `text`.
+    pub fn wait_for_text(&self, selector: &str, text: &str) {
+        self.wait_for(&format!(
+            "[...document.querySelectorAll({selector:?})]
+              .some((it) => it.checkVisibility() && it.textContent.includes({text:?}))"
+        ));
+    }
+
+    /// Waits until the elements that match `selector` have exactly these `texts`.
+    pub fn wait_for_texts(&self, selector: &str, texts: &[&str]) {
+        self.wait_for(&format!(
+            "JSON.stringify([...document.querySelectorAll({selector:?})]
+              .map((it) => it.textContent)) === JSON.stringify({texts:?})"
+        ));
+    }
+
+    /// Waits two frames, because one may have been in progress before a change.
+    pub fn settle(&self) {
+        self.eval(
+            "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))",
+        );
+    }
+
+    /// The processor time that the page's main thread has used since the first call.
+    pub fn busy_time(&self) -> Duration {
+        let clock = json!({"timeDomain": "threadTicks"});
+        self.driver.devtools("Performance.enable", &clock);
+        let answer = self.driver.devtools("Performance.getMetrics", &json!({}));
+        let mut metrics = answer["metrics"].as_array().unwrap().iter();
+        let tasks = metrics.find(|metric| metric["name"] == "TaskDuration");
+        Duration::from_secs_f64(tasks.unwrap()["value"].as_f64().unwrap())
     }
 
     /// Evaluates a JavaScript expression.
@@ -94,25 +159,19 @@ impl Browser {
     /// Sets the viewport size in CSS pixels.
     pub fn resize(&self, width: u32, height: u32) {
         let size = json!({
-            "width": width, "height": height, "deviceScaleFactor": 2, "mobile": false,
+            "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false,
         });
         self.driver
             .devtools("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// Saves `NAME.png` in the directory `RUMORD_SCREENSHOTS`, if that variable is set. The
-    /// README's picture is `screenshot.png`.
-    pub fn screenshot(&self, name: &str, width: u32, height: u32) {
+    /// Saves `NAME.png` in the directory `RUMORD_SCREENSHOTS`, if that variable is set.
+    pub fn screenshot(&self, name: &str) {
         let Some(dir) = std::env::var_os("RUMORD_SCREENSHOTS") else {
             return;
         };
         let path = Path::new(&dir).join(format!("{name}.png"));
-        self.prefer("light", "reduce");
-        self.resize(width, height);
-        // Wait two frames, because one may be in progress at the old size.
-        self.eval(
-            "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))",
-        );
+        self.settle();
         let shot = self
             .driver
             .devtools("Page.captureScreenshot", &json!({"format": "png"}));
@@ -121,13 +180,13 @@ impl Browser {
     }
 
     /// Asserts that there were no console messages or requests to other origins. `lost` permits
-    /// connection errors.
+    /// connection errors, and the 503 of a node that is not ready yet.
     pub fn assert_clean(&self, lost: bool) {
         let entries = self.driver.post("/se/log", &json!({"type": "browser"}));
         let complaints = entries.as_array().unwrap().iter().filter(|entry| {
             let away = entry["message"]
                 .as_str()
-                .is_some_and(|text| text.contains("net::ERR_"));
+                .is_some_and(|text| text.contains("net::ERR_") || text.contains("/readyz"));
             !(lost && away)
         });
         let complaints: Vec<_> = complaints.collect();

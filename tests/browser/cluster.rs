@@ -74,33 +74,41 @@ fn display_delay(browser: &Browser, agents: &mut [Agent], place: usize, name: &s
 #[test]
 fn the_page_shows_a_death_within_two_seconds_of_the_api() {
     let mut agents = five();
-    let Some(browser) = Browser::open(&agents[0].http) else {
+    let Some(browser) = Browser::open_at(&agents[0].http, "#/members") else {
         return;
     };
     browser.wait_for(&format!("{} === 5", rows("alive")));
+    browser.visit("#/overview");
     browser.wait_for("document.querySelector('#agreement strong').textContent === '5'");
     assert_eq!(
         browser.text("document.getElementById('cluster').textContent"),
         "shop"
     );
+    browser.wait_for_text("#verdict", "All is well");
     assert_eq!(browser.text("document.title"), "shop – rumord");
     let sent = agents[1].command(&["event", "deploy", "v42"]);
     assert!(sent.status.success(), "{sent:?}");
-    browser.wait_for("/deploy v42/.test(document.getElementById('tail').textContent)");
+    browser.wait_for_text("#latest", "deploy v42");
+    browser.visit("#/members");
     browser.eval(NOTE_DEATHS);
     let behind = display_delay(&browser, &mut agents, 3, "db-2");
 
     // The diagram, counts, title and event list agree.
     browser.wait_for("document.querySelector('[data-status=dead] b').textContent === '1'");
-    browser.wait_for("document.title.startsWith('1 dead')");
-    let label = "document.querySelector('#ring canvas').getAttribute('aria-label')";
-    browser.wait_for(&format!("{label} === '5 members, 4 alive; dead: db-2'"));
-    browser.wait_for("/db-2 is dead/.test(document.getElementById('tail').textContent)");
     // The dead member is sorted first.
     let first = "document.querySelector('#table tr[data-name]').dataset.name";
     browser.wait_for(&format!("{first} === 'db-2'"));
+    browser.visit("#/overview");
+    browser.wait_for_texts(
+        "#problems b",
+        &["db-2 is dead", "pg has 1 failing instance"],
+    );
+    browser.wait_for("document.title === '2 problems – shop – rumord'");
+    let label = "document.querySelector('#ring canvas').getAttribute('aria-label')";
+    browser.wait_for(&format!("{label} === '5 members, 4 alive; dead: db-2'"));
+    browser.wait_for_text("#latest", "db-2 is dead");
     browser.wait_for("document.querySelector('#agreement strong').textContent === '4'");
-    browser.screenshot("screenshot", 1600, 820);
+    browser.visit("#/members");
     let tags = agents[0].put(
         "/v1/self/tags",
         r#"{"note": "<img src=x onerror=alert(1)>"}"#,
@@ -110,7 +118,6 @@ fn the_page_shows_a_death_within_two_seconds_of_the_api() {
     browser.wait_for(&format!("{shown} === 'note=<img src=x onerror=alert(1)>'"));
     browser.eval("document.querySelector('tr[data-name=db-2]').click()");
     browser.wait_for("/db-2 is dead/.test(document.getElementById('panel-summary').textContent)");
-    browser.screenshot("details", 1440, 900);
     // Take the better of two measurements, in case the machine was busy.
     let next = display_delay(&browser, &mut agents, 4, "queue-1");
     assert!(behind.min(next) < BEHIND_MS_MAX, "{behind} and {next} ms");
@@ -123,18 +130,24 @@ fn the_page_reconnects_after_its_agent_restarts() {
     let mut first = Agent::start("n1", &["--profile", "local"]);
     let second = Agent::start("n2", &["--profile", "local", "--join", &first.gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
-    let Some(browser) = Browser::open(&first.http) else {
+    let Some(browser) = Browser::open_at(&first.http, "#/members") else {
         return;
     };
     browser.wait_for(&format!("{} === 2", rows("alive")));
-    browser.wait_for("document.querySelectorAll('#tail li').length > 0");
+    browser.visit("#/events");
+    browser.wait_for_text("#tail", "n2 is up");
+    browser.visit("#/overview");
+    browser.wait_for_text("#verdict", "All is well");
     browser.eval("window.loadedOnce = true");
     let (bind, http) = (first.gossip.clone(), first.http.clone());
     first.kill();
     browser.wait_for("document.body.dataset.connection === 'lost'");
     browser.wait_for("!document.getElementById('lost').hidden");
     browser.wait_for("/data shown is \\d+ s old/.test(document.getElementById('lost').innerText)");
+    browser.wait_for_text("#verdict", "No current data");
     // The last known table stays visible.
+    browser.visit("#/members");
+    browser.settle();
     let shown = browser.eval("document.querySelectorAll('#table tr[data-name]').length");
     assert_eq!(shown, 2);
 
@@ -155,7 +168,8 @@ fn the_page_reconnects_after_its_agent_restarts() {
     // The event stream resumes with the new log.
     let sent = second.post("/v1/events", r#"{"name": "returned"}"#);
     assert_eq!(sent.map(|answer| answer.status), Some(201));
-    browser.wait_for("/returned/.test(document.getElementById('tail').textContent)");
+    browser.visit("#/events");
+    browser.wait_for_text("#tail", "returned");
     assert_eq!(
         browser.eval("window.loadedOnce"),
         true,

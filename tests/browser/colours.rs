@@ -1,9 +1,7 @@
-//! Contrast in both themes, and layout at several widths.
-
-use serde_json::Value;
+//! Contrast in both themes.
 
 use crate::browser::Browser;
-use crate::mock::{MockApi, member};
+use crate::scenes::{self, VIEWS};
 
 /// WCAG 2.2 AA for text of normal size.
 const CONTRAST_MIN: f64 = 4.5;
@@ -50,11 +48,6 @@ const LEAST_CONTRAST: &str = "(() => {
 
 const GROUND: &str = "getComputedStyle(document.body).backgroundColor";
 
-fn all_statuses() -> MockApi {
-    let members = ["alive", "suspect", "dead", "left"].map(|status| member(status, status));
-    MockApi::serve(members.into())
-}
-
 fn assert_readable(browser: &Browser, what: &str) {
     let least = browser.eval(LEAST_CONTRAST);
     let contrast = least[0].as_f64().unwrap();
@@ -67,7 +60,7 @@ fn assert_readable(browser: &Browser, what: &str) {
 
 #[test]
 fn both_schemes_can_be_read_and_a_choice_is_remembered() {
-    let mock = all_statuses();
+    let mock = scenes::troubled();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
@@ -75,12 +68,11 @@ fn both_schemes_can_be_read_and_a_choice_is_remembered() {
     for scheme in ["light", "dark"] {
         // Disable animations so that colours are final.
         browser.prefer(scheme, "reduce");
-        browser.load();
-        browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 4");
-        browser.wait_for("document.querySelectorAll('#facts dd').length > 0");
-        browser.eval("document.querySelector('#table tr[data-status=suspect]').click()");
-        browser.wait_for("document.querySelectorAll('#panel-sections dd').length > 0");
-        assert_readable(&browser, scheme);
+        browser.reload();
+        for view in VIEWS {
+            view.show(&browser);
+            assert_readable(&browser, &format!("{}, {scheme}", view.name));
+        }
         grounds.push(browser.text(GROUND));
     }
     assert_ne!(grounds[0], grounds[1]);
@@ -91,40 +83,22 @@ fn both_schemes_can_be_read_and_a_choice_is_remembered() {
             "document.documentElement.dataset.theme === '{theme}'"
         ));
         assert_eq!(browser.text(GROUND), *ground);
-        browser.load();
+        browser.reload();
         assert_eq!(browser.text(GROUND), *ground, "remembered");
     }
     browser.assert_clean(false);
 }
 
 #[test]
-fn no_screen_width_causes_horizontal_overflow() {
-    let mock = all_statuses();
+fn the_calm_overview_can_be_read() {
+    let mock = scenes::calm();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
-    for (width, height) in [
-        (360, 740),
-        (768, 1024),
-        (1024, 720),
-        (1440, 900),
-        (2560, 1440),
-    ] {
-        browser.resize(width, height);
-        browser.load();
-        browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 4");
-        browser.wait_for("document.querySelectorAll('#facts dd').length > 0");
-        let over = "(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(
-            document.documentElement)";
-        assert_eq!(browser.eval(over), Value::from(0), "{width} x {height}");
-        let scroller = "(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(
-            document.getElementById('scroller'))";
-        assert_eq!(browser.eval(scroller), Value::from(0), "{width} x {height}");
-        // The name and status columns are always visible.
-        for column in ["name", "status"] {
-            let seen = format!("document.querySelector('td.{column}').offsetWidth > 60");
-            assert_eq!(browser.eval(&seen), true, "{column} at {width} x {height}");
-        }
+    browser.wait_for_text("#verdict", "All is well");
+    for scheme in ["light", "dark"] {
+        browser.prefer(scheme, "reduce");
+        browser.settle();
+        assert_readable(&browser, scheme);
     }
-    browser.assert_clean(false);
 }

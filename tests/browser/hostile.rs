@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::mock::{AT, MockApi, member};
+use crate::mock::{AT, MockApi, instance, member};
 
 const MARKUP: &str =
     "<img src=/stolen onerror=\"window.obeyed=1\"><script>window.obeyed=1</script>";
@@ -16,6 +16,7 @@ fn hostile() -> MockApi {
     says["tags"] = json!({ MARKUP: MARKUP, "turned": "\u{202e}gnp.exe" });
     says["services"] = json!([{"name": MARKUP, "port": 80, "tags": {}}]);
     says["maintenance"] = json!({"until": AT, "reason": MARKUP});
+    says["attributes"] = json!({"_rumord.voter": "1"});
     let mock = MockApi::serve(vec![member("n1", "alive"), says]);
     mock.change(|answers| {
         answers.node["cluster"] = MARKUP.into();
@@ -27,6 +28,23 @@ fn hostile() -> MockApi {
             "observer": MARKUP, "subject": "n1", "datagram": MARKUP, "stream": MARKUP,
             "heard": true, "since": AT, "cause": MARKUP, "detail": MARKUP,
         })];
+        let laggard = json!({"name": MARKUP, "heard_ms_ago": null});
+        answers.node["agreement"]["laggard_ages"] = json!([laggard]);
+        let mut failing = instance(MARKUP, MARKUP, "critical");
+        failing["tags"] = json!([MARKUP]);
+        failing["address"] = MARKUP.into();
+        failing["reason"] = format!("{MARKUP}\u{202e}").into();
+        answers.instances = vec![failing];
+        answers.group = json!({"state": "ready", "problem": MARKUP, "locks": 1, "voters": [
+            {"name": MARKUP, "id": MARKUP, "role": MARKUP, "problem": MARKUP},
+        ]});
+        answers.locks = vec![json!({
+            "name": MARKUP, "member": MARKUP, "value": MARKUP, "token": 1, "ttl_ms": 5000,
+        })];
+        answers.calls = vec![json!({
+            "id": 1, "target": MARKUP, "state": "parked", "attempts": 3, "error": MARKUP,
+        })];
+        answers.readiness = format!("[-]store {MARKUP}\n");
         let explanation = &mut answers.explanation;
         for field in ["address", "status", "summary", "rule", "told_by"] {
             explanation[field] = MARKUP.into();
@@ -46,6 +64,8 @@ fn hostile() -> MockApi {
             json!({"id": 2, "time": AT, "kind": "user", "uid": MARKUP, "name": MARKUP,
                 "payload": MARKUP, "origin": MARKUP}),
             json!({"id": 3, "time": AT, "kind": "newer-kind", "member": MARKUP, "to": MARKUP}),
+            json!({"id": 4, "time": AT, "kind": "service-health", "member": MARKUP,
+                "service": MARKUP, "instance": MARKUP, "health": MARKUP, "reason": MARKUP}),
         ];
     });
     mock
@@ -54,39 +74,57 @@ fn hostile() -> MockApi {
 #[test]
 fn member_data_is_never_parsed_as_markup() {
     let mock = hostile();
-    let Some(browser) = Browser::open(&mock.address) else {
+    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
     };
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 2");
-    browser.wait_for("document.querySelectorAll('#tail li').length === 3");
-    browser.wait_for("document.querySelectorAll('#remarks li').length > 0");
     browser.eval("document.querySelector('#table tr[data-status=suspect]').click()");
     browser.wait_for("document.querySelectorAll('#panel-sections section').length >= 3");
-    let places = [
-        "#cluster",
-        "#facts",
-        "#remarks",
-        "#tail",
-        "#panel-title",
-        "#panel-status",
-        "#panel-summary",
-        "#panel-sections",
-        "#panel-raw pre",
-        "#table .name b",
-        "#table .address",
-        "#table .tags",
-        "#table .services",
-        "#table .maintenance",
-    ];
-    for place in places {
-        let text =
-            format!("[...document.querySelectorAll('{place}')].map((it) => it.textContent).join()");
-        browser.wait_for(&format!("({text}).includes('<img src=/stolen')"));
+    let assert_shown = |places: &str| {
+        for place in places.split(", ") {
+            let all = format!("[...document.querySelectorAll('{place}')]");
+            browser.wait_for(&format!(
+                "{all}.some((it) => it.textContent.includes('<img src=/stolen'))"
+            ));
+        }
+    };
+    assert_shown(
+        "#cluster, #notice, #panel-title, #panel-status, #panel-summary, #panel-sections, \
+         #panel-raw pre, #table .name b, #table .address, #table .tags, #table .services, \
+         #table .maintenance",
+    );
+    for (view, places) in [
+        ("#/events", "#tail, #deliveries b, #deliveries .reason"),
+        (
+            "#/locks",
+            "#locks-problem, #voters a, #voters .reason, #holders b, #holders .reason",
+        ),
+        (
+            "#/services",
+            "#service-list, #instances b, #instances .chip, #instances .reason",
+        ),
+        (
+            format!("#/services/{MARKUP}?q={MARKUP}").as_str(),
+            "#instances-title",
+        ),
+        (
+            "#/overview",
+            "#facts, #remarks, #latest, #summary, #problems b, #problems .quiet",
+        ),
+    ] {
+        browser.visit(view);
+        assert_shown(places);
     }
+    let internal = "[...document.querySelectorAll('main a')]
+        .every((link) => link.getAttribute('href').startsWith('#/'))";
+    assert_eq!(browser.eval(internal), true, "a link leaves the page");
     // Bidirectional overrides are escaped.
     let tags =
         browser.text("document.querySelector('#table tr[data-status=suspect] .tags').textContent");
     assert!(tags.contains("turned=\\u{202e}gnp.exe"), "{tags}");
+    browser.wait_for_text("#problems", "</script>\\u{202e}");
+    let raw = "document.querySelector('main').textContent.includes('\\u202e')";
+    assert_eq!(browser.eval(raw), false);
     let images = browser.eval("document.images.length");
     assert_eq!(images, 1, "an element was injected");
     let scripts = browser.eval("document.scripts.length");
@@ -99,7 +137,7 @@ fn member_data_is_never_parsed_as_markup() {
 #[test]
 fn the_content_policy_blocks_markup_from_strings() {
     let mock = MockApi::serve(vec![member("n1", "alive")]);
-    let Some(browser) = Browser::open(&mock.address) else {
+    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
     };
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 1");

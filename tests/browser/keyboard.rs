@@ -2,6 +2,7 @@
 
 use crate::browser::{Browser, DOWN, END, ENTER, ESCAPE, HOME, TAB};
 use crate::mock::{MockApi, member};
+use crate::scenes;
 
 /// Names of the rows, from the top.
 const NAMES: &str = "[...document.querySelectorAll('#table tr[data-name]')]
@@ -38,7 +39,7 @@ fn assert_names(browser: &Browser, names: &str) {
 #[test]
 fn the_keyboard_reaches_everything() {
     let mock = six();
-    let Some(browser) = Browser::open(&mock.address) else {
+    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
     };
     // Sorted by urgency, then naturally by name.
@@ -77,7 +78,7 @@ fn the_keyboard_reaches_everything() {
         browser.text("document.getElementById('panel-title').textContent"),
         "n4"
     );
-    assert_eq!(browser.text("location.hash"), "#n4");
+    assert_eq!(browser.text("location.hash"), "#/members/n4");
     let command = browser.text("document.getElementById('panel-command').dataset.copy");
     let here = format!("rumord explain n4 --http http://{}", mock.address);
     assert_eq!(command, here);
@@ -93,9 +94,53 @@ fn the_keyboard_reaches_everything() {
 }
 
 #[test]
+fn the_keyboard_reaches_every_view_and_its_filter() {
+    let mock = scenes::troubled();
+    let Some(browser) = Browser::open(&mock.address) else {
+        return;
+    };
+    // The skip link leads to the first problem.
+    browser.wait_for_text("#problems", "db has no healthy instance");
+    browser.keys([TAB, ENTER, ENTER]);
+    browser.wait_for_text("#instances-title", "db");
+    assert_eq!(browser.text(FOCUSED), "view-services");
+    browser.keys([ESCAPE]);
+    browser.wait_for_text("#instances-title", "All instances");
+
+    for (typed, rows, texts) in [
+        ("3/health:warning", "#service-list b", &["web"][..]),
+        ("3/member:n1 -web", "#instances b", &["api"]),
+        ("4/kind:user", "#tail b", &["deploy"]),
+        ("5/sched", "#holders b", &["scheduler"]),
+        ("1/status:dead", "td.name b", &["n3"]),
+    ] {
+        browser.keys(typed.chars());
+        browser.wait_for_texts(rows, texts);
+        // The first press clears the filter, and the second leaves it.
+        browser.keys([ESCAPE, ESCAPE]);
+    }
+
+    // A focused row keeps the focus when an update moves it.
+    browser.keys("3/web".chars().chain([ENTER, ESCAPE]));
+    browser.wait_for_texts("#service-list b", &["db", "web", "api"]);
+    mock.change(|answers| {
+        for instance in &mut answers.instances {
+            let service = instance["service"].as_str().unwrap();
+            instance["routable"] = (!service.eq_ignore_ascii_case("web")).into();
+        }
+    });
+    browser.wait_for_texts("#service-list b", &["web", "db", "api"]);
+    assert_eq!(
+        browser.text("document.activeElement.hash"),
+        "#/services/web"
+    );
+    browser.assert_clean(false);
+}
+
+#[test]
 fn every_column_sorts_both_ways_by_keyboard() {
     let mock = six();
-    let Some(browser) = Browser::open(&mock.address) else {
+    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
     };
     assert_names(&browser, "n4 n3 n1 n9 n10 n2");

@@ -1,4 +1,4 @@
-//! The locks card, against real voters.
+//! The locks view, against real voters.
 
 use support::{Cluster, poll};
 
@@ -8,7 +8,7 @@ use crate::browser::Browser;
 fn holders_and_a_lost_quorum_are_shown() {
     let cluster = Cluster::new(&[]).voters(3);
     let agent = cluster.launch(0, &[]);
-    let Some(browser) = Browser::open(&agent.http) else {
+    let Some(browser) = Browser::open_at(&agent.http, "#/locks") else {
         return;
     };
     let others = [1, 2].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
@@ -23,11 +23,15 @@ fn holders_and_a_lost_quorum_are_shown() {
             agent.post(path, body).filter(|answer| answer.status == 200)
         });
     }
-    browser.load();
-    browser.wait_for(
-        "/leader.*scheduler on n1.*<img>/.test(document.getElementById('holders').textContent)",
-    );
-    browser.screenshot("locks", 1400, 900);
+    browser.wait_for_text("#voters", "leader");
+    browser.wait_for_text("#holders", "scheduler on n1");
+    browser.wait_for_text("#holders", "<img>");
     drop(others);
-    browser.wait_for("document.getElementById('locks-state').textContent === 'no quorum'");
+    browser.wait_for_texts("#locks-state", &["no quorum"]);
+    browser.wait_for_text("#view-locks", "The holders are unknown without a quorum.");
+    browser.visit("#/overview");
+    browser.wait_for_text(
+        "#problems a[href='#/locks']",
+        "The lock voters have no quorum",
+    );
 }

@@ -12,9 +12,13 @@ mod driver;
 mod hostile;
 mod keyboard;
 mod large;
+mod layout;
 #[cfg(feature = "locks")]
 mod locks;
 mod mock;
 mod names;
+mod navigation;
+mod overview;
+mod scenes;
 mod services;
 mod tokens;

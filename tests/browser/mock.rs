@@ -12,6 +12,8 @@ use support::Agent;
 /// The timestamp used in all mock data.
 pub const AT: &str = "2026-11-30T15:20:04.512Z";
 
+const JSON: &str = "application/json";
+
 /// The data that the mock serves.
 pub struct Answers {
     index: u64,
@@ -25,6 +27,19 @@ pub struct Answers {
     pub explanation: Value,
     /// The log, with ids from 1.
     pub events: Vec<Value>,
+    /// The instances of `/v1/services`.
+    pub instances: Vec<Value>,
+    /// `/v1/voters`. The route is missing, as on an embedded node, while this is null.
+    pub group: Value,
+    pub locks: Vec<Value>,
+    /// The deliveries of `/v1/outbox`.
+    pub calls: Vec<Value>,
+    /// The text of `/readyz?verbose`.
+    pub readiness: String,
+    /// The text of `/metrics`.
+    pub metrics: String,
+    /// A path that answers with an error.
+    pub broken: Option<&'static str>,
     over: bool,
 }
 
@@ -54,6 +69,13 @@ impl MockApi {
                 pairs: Vec::new(),
                 explanation: explanation(),
                 events: Vec::new(),
+                instances: Vec::new(),
+                group: Value::Null,
+                locks: Vec::new(),
+                calls: Vec::new(),
+                readiness: agent.get("/readyz?verbose").unwrap().body,
+                metrics: agent.get("/metrics").unwrap().body,
+                broken: None,
                 over: false,
             }),
             changed: Condvar::new(),
@@ -106,6 +128,23 @@ pub fn member(name: &str, status: &str) -> Value {
     })
 }
 
+/// An instance that discovery routes to unless it is critical.
+pub fn instance(service: &str, member: &str, health: &str) -> Value {
+    let reason = match health {
+        "passing" => "",
+        _ => "HTTP GET http://10.0.0.7:8080/health: 503 Service Unavailable",
+    };
+    let check = json!({
+        "id": "service:web", "name": "health", "instance": service, "kind": "http",
+        "status": health, "output": reason, "notes": "",
+    });
+    json!({
+        "service": service, "id": service, "member": member, "address": "10.0.0.7", "port": 8080,
+        "weight": 1, "tags": ["v=2"], "meta": {"v": "2"}, "health": health, "reason": reason,
+        "routable": health != "critical", "checks": [check],
+    })
+}
+
 fn explanation() -> Value {
     let parts = json!({"own_misses": 3.0, "witnesses": 3.0, "heartbeats": 0.2});
     let thresholds = json!({
@@ -129,7 +168,31 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
         pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
     };
     let held = || shared.answers.lock().unwrap();
+    if held().broken == Some(path) {
+        let problem = r#"{"detail": "the store is unavailable"}"#;
+        return respond(&mut stream, "503 Service Unavailable", JSON, problem);
+    }
     match path {
+        "/v1/services" => {
+            let answers = held();
+            let (index, instances) = (answers.index, &answers.instances);
+            let body = json!({"index": index, "complete": true, "instances": instances});
+            drop(answers);
+            send(&mut stream, &body)
+        }
+        "/v1/voters" if held().group.is_null() => respond(&mut stream, "404 Not Found", JSON, "{}"),
+        "/v1/voters" => send(&mut stream, &held().group),
+        "/v1/locks" => send(&mut stream, &json!({"locks": held().locks})),
+        "/v1/outbox" => send(&mut stream, &json!({"calls": held().calls})),
+        "/metrics" => respond(&mut stream, "200 OK", "text/plain", &held().metrics),
+        "/readyz" => {
+            let text = held().readiness.clone();
+            let status = match text.contains("check failed") {
+                true => "503 Service Unavailable",
+                false => "200 OK",
+            };
+            respond(&mut stream, status, "text/plain", &text)
+        }
         "/v1/members" => {
             let index = parameter("index").and_then(|text| text.parse().ok());
             let wait = parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
@@ -200,11 +263,14 @@ fn table(shared: &Shared, index: u64, wait: u64) -> Value {
 }
 
 fn send(stream: &mut TcpStream, body: &Value) -> std::io::Result<()> {
-    let body = body.to_string();
+    respond(stream, "200 OK", JSON, &body.to_string())
+}
+
+fn respond(stream: &mut TcpStream, status: &str, kind: &str, body: &str) -> std::io::Result<()> {
     let length = body.len();
     write!(
         stream,
-        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\
+        "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\
          Connection: close\r\n\r\n{body}"
     )
 }
@@ -217,10 +283,12 @@ fn stream_events(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> st
     )?;
     let mut answers = shared.answers.lock().unwrap();
     while !answers.over {
+        let mut text = Vec::new();
         for (at, event) in answers.events.iter().enumerate().skip(last) {
             let kind = event["kind"].as_str().unwrap_or_default();
-            write!(stream, "id: {}\nevent: {kind}\ndata: {event}\n\n", at + 1)?;
+            write!(text, "id: {}\nevent: {kind}\ndata: {event}\n\n", at + 1)?;
         }
+        stream.write_all(&text)?;
         last = answers.events.len();
         let woken = shared.changed.wait_timeout(answers, Duration::from_secs(1));
         answers = woken.unwrap().0;

@@ -22,11 +22,11 @@ fn long_names_and_maintenance_are_visible_at_390_pixels() {
     let mut members = [("api", 2), ("api", 10), ("web", 2), ("web", 10)].map(cloud_member);
     members[1]["maintenance"] = json!({"until": AT, "reason": "new disk"});
     let mock = MockApi::serve(members.to_vec());
-    let Some(browser) = Browser::open(&mock.address) else {
+    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
     };
     browser.resize(390, 844);
-    browser.load();
+    browser.reload();
     browser.wait_for(&format!(
         "new Set({LABELS}.map((b) => b.textContent)).size === 4"
     ));
@@ -35,13 +35,12 @@ fn long_names_and_maintenance_are_visible_at_390_pixels() {
     ));
     browser.wait_for("document.documentElement.scrollWidth <= 390");
     browser.wait_for("/maintenance/.test(document.querySelectorAll('td.name')[1].innerText)");
+    browser.visit("#/overview");
     browser.wait_for("/1 in maintenance/.test(document.querySelector('#ring canvas').ariaLabel)");
-    browser.screenshot("phone", 390, 1300);
 
     browser.keys("/example.internal status:maintenance".chars());
     browser.wait_for(&format!("{LABELS}.length === 1"));
     browser.eval("document.querySelector('td.name').click()");
-    let title = browser.eval("document.getElementById('panel-title').textContent");
-    assert_eq!(title, members[1]["full_name"]);
+    browser.wait_for_texts("#panel-title", &[members[1]["full_name"].as_str().unwrap()]);
     browser.assert_clean(false);
 }

@@ -12,13 +12,12 @@ fn the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     let file = dir.secret("tokens", "a:viewer read\nb:sender events\n");
     let flags = ["--http-token-file", &file, "--http-reads", "authenticated"];
     let agent = Agent::start("n1", &flags);
-    let Some(browser) = Browser::open(&agent.http) else {
+    let Some(browser) = Browser::open_at(&agent.http, "#/events") else {
         return;
     };
     browser.wait_for("document.activeElement.id === 'token'");
     browser.keys("sender".chars().chain([ENTER]));
     browser.wait_for("document.getElementById('lost-what').textContent.includes('refused')");
-    browser.screenshot("token", 1400, 900);
     browser.keys("viewer".chars().chain([ENTER]));
     let live = "document.body.dataset.connection === 'live'";
     browser.wait_for(live);
@@ -30,7 +29,10 @@ fn the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     ]);
     assert!(sent.status.success(), "{sent:?}");
     browser.wait_for("document.getElementById('tail').textContent.includes('deploy')");
-    browser.load();
+    browser.reload();
     browser.wait_for(live);
+    // This needs every source to have accepted the token.
+    browser.visit("#/overview");
+    browser.wait_for_text("#verdict", "All is well");
     assert!(!browser.text("location.href").contains("viewer"));
 }

@@ -23,6 +23,59 @@ export function setText(node, text) {
   }
 }
 
+/**
+ * Makes the children of `parent` equal to `children`, changing as little as possible, so that the
+ * focus and a text selection survive. Elements are matched by `data-key`, or else by position.
+ * Event listeners are not transferred.
+ */
+export function patch(parent, children) {
+  const focused = document.activeElement;
+  reconcile(parent, children.filter(Boolean));
+  // Moving an element drops the focus.
+  if (document.activeElement !== focused && parent.contains(focused)) {
+    focused.focus({ preventScroll: true });
+  }
+}
+
+function reconcile(parent, children) {
+  const key = (node, at) => `${node.nodeName} ${node.dataset?.key ?? `#${at}`}`;
+  const old = new Map([...parent.childNodes].map((node, at) => [key(node, at), node]));
+  const nodes = children.map((node, at) => {
+    const kept = old.get(key(node, at));
+    old.delete(key(node, at));
+    return kept ? updated(kept, node) : node;
+  });
+  const wanted = new Set(nodes);
+  [...parent.childNodes].filter((node) => !wanted.has(node)).forEach((node) => node.remove());
+  nodes.forEach((node, at) => {
+    if (parent.childNodes[at] !== node) {
+      parent.insertBefore(node, parent.childNodes[at] ?? null);
+    }
+  });
+}
+
+function updated(node, model) {
+  if (node.isEqualNode(model)) {
+    return node;
+  }
+  if (node.nodeType === Node.TEXT_NODE) {
+    node.data = model.data;
+    return node;
+  }
+  node.getAttributeNames().filter((name) => !model.hasAttribute(name))
+    .forEach((name) => node.removeAttribute(name));
+  [...model.attributes].forEach(({ name, value }) => setAttribute(node, name, value));
+  reconcile(node, [...model.childNodes]);
+  return node;
+}
+
+/** Sets an attribute of `node` if it has changed. */
+export function setAttribute(node, name, value) {
+  if (node.getAttribute(name) !== value) {
+    node.setAttribute(name, value);
+  }
+}
+
 /** Copies `text` to the clipboard. Returns false if the browser refuses. */
 export async function copy(text) {
   if (navigator.clipboard) {

@@ -1,14 +1,14 @@
-// The event list, newest first.
+// The latest events, and their descriptions.
 
-import { el, setText } from "./dom.js";
-import { clock, counted, phi, seconds, visible } from "./format.js";
+import { el } from "./dom.js";
+import { clock, counted, phi, seconds, shortened, visible } from "./format.js";
+import { memberLink } from "./list.js";
+import { link } from "./route.js";
 
 /** Maximum events kept in memory. */
 const KEPT_MAX = 500;
-/** Maximum rows shown. */
-const ROWS_MAX = 150;
-/** Maximum payload characters shown. */
-const PAYLOAD_CHARS_MAX = 200;
+/** The kind of the entry that marks a gap in the stream. */
+const MISSED = "missed";
 
 /** The phrase for each kind of member event. */
 const WORDS = {
@@ -22,83 +22,98 @@ const WORDS = {
   conflict: "has a name conflict",
 };
 
-export class Events {
-  #kept = [];
-  #waiting = [];
-  #due = false;
+export class EventLog {
+  /** The state of the stream; empty while it is live. */
+  state = "";
+  /** Entries of `{key, event}`, oldest first. Event ids can repeat after a restart; keys cannot. */
+  #entries = [];
+  #added = 0;
 
-  /** Calls `open(name)` when a member is selected. */
-  constructor({ tail, state, open }) {
-    Object.assign(this, { tail, state, open });
+  /** Calls `changed()` after every change. */
+  constructor(changed) {
+    this.changed = changed;
   }
 
   /** Adds events, given oldest first. */
   add(events) {
-    this.#kept.push(...events);
-    this.#kept.splice(0, this.#kept.length - KEPT_MAX);
-    this.#wait(events.map((event) => this.#row(event)));
+    for (const event of events.slice(-KEPT_MAX)) {
+      this.#added += 1;
+      this.#entries.push({ key: this.#added, event });
+    }
+    this.#entries.splice(0, this.#entries.length - KEPT_MAX);
+    this.changed();
   }
 
   /** Marks a gap in the stream. */
   gap() {
-    this.#wait([el("li", { class: "gap" }, "some events were missed")]);
+    this.add([{ kind: MISSED }]);
   }
 
-  /** Shows the stream's connection state. */
-  is(word) {
-    setText(this.state, word === "live" ? "" : word);
+  is(state) {
+    this.state = state;
+    this.changed();
   }
 
-  /** The latest events about the member, the newest first. */
+  /** The latest entries, newest first. */
+  latest() {
+    return this.#entries.toReversed();
+  }
+
+  /** The latest events about the member, newest first. */
   about(name, count) {
-    return this.#kept.filter((event) => event.member === name).slice(-count).reverse();
+    const events = this.latest().map(({ event }) => event);
+    return events.filter((event) => event.member === name).slice(0, count);
   }
+}
 
-  /** Queues rows for the next frame. */
-  #wait(rows) {
-    if (rows.length === 0) {
-      return;
-    }
-    this.#waiting.push(...rows);
-    this.#waiting.splice(0, this.#waiting.length - ROWS_MAX);
-    if (!this.#due) {
-      this.#due = true;
-      requestAnimationFrame(() => this.#render());
-    }
+/** The list item for an entry of the log. */
+export function eventRow({ key, event }) {
+  if (event.kind === MISSED) {
+    return el("li", { class: "gap", "data-key": key }, "some events were missed");
   }
+  return el("li", { "data-key": key, "data-kind": event.kind },
+    el("time", { datetime: event.time, title: event.time }, clock(event.time)),
+    sign(event), el("p", {}, sentence(event)));
+}
 
-  #render() {
-    this.#due = false;
-    this.tail.prepend(...this.#waiting.reverse());
-    this.#waiting = [];
-    while (this.tail.children.length > ROWS_MAX) {
-      this.tail.lastElementChild.remove();
-    }
-  }
+/** A dot in the colour of the event. */
+export function sign({ kind, health }) {
+  return el("span", { class: "sign", "data-kind": health ?? kind, "aria-hidden": "true" });
+}
 
-  #row(event) {
-    const time = el("time", { datetime: event.time, title: event.time }, clock(event.time));
-    const sign = el("span", { class: "sign", "data-kind": event.kind, "aria-hidden": true });
-    return el("li", { "data-kind": event.kind, "data-id": event.id }, time, sign,
-      el("p", {}, ...this.#sentence(event)));
-  }
+/** The texts in which a filter searches. */
+export function eventWords(event) {
+  const { kind, member, service, name, payload, origin } = event;
+  return [kind, member, service, name, payload, origin, said(event), why(event)];
+}
 
-  #sentence(event) {
-    if (event.uid) {
-      return userSentence(event);
-    }
-    if (event.kind === "gap") {
-      return [`lost events ${event.first_sequence} to ${event.last_sequence}`,
-        detail(`from ${visible(event.origin)}`)];
-    }
-    if (event.kind === "isolated") {
-      const back = event.evidence?.rule === "contact-regained";
-      return [back ? "this node has reconnected" : "this node is isolated"];
-    }
-    const member = el("button", { type: "button", class: "name",
-      onclick: () => this.open(event.member) }, visible(event.member));
-    return [member, " ", said(event), detail(why(event))];
+function sentence(event) {
+  if (event.uid) {
+    return userSentence(event);
   }
+  if (event.kind === "gap") {
+    return [`lost events ${event.first_sequence} to ${event.last_sequence}`,
+      detail(`from ${visible(event.origin)}`)];
+  }
+  if (event.kind === "isolated") {
+    const back = event.evidence?.rule === "contact-regained";
+    return [back ? "this node has reconnected" : "this node is isolated"];
+  }
+  if (event.kind === "service-health") {
+    const target = link("services", event.service);
+    return [el("a", { class: "name", href: target }, visible(event.instance)), " on ",
+      memberLink(event.member), ` is ${visible(event.health)}`, detail(why(event))];
+  }
+  return [memberLink(event.member), " ", said(event), detail(why(event))];
+}
+
+function isRefutation({ kind, from, to }) {
+  return kind === "member-updated" && from === "suspect" && to === "alive";
+}
+
+/** Whether the event only says that a member's tags or services have changed. */
+export function isRoutine(event) {
+  return event.kind === "member-updated" && !isRefutation(event);
 }
 
 /** Describes a member event. */
@@ -106,7 +121,7 @@ export function said(event) {
   if (event.kind === "service-health") {
     return `reports ${visible(event.instance)} as ${event.health}`;
   }
-  if (event.kind === "member-updated" && event.from === "suspect" && event.to === "alive") {
+  if (isRefutation(event)) {
     return "refuted the suspicion";
   }
   return WORDS[event.kind] ?? visible(event.kind);
@@ -115,7 +130,7 @@ export function said(event) {
 /** Summarises an event's evidence. */
 export function why(event) {
   if (event.kind === "service-health") {
-    return visible(event.reason);
+    return visible(event.reason ?? "");
   }
   const evidence = event.evidence;
   if (!evidence) {
@@ -141,10 +156,7 @@ export function why(event) {
 
 function userSentence(event) {
   const conflict = event.overruled ? ["idempotency key ", el("b", {}, "conflict"), " "] : [];
-  const payload = event.payload ?? (event.payload_base64 ? "binary data" : "");
-  const short = payload.length > PAYLOAD_CHARS_MAX
-    ? `${payload.slice(0, PAYLOAD_CHARS_MAX)}…`
-    : payload;
+  const short = shortened(event.payload ?? (event.payload_base64 ? "binary data" : ""));
   return [...conflict, el("b", {}, visible(event.name)), " ",
     short ? el("q", {}, visible(short)) : null, detail(`from ${visible(event.origin)}`)]
     .filter((part) => part !== null);

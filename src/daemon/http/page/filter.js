@@ -1,4 +1,4 @@
-// Filtering and sorting of members.
+// Filter expressions, and the filtering and sorting of members.
 
 import { fullName } from "./names.js";
 
@@ -12,10 +12,10 @@ const natural = new Intl.Collator("en", { numeric: true, sensitivity: "base" });
 export const compareNames = (a, b) => natural.compare(fullName(a), fullName(b));
 
 /** Parses a filter into conditions that must all hold. */
-export function conditions(text) {
+export function conditions(text, fields = FIELDS) {
   const words = text.toLowerCase().matchAll(/(-?)(?:([a-z]+)[:=])?("[^"]*"?|\S*)/g);
   const all = [...words].map(([whole, minus, field, value]) => {
-    const known = FIELDS.includes(field);
+    const known = fields.includes(field);
     return {
       field: known ? field : null,
       // A term with an unknown prefix, such as web:8080, is plain text.
@@ -27,7 +27,19 @@ export function conditions(text) {
   return all.filter(({ value }) => value !== "");
 }
 
-/** Whether `member` matchesAll all of `conditions`. */
+/**
+ * A predicate for the filter `text`. A term `FIELD:VALUE` must equal one of `fields[FIELD](item)`,
+ * and any other term must occur in one of `texts(item)`. Both ignore case.
+ */
+export function matcher(text, fields, texts) {
+  const all = conditions(text, Object.keys(fields));
+  const has = (item, field, value) => (field
+    ? fields[field](item).some((held) => held?.toLowerCase() === value)
+    : texts(item).some((held) => held?.toLowerCase().includes(value)));
+  return (item) => all.every(({ field, value, wanted }) => has(item, field, value) === wanted);
+}
+
+/** Whether `member` meets all of `conditions`. */
 export function matchesAll(member, conditions) {
   return conditions.every(({ field, value, wanted }) => holds(member, field, value) === wanted);
 }

@@ -1,9 +1,23 @@
 // Formatting of times, numbers and untrusted text.
 
+/** Maximum characters shown of a payload or a lock's value. */
+const TEXT_CHARS_MAX = 200;
+
+const grouped = new Intl.NumberFormat("en");
+
 /** Escapes control characters, invisible characters and bidirectional overrides. */
 export function visible(text) {
   const escape = (unseen) => `\\u{${unseen.codePointAt(0).toString(16)}}`;
   return String(text).replace(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, escape);
+}
+
+export function shortened(text) {
+  return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}…` : text;
+}
+
+/** Formats a count with thousands separators. */
+export function number(count) {
+  return grouped.format(count);
 }
 
 /** Formats a duration in milliseconds with at most two units. */
@@ -34,7 +48,7 @@ export function seconds(ms) {
 /** The local time of day, to the second. */
 export function clock(time) {
   const at = new Date(time);
-  const two = (number) => String(number).padStart(2, "0");
+  const two = (part) => String(part).padStart(2, "0");
   return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
 }
 
@@ -61,7 +75,7 @@ export function percent(share) {
 
 /** A count with its noun. */
 export function counted(count, one, many = `${one}s`) {
-  return `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
+  return `${number(count)} ${count === 1 ? one : many}`;
 }
 
 /** Describes a local health score, which runs from 0 (best) to 8. */

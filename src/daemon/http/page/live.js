@@ -1,4 +1,4 @@
-// Live updates: blocking queries for the member table, server-sent events for the log.
+// Live updates: blocking queries for the member table, server-sent events for the log, and pacing.
 
 import { request, read } from "./api.js";
 
@@ -7,9 +7,12 @@ const WAIT_MS = 2_000;
 /** The wait for tables of more than `LARGE` members. */
 const WAIT_LARGE_MS = 5_000;
 const LARGE = 200;
-/** The pause between queries: a minimum, and a multiple of the last render time. */
-const REST_MS_MIN = 100;
+/** The pause between queries for a small and for a large table. */
+const REST_MS = 100;
+const REST_LARGE_MS = 500;
+/** A repeated task rests for this multiple of its duration, up to a limit. */
 const REST_FACTOR = 4;
+const REST_MS_MAX = 5_000;
 /** Bounds of the exponential retry backoff. */
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 5_000;
@@ -40,27 +43,21 @@ export function followTable({ table, lost }) {
         [index, retry] = [0, Math.min(2 * retry, RETRY_MS_MAX)];
         continue;
       }
-      const began = performance.now();
-      try {
-        table(next);
-      } catch (error) {
-        // A rendering error must not stop the polling.
-        reportError(error);
-      }
+      table(next);
       [index, retry] = [next.index, RETRY_MS_MIN];
-      wait = next.members.length > LARGE ? WAIT_LARGE_MS : WAIT_MS;
-      await sleep.take(Math.max(REST_MS_MIN, REST_FACTOR * (performance.now() - began)));
+      const large = next.members.length > LARGE;
+      wait = large ? WAIT_LARGE_MS : WAIT_MS;
+      await sleep.take(large ? REST_LARGE_MS : REST_MS);
     }
   })();
   return () => sleep.end();
 }
 
 /**
- * Streams the event log while the page is visible. Calls `events(list)` with new events, oldest
- * first, `gap()` when events were missed, and `state(word)` with the connection state. Returns a
- * function that reconnects immediately.
+ * Streams events into the `EventLog` while the page is visible. Returns a function that reconnects
+ * immediately.
  */
-export function followEvents({ events, gap, state }) {
+export function followEvents(log) {
   const sleep = new Sleep();
   let cursor = null;
   let stop = new AbortController();
@@ -75,7 +72,7 @@ export function followEvents({ events, gap, state }) {
     let retry = RETRY_MS_MIN;
     for (;;) {
       while (document.hidden) {
-        state("paused");
+        log.is("paused");
         await sleep.take(RETRY_MS_MAX);
       }
       stop = new AbortController();
@@ -83,20 +80,20 @@ export function followEvents({ events, gap, state }) {
         const from = cursor ?? Math.max(0, (await read("v1/events?limit=0")).head - PAST);
         const fresh = cursor === null;
         for await (const pieces of stream(from, stop)) {
-          state("live");
+          log.is("");
           retry = RETRY_MS_MIN;
           // On the first read, a reset only means that the log is shorter than requested.
           if (pieces.some((piece) => piece.kind === "reset") && !(fresh && cursor === null)) {
-            gap();
+            log.gap();
           }
           cursor = pieces.findLast((piece) => piece.id !== null)?.id ?? cursor;
-          events(pieces.filter((piece) => piece.kind && piece.kind !== "reset")
+          log.add(pieces.filter((piece) => piece.kind && piece.kind !== "reset")
             .map((piece) => JSON.parse(piece.data)));
         }
       } catch {
         // The member table poller reports connection errors.
       }
-      state("reconnecting");
+      log.is("reconnecting");
       await sleep.take(retry);
       retry = Math.min(2 * retry, RETRY_MS_MAX);
     }
@@ -146,6 +143,47 @@ function piece(block) {
     }
   }
   return found;
+}
+
+/** Runs `task` over and over, with a rest of at least `pause` ms. Returns a way to end a rest. */
+export function repeat(pause, task) {
+  const sleep = new Sleep();
+  let woken = false;
+  (async () => {
+    for (;;) {
+      const began = performance.now();
+      woken = false;
+      await task();
+      await sleep.take(woken ? 0 : rest(pause, began));
+    }
+  })();
+  return () => {
+    woken = true;
+    sleep.end();
+  };
+}
+
+/** Returns a function that schedules `task`. Calls are merged, and runs are `pause` ms apart. */
+export function throttled(pause, task) {
+  let due = false;
+  let notBefore = 0;
+  const run = () => {
+    const began = performance.now();
+    due = false;
+    task();
+    notBefore = performance.now() + rest(pause, began);
+  };
+  return () => {
+    if (!due) {
+      due = true;
+      setTimeout(run, notBefore - performance.now());
+    }
+  };
+}
+
+/** The rest after work that started at `began`. Slow work gets a longer one. */
+function rest(pause, began) {
+  return Math.max(pause, Math.min(REST_MS_MAX, REST_FACTOR * (performance.now() - began)));
 }
 
 /** An interruptible sleep. */

@@ -1,58 +1,75 @@
-// The locks card: voters, quorum and holders. It appears once a member is a voter.
+// The locks view: the voters, their quorum and the held locks.
 
-import { read } from "./api.js";
-import { byId, el, setText } from "./dom.js";
-import { visible } from "./format.js";
+import { byId, el, patch, setText } from "./dom.js";
+import { matcher } from "./filter.js";
+import { length, number, shortened, visible } from "./format.js";
+import { PagedList, badge, memberLink } from "./list.js";
+import { voterProblem } from "./problems.js";
 
-const PAUSE_MS = 2000;
+const LOCKS_PER_PAGE = 50;
+const VOTERS_PER_PAGE = 20;
+
+const FIELDS = { name: (lock) => [lock.name], member: (lock) => [lock.member] };
+const words = (lock) => [lock.name, lock.member, lock.value, String(lock.token)];
+
+const NO_VOTERS = "No member is a voter. To use locks, start three or five agents with --voter "
+  + "and run: rumord voters init";
 
 export class Locks {
-  #hasVoters = false;
-  #polling = false;
-  #shown = null;
+  #query = "";
+  #voters = new PagedList(byId("voters"), VOTERS_PER_PAGE, voterRow);
+  #holders = new PagedList(byId("holders"), LOCKS_PER_PAGE, lockRow);
 
-  follow({ members }) {
-    this.#hasVoters = members.some((member) => member.attributes?.["_rumord.voter"]);
-    if (this.#hasVoters && !this.#polling) {
-      this.#poll();
-    }
-  }
+  render({ group, locks, unsupported, loaded, failures }, { query }) {
+    const ready = group?.state === "ready";
+    const none = unsupported.has("voters") ? "This node does not serve locks." : NO_VOTERS;
+    const known = loaded.has("voters") && !failures.has("voters");
+    this.#voters.show(group?.voters ?? [], known ? none : "The voters are not known yet.");
+    const state = ready ? "quorum" : group?.state.replace("-", " ");
+    patch(byId("locks-state"), [group && badge(ready ? "alive" : "dead", state)]);
+    const problem = visible(group?.problem ?? failures.get("voters") ?? "");
+    setText(byId("locks-problem"), problem);
+    byId("locks-problem").hidden = problem === "";
 
-  async #poll() {
-    this.#polling = true;
-    while (this.#hasVoters) {
-      try {
-        const group = await read("v1/voters");
-        this.#render(group, group.state === "ready" ? (await read("v1/locks")).locks : []);
-      } catch (error) {
-        // An embedded node has no lock routes, so it is never asked again.
-        if (error.status === 404) {
-          return;
-        }
-        this.#render({ state: "unknown", problem: error.message, voters: [] }, []);
-      }
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    if (query !== this.#query) {
+      this.#query = query;
+      this.#holders.seek(0);
     }
-    byId("locks").hidden = true;
-    this.#polling = false;
+    const held = (locks ?? []).filter(matcher(query, FIELDS, words));
+    this.#holders.show(held, absence(group, locks));
+    setText(byId("holders-state"), locks ? number(locks.length) : "");
   }
+}
 
-  #render({ state, problem, voters }, locks) {
-    byId("locks").hidden = false;
-    const roles = voters.map(({ name, role }) => `${visible(name)} ${role}`);
-    // Rebuilding unchanged rows would clear the user's selection.
-    const shown = JSON.stringify([problem, roles, locks.map(({ token }) => token)]);
-    if (shown === this.#shown) {
-      return;
-    }
-    this.#shown = shown;
-    const summary = state === "ready" ? `quorum, ${locks.length} held` : state.replace("-", " ");
-    setText(byId("locks-state"), summary);
-    byId("holders").replaceChildren(
-      el("li", {}, "Voters: ", roles.map((role) => el("span", { class: "chip" }, role)),
-        problem ? el("p", {}, visible(problem)) : null),
-      ...locks.map(({ name, member, token, value }) => el("li", {},
-        el("b", {}, visible(name)), ` on ${visible(member)}`,
-        el("code", {}, `token ${token}`), visible(value))));
+/** Why no lock is listed. */
+function absence(group, locks) {
+  if (locks?.length) {
+    return "No locks match. Press Esc to clear the filter.";
   }
+  if (locks || group === null) {
+    return "No locks are held.";
+  }
+  return group.state === "ready" ? "Loading…" : "The holders are unknown without a quorum.";
+}
+
+function voterRow(voter) {
+  const { name, id, role, applied } = voter;
+  const problem = voterProblem(voter);
+  const working = ["leader", "follower"].includes(role) ? "alive" : "left";
+  const impaired = ["unreachable", "failed"].includes(role) ? "dead" : "suspect";
+  return el("li", { "data-key": `${name} ${id}` },
+    badge(problem ? impaired : working, role),
+    el("p", {}, memberLink(name)),
+    el("code", {}, `id ${visible(id)}`),
+    el("span", { class: "quiet" }, Number.isInteger(applied) ? `applied ${number(applied)}` : ""),
+    problem && el("p", { class: "reason" }, visible(problem)));
+}
+
+function lockRow({ name, member, token, value, ttl_ms: ttl }) {
+  return el("li", { "data-key": name },
+    badge("alive", "held"),
+    el("p", {}, el("b", {}, visible(name)), " on ", memberLink(member)),
+    el("code", {}, `token ${token}`),
+    el("span", { class: "quiet" }, `TTL ${length(ttl)}`),
+    value ? el("p", { class: "reason" }, visible(shortened(value))) : null);
 }

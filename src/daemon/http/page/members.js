@@ -1,15 +1,14 @@
 // The member table. It is virtualised: only visible rows exist in the DOM.
 
 import { now } from "./api.js";
-import { el, setText } from "./dom.js";
+import { el, setAttribute, setText } from "./dom.js";
 import { conditions, matchesAll, serviceWords, sorted, tagWords } from "./filter.js";
-import { clock, length, phi, trip, visible } from "./format.js";
+import { clock, length, number, phi, trip, visible } from "./format.js";
+import { badge, chips } from "./list.js";
 import { Abbreviator, fullName } from "./names.js";
 
 /** Extra rows rendered above and below the viewport. */
 const OVERSCAN = 6;
-/** Maximum tags or services shown per row. */
-const CHIPS_MAX = 6;
 /** The phi at which the bar is full. */
 const PHI_FULL = 10;
 /** The phi from which a cell is highlighted. */
@@ -42,6 +41,7 @@ export class Members {
   #conditions = [];
   #sort = { key: "status", descending: false };
   #active = null;
+  #marked = null;
   #rows = [];
   #spacers = [];
   #heads = new Map();
@@ -82,6 +82,12 @@ export class Members {
     this.#conditions = conditions(text);
     this.scroller.scrollTop = 0;
     this.#arrange();
+  }
+
+  /** Highlights the member whose details are open, or none if `name` is null. */
+  mark(name) {
+    this.#marked = name;
+    this.#request();
   }
 
   /** Refreshes the displayed ages. */
@@ -131,8 +137,8 @@ export class Members {
     this.table.setAttribute("aria-rowcount", this.#shown.length + 1);
     this.empty.hidden = this.#shown.length > 0 || this.#all.length === 0;
     setText(this.empty, "No members match. Press Esc to clear the filter.");
-    const some = `${this.#shown.length.toLocaleString("en")} of `;
-    const all = this.#all.length.toLocaleString("en");
+    const some = `${number(this.#shown.length)} of `;
+    const all = number(this.#all.length);
     setText(this.count, this.#shown.length === this.#all.length ? all : some + all);
     this.#request();
   }
@@ -192,9 +198,10 @@ export class Members {
       row.id = rowId(member.name);
       row.classList.remove("changed");
     }
-    write(row, "data-status", member.status);
-    write(row, "aria-rowindex", String(at + 2));
-    write(row, "aria-selected", String(member.name === this.#active));
+    row.classList.toggle("open", member.name === this.#marked);
+    setAttribute(row, "data-status", member.status);
+    setAttribute(row, "aria-rowindex", String(at + 2));
+    setAttribute(row, "aria-selected", String(member.name === this.#active));
     COLUMNS.forEach(({ paint }, column) => paint(row.cells[column], member, frame));
     if (this.#changed.has(member.name)) {
       row.classList.remove("changed");
@@ -204,7 +211,7 @@ export class Members {
 
   #activate(id) {
     if (id) {
-      write(this.table, "aria-activedescendant", id);
+      setAttribute(this.table, "aria-activedescendant", id);
     } else {
       this.table.removeAttribute("aria-activedescendant");
     }
@@ -282,12 +289,6 @@ function stretch(row, height) {
   }
 }
 
-function write(node, name, value) {
-  if (node.getAttribute(name) !== value) {
-    node.setAttribute(name, value);
-  }
-}
-
 /** Records `what` as the content of `cell` and returns whether it changed. */
 function differs(cell, what) {
   if (cell.shows === what) {
@@ -299,8 +300,7 @@ function differs(cell, what) {
 
 function paintStatus(cell, member) {
   if (differs(cell, member.status)) {
-    cell.replaceChildren(el("span", { class: "badge", "data-status": member.status },
-      member.status));
+    cell.replaceChildren(badge(member.status, member.status));
   }
 }
 
@@ -359,10 +359,8 @@ function paintChips(cell, words) {
   if (!differs(cell, seen.join("\n"))) {
     return;
   }
-  const chips = seen.slice(0, CHIPS_MAX).map((word) => el("span", { class: "chip" }, word));
-  const more = seen.length - CHIPS_MAX;
   cell.title = seen.join("\n");
-  cell.replaceChildren(...chips, ...(more > 0 ? [`+${more}`] : []));
+  cell.replaceChildren(...chips(words));
 }
 
 function paintMaintenance(cell, member) {

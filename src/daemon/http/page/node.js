@@ -1,21 +1,13 @@
-// The local node's details and warnings.
+// The local node's details.
 
-import { byId, el, setText } from "./dom.js";
-import { counted, health, length, percent, seconds, visible } from "./format.js";
+import { byId, el, patch } from "./dom.js";
+import { counted, health, length, number, percent, seconds, visible } from "./format.js";
 import { fullName } from "./names.js";
 
-const REMARKS_MAX = 6;
-
-const READINESS = {
-  joining: "it has not joined a cluster yet",
-  "clock-ahead": "its clock disagrees with the cluster's, so check the system time",
-  conflict: "another process has its name",
-  leaving: "it is leaving or has left",
-  forgotten: "it was removed from the cluster, so restart it or run rumord join",
-};
+const REMARKS_MAX = 3;
 
 /** Shows the facts about the node. */
-export function showFacts(node, shown) {
+export function showFacts(node) {
   const { sealing, detection } = node;
   const { suspicions_raised: raised, suspicions_refuted: refuted } = detection;
   const up = length(node.uptime_ms);
@@ -33,13 +25,7 @@ export function showFacts(node, shown) {
     ["Suspicions", `${raised} raised, ${refuted} refuted`],
     ["Fingerprint", node.fingerprint],
   ];
-  shown.facts ??= rows.map(([word]) => {
-    const value = el("dd");
-    byId("facts").append(el("dt", {}, word), value);
-    return value;
-  });
-  rows.forEach(([, text], at) => setText(shown.facts[at], text));
-  setText(byId("version"), `rumord ${node.version}`);
+  patch(byId("facts"), rows.flatMap(([word, text]) => [el("dt", {}, word), el("dd", {}, text)]));
 }
 
 function encryption(sealing) {
@@ -53,33 +39,14 @@ function encryption(sealing) {
   return `encrypted${key}${sealing.mode === "require" ? "" : `, mode ${sealing.mode}`}`;
 }
 
-/** Lists connectivity problems and members that have not converged. */
-export function showRemarks(node, pairs) {
-  const laggards = node.agreement.laggard_ages.map(({ name, heard_ms_ago: ago }) => {
+/** Lists the members that have not converged. */
+export function showRemarks(node) {
+  const laggards = node.agreement.laggard_ages;
+  const lines = laggards.slice(0, REMARKS_MAX).map(({ name, heard_ms_ago: ago }) => {
     const heard = ago === null ? "no report received" : `last report ${seconds(ago)} ago`;
     return `${visible(name)} is not in sync yet, ${heard}`;
   });
-  const ways = pairs.map((pair) => visible(pair.detail));
-  const remarks = [...ways, ...laggards];
-  const more = remarks.length - REMARKS_MAX;
-  const lines = remarks.slice(0, REMARKS_MAX);
-  const list = more > 0 ? [...lines, `and ${more.toLocaleString("en")} more`] : lines;
-  const held = byId("remarks");
-  if (held.dataset.shows !== list.join("\n")) {
-    held.dataset.shows = list.join("\n");
-    held.replaceChildren(...list.map((line) => el("li", {}, line)));
-  }
-}
-
-/** The warning banner's text; empty if the node is healthy. */
-export function warning(node) {
-  const strangers = node.sealing.strangers.length;
-  const words = [
-    READINESS[node.readiness] && `${node.name} is not ready: ${READINESS[node.readiness]}.`,
-    node.isolated && `${node.name} cannot reach any other member, so the statuses shown may be `
-      + "wrong. Check this host's network.",
-    strangers > 0 && `Gossip from ${counted(strangers, "address", "addresses")} is being rejected `
-      + "because the encryption keys differ. Run rumord info for details.",
-  ];
-  return visible(words.filter(Boolean).join(" "));
+  const more = laggards.length - REMARKS_MAX;
+  const list = more > 0 ? [...lines, `and ${number(more)} more`] : lines;
+  patch(byId("remarks"), list.map((line) => el("li", {}, line)));
 }

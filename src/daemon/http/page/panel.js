@@ -2,16 +2,21 @@
 
 import { read } from "./api.js";
 import { byId, copy, el, setText, svg } from "./dom.js";
-import { said, why } from "./events.js";
+import { said, sign, why } from "./events.js";
 import { serviceWords, tagWords } from "./filter.js";
-import { clock, counted, exactly, health, percent, phi, seconds, trip, visible } from "./format.js";
+import {
+  clock, counted, exactly, health, percent, phi, seconds, shortened, trip, visible,
+} from "./format.js";
 import { fullName } from "./names.js";
+import { link } from "./route.js";
 
 /** Maximum probes and events listed. */
 const PROBES_MAX = 12;
 const EVENTS_MAX = 8;
 /** The bar's minimum scale, as a multiple of the dead threshold. */
 const HEADROOM = 1.15;
+/** The command line's default agent address. */
+const HTTP_DEFAULT = "http://127.0.0.1:7481";
 
 /** Descriptions of the API's `rule` values. */
 const SOURCES = {
@@ -35,11 +40,10 @@ export class Panel {
   #name = null;
   #shows = "";
   #requests = 0;
+  #answered = 0;
 
-  /** `command(words)` builds a command line; `opened` and `closed` are callbacks. */
-  constructor({ events, command, opened, closed }) {
-    Object.assign(this, { events, command, opened, closed, root: byId("panel") });
-    byId("panel-close").addEventListener("click", () => this.close());
+  constructor(events) {
+    Object.assign(this, { events, root: byId("panel") });
     byId("panel-command").addEventListener("click", (event) => copied(event.currentTarget));
   }
 
@@ -48,43 +52,44 @@ export class Panel {
     return this.#name;
   }
 
-  /** Explains `name`. */
-  open(name) {
+  /** Explains `name`. `member` is its row of the table, if it has one. */
+  show(name, member) {
+    this.member = member;
+    setText(byId("panel-title"), visible(member ? fullName(member) : name));
     if (name !== this.#name) {
       this.#name = name;
       this.#shows = "";
       this.#clear();
+      this.root.hidden = false;
+      byId("panel-title").focus({ preventScroll: true });
     }
-    this.root.hidden = false;
-    byId("panel-title").focus({ preventScroll: true });
-    this.opened(name);
-    setText(byId("panel-title"), visible(this.member ? fullName(this.member) : name));
-    return this.refresh();
+    this.#refresh();
   }
 
   close() {
-    if (this.#name !== null) {
-      this.#name = null;
-      this.root.hidden = true;
-      this.closed();
-    }
+    this.#name = null;
+    this.root.hidden = true;
   }
 
-  /** Reloads the panel, unless it is closed or the user has selected text in it. */
-  async refresh() {
+  /** Reloads the panel, unless the user has selected text or a link in it. */
+  async #refresh() {
     const name = this.#name;
-    if (name === null || this.#hasSelection()) {
+    if (this.#shows !== "" && this.#hasSelection()) {
       return;
     }
     this.#requests += 1;
     const request = this.#requests;
     try {
       const answer = await read(`v1/members/${encodeURIComponent(name)}/explain`);
-      if (request === this.#requests && name === this.#name) {
+      // Waiting for the very latest answer would show none while the table keeps changing.
+      if (request > this.#answered && name === this.#name) {
+        this.#answered = request;
         this.#show(answer);
       }
     } catch (error) {
-      if (request === this.#requests && error.status === 404) {
+      if (name === this.#name && error.status === 404) {
+        this.#shows = "";
+        this.#clear();
         setText(byId("panel-summary"), `${visible(name)} is not a member.`);
       }
     }
@@ -92,12 +97,13 @@ export class Panel {
 
   #hasSelection() {
     const selection = getSelection();
-    return !selection.isCollapsed && this.root.contains(selection.anchorNode);
+    return (!selection.isCollapsed && this.root.contains(selection.anchorNode))
+      || byId("panel-sections").contains(document.activeElement);
   }
 
   #clear() {
     setText(byId("panel-summary"), "");
-    byId("panel-status").hidden = true;
+    byId("panel-status").hidden = byId("panel-command").hidden = byId("panel-raw").hidden = true;
     byId("panel-evidence").replaceChildren();
     byId("panel-sections").replaceChildren();
     byId("panel-inside").scrollTop = 0;
@@ -114,13 +120,20 @@ export class Panel {
     badge.dataset.status = answer.status;
     setText(badge, answer.status);
     setText(byId("panel-summary"), readable(answer.summary));
-    const command = byId("panel-command");
-    command.dataset.copy = this.command(["explain", answer.name]);
-    setText(command, command.dataset.copy);
+    const button = byId("panel-command");
+    button.hidden = byId("panel-raw").hidden = false;
+    button.dataset.copy = command(["explain", answer.name]);
+    setText(button, button.dataset.copy);
     byId("panel-evidence").replaceChildren(...evidence(answer));
     byId("panel-sections").replaceChildren(...sections(answer, this.member, this.events));
     setText(byId("panel-raw").querySelector("pre"), text);
   }
+}
+
+/** A command line, with --http if this node is not at the default address. */
+export function command(words) {
+  const root = new URL(".", document.baseURI).href.replace(/\/$/, "");
+  return ["rumord", ...words, ...(root === HTTP_DEFAULT ? [] : ["--http", root])].join(" ");
 }
 
 /** Copies a button's command and briefly shows the result. */
@@ -152,8 +165,9 @@ function evidence(answer) {
     bar.style.width = part(shown.parts[key]);
     return bar;
   });
-  const marks = [["suspect", needed.phi_suspect], ["dead", needed.phi_dead]].map(([word, at]) => {
-    const mark = el("span", { class: "threshold", "data-status": word }, `${word} ${phi(at)}`);
+  const thresholds = [["suspect", needed.phi_suspect], ["dead", needed.phi_dead]];
+  const marks = thresholds.map(([word, at]) => {
+    const mark = el("span", { class: "threshold", "data-status": word });
     mark.style.left = part(at);
     return mark;
   });
@@ -166,16 +180,20 @@ function evidence(answer) {
     el("div", { class: "parts", "aria-hidden": true }, ...bars, ...marks),
     el("p", { class: "quiet parts-legend" }, ...PARTS.map(([key, words]) =>
       el("span", { class: key }, `${words} ${phi(shown.parts[key])}`))),
-    curve(answer.phi_history, needed, full),
+    el("p", { class: "parts-legend thresholds" }, ...thresholds.map(([word, at]) =>
+      el("span", { "data-status": word }, `${word} at ${phi(at)}`))),
+    curve(answer.phi_history, needed),
   ].filter(Boolean);
 }
 
 /** A chart of phi over time, or null if there are too few samples. */
-function curve(samples, needed, full) {
+function curve(samples, needed) {
   if (samples.length < 2) {
     return null;
   }
   const [width, height] = [480, 90];
+  const highest = Math.max(...samples.map((sample) => sample.phi));
+  const full = Math.max(HEADROOM * needed.phi_dead, highest);
   const times = samples.map((sample) => Date.parse(sample.time));
   const [first, last] = [times[0], times.at(-1)];
   const x = (time) => (last > first ? (width * (time - first)) / (last - first) : 0);
@@ -184,8 +202,7 @@ function curve(samples, needed, full) {
     `${x(times[at]).toFixed(1)},${y(value).toFixed(1)}`);
   const line = (at, status) => svg("line", { x1: 0, x2: width, y1: y(at), y2: y(at),
     class: "needed", "data-status": status });
-  const label = `phi from ${clock(first)} to ${clock(last)}, at most `
-    + phi(Math.max(...samples.map((sample) => sample.phi)));
+  const label = `phi from ${clock(first)} to ${clock(last)}, at most ${phi(highest)}`;
   return el("figure", { class: "curve" },
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": label,
       preserveAspectRatio: "none" },
@@ -239,12 +256,17 @@ function facts(answer, member) {
       + `(± ${seconds(beats.deviation_ms)})`],
     own && ["This node", ownState(own)],
     member && ["Tags", tagWords(member).map(visible).join(", ") || "–"],
-    member && ["Services", serviceWords(member).map(visible).join(", ") || "–"],
+    member && ["Services", servicesLink(member)],
     member?.maintenance && ["Maintenance", `until ${exactly(member.maintenance.until)}: `
       + visible(member.maintenance.reason)],
   ].filter(Boolean);
   return el("dl", { class: "facts" }, ...rows.flatMap(([word, value]) =>
     [el("dt", {}, word), el("dd", {}, value)]));
+}
+
+function servicesLink(member) {
+  const text = visible(shortened(serviceWords(member).join(", ")));
+  return text ? el("a", { href: link("services", null, `member:${member.name}`) }, text) : "–";
 }
 
 function ownState(own) {
@@ -277,6 +299,6 @@ function happened(events) {
   return el("section", {}, el("h3", {}, `Last ${counted(events.length, "event")}`),
     el("ol", { class: "tail" }, events.map((event) => el("li", { "data-kind": event.kind },
       el("time", { datetime: event.time }, clock(event.time)),
-      el("span", { class: "sign", "data-kind": event.kind, "aria-hidden": true }),
+      sign(event),
       el("p", {}, said(event), el("span", { class: "quiet" }, ` ${why(event)}`))))));
 }

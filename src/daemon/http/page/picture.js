@@ -8,12 +8,15 @@ import { MARKS, MARK_MAX, TURN, along, arrow, bent, circle, placed } from "./rin
 
 /** The largest cluster in which every member is labelled. */
 const NAMED_MAX = 24;
+/** The largest cluster that is animated. Every frame redraws all members. */
+const ANIMATED_MAX = 200;
 /** Maximum labels in a larger cluster. */
 const TROUBLED_MAX = 12;
 /** A label that is too wide by up to this factor is condensed rather than abbreviated. */
 const CONDENSE_MAX = 1.35;
-/** Maximum lines drawn. */
+/** Maximum lines and ripples drawn. */
 const LINES_MAX = 240;
+const RIPPLES_MAX = 24;
 /** The central gauge's radius: a fraction of the ring's, and a minimum in pixels. */
 const CORE = 0.45;
 const CORE_MIN = 52;
@@ -44,7 +47,6 @@ export class Picture {
   #statuses = new Map();
   #ripples = [];
   #hovered = null;
-  #opened = null;
   #due = false;
   #colours = {};
   #words = {};
@@ -76,10 +78,11 @@ export class Picture {
     this.#names = new Abbreviator(this.#scene.members);
     for (const { name, status } of this.#scene.members) {
       const before = this.#statuses.get(name);
-      if (before && before !== status && !this.still.matches) {
+      if (before && before !== status && this.#animated) {
         this.#ripples.push({ name, status, began: performance.now() });
       }
     }
+    this.#ripples = this.#ripples.slice(-RIPPLES_MAX);
     this.#statuses = new Map(this.#scene.members.map(({ name, status }) => [name, status]));
     this.#laidFor = "";
     this.#describe();
@@ -88,14 +91,14 @@ export class Picture {
 
   /** Sets the fraction of members that have converged. */
   agree(share) {
-    this.share = share;
-    this.#request();
+    if (share !== this.share) {
+      this.share = share;
+      this.#request();
+    }
   }
 
-  /** Highlights a member, or none if `name` is null. */
-  mark(name) {
-    this.#opened = name;
-    this.#request();
+  get #animated() {
+    return !this.still.matches && this.#scene.members.length <= ANIMATED_MAX;
   }
 
   /** Updates the legend and the description for screen readers. */
@@ -241,7 +244,7 @@ export class Picture {
       ctx.setLineDash([]);
       ctx.globalAlpha = 1;
       arrow(ctx, curve, line.colour, this.size);
-      if (line.moves && !this.still.matches) {
+      if (line.moves && this.#animated) {
         moving = true;
         ctx.fillStyle = line.colour;
         circle(ctx, ...along(curve, (time % DOT_MS) / DOT_MS), 3);
@@ -274,7 +277,7 @@ export class Picture {
     }
     for (const cell of this.#cells.filter(({ member }) => member)) {
       const { local, maintenance, name, status } = cell.member;
-      const marked = name === this.#opened || name === this.#hovered;
+      const marked = name === this.#hovered;
       if (local || marked || maintenance) {
         const colour = maintenance ? "maintenance" : status;
         ctx.strokeStyle = this.#colours[marked ? "ink" : colour];
@@ -318,7 +321,7 @@ export class Picture {
   #drawNames(ctx) {
     const few = this.#scene.members.length <= NAMED_MAX;
     const named = this.#cells.filter(({ member }) => member && (few || member.local
-      || member.name === this.#opened || ["suspect", "dead"].includes(member.status)));
+      || ["suspect", "dead"].includes(member.status)));
     named.sort((a, b) => rank(a.member.status) - rank(b.member.status));
     ctx.textBaseline = "middle";
     const taken = [];

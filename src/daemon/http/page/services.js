@@ -1,84 +1,113 @@
-// The services card: every instance with its health, failing ones first.
+// The services view: each service with its healthy count, and the instances of the selected one.
 
-import { read } from "./api.js";
-import { byId, el, setText } from "./dom.js";
-import { visible } from "./format.js";
+import { endpoint } from "./catalog.js";
+import { byId, el, setText, svg } from "./dom.js";
+import { matcher } from "./filter.js";
+import { counted, number, visible } from "./format.js";
+import { PagedList, badge, chips, memberLink } from "./list.js";
+import { link } from "./route.js";
 
-const ROWS_MAX = 200;
-/** Minimum interval between requests. */
-const PAUSE_MS = 500;
-const ORDER = ["critical", "warning", "passing"];
+const SERVICES_PER_PAGE = 25;
+const INSTANCES_PER_PAGE = 50;
+
+/** The member status whose colour and shape each state borrows. */
+const LOOKS = {
+  healthy: "alive", passing: "alive", degraded: "suspect", warning: "suspect", down: "dead",
+  critical: "dead",
+};
+
+const FIELDS = {
+  service: (instance) => [instance.service],
+  member: (instance) => [instance.member],
+  health: (instance) => [instance.health],
+  tag: (instance) => instance.tags,
+};
+
+const words = (it) =>
+  [it.service, it.id, it.member, endpoint(it), it.health, it.reason, ...it.tags];
 
 export class Services {
-  #instances = [];
-  #shownIndex = null;
-  #wantedIndex = null;
-  #loading = false;
+  #catalog;
+  #route = {};
+  #services = new PagedList(byId("service-list"), SERVICES_PER_PAGE, (service) => {
+    const { name, query } = this.#route;
+    return serviceRow(service, query, service.key === name?.toLowerCase());
+  });
+  #instances = new PagedList(byId("instances"), INSTANCES_PER_PAGE, instanceRow);
 
-  constructor({ open }) {
-    this.open = open;
-    byId("services-filter").addEventListener("input", () => this.#render());
-  }
-
-  /** Reloads the instances if the member table has changed. */
-  follow({ index, members }) {
-    if (this.#instances.length || members.some((one) => one.services.length || one.attributes)) {
-      this.#wantedIndex = index;
-      this.#load();
-    }
-  }
-
-  async #load() {
-    const index = this.#wantedIndex;
-    if (this.#loading || index === this.#shownIndex) {
+  render({ catalog }, route) {
+    if (catalog === null || (catalog === this.#catalog && route === this.#route)) {
       return;
     }
-    this.#loading = true;
-    // The member table poller reports connection errors, and its next table causes a retry.
-    const answer = await read("v1/services").catch(() => null);
-    if (answer === null) {
-      this.#loading = false;
-      return;
+    const moved = route !== this.#route;
+    [this.#catalog, this.#route] = [catalog, route];
+    const matches = matcher(route.query, FIELDS, words);
+    const services = catalog.services.filter((service) => service.instances.some(matches));
+    const isSelected = (service) => service.key === route.name?.toLowerCase();
+    const selected = catalog.services.find(isSelected);
+    if (moved) {
+      this.#services.seek(Math.max(0, services.findIndex(isSelected)));
+      this.#instances.seek(0);
     }
-    const rank = (instance) => ORDER.indexOf(instance.health);
-    this.#instances = answer.instances.sort((a, b) => rank(a) - rank(b));
-    this.#shownIndex = index;
-    this.#render();
-    setTimeout(() => {
-      this.#loading = false;
-      this.#load();
-    }, PAUSE_MS);
+    const all = route.name === null ? catalog.instances : selected?.instances ?? [];
+    this.#services.show(services, catalog.services.length ? "No services match." : "None yet.");
+    this.#instances.show(all.filter(matches), absence(all, route.name));
+    this.#head(catalog, selected, all);
   }
 
-  #render() {
-    const all = this.#instances;
-    const terms = byId("services-filter").value.toLowerCase().split(/\s+/);
-    const shown = all.filter((instance) => {
-      const { service, id, member, health, reason, tags } = instance;
-      const text = [service, id, member, endpoint(instance), health, reason, ...tags].join(" ");
-      return terms.every((term) => text.toLowerCase().includes(term));
-    }).slice(0, ROWS_MAX);
-    const passing = all.filter(({ health }) => health === "passing").length;
-    const part = shown.length < all.length ? `, ${shown.length} shown` : "";
-    byId("services").hidden = all.length === 0;
-    setText(byId("services-state"), `${passing} of ${all.length} passing${part}`);
-    byId("instances").replaceChildren(...shown.map((instance) => this.#row(instance)));
-  }
-
-  #row(instance) {
-    const { service, id, member, health, reason, tags } = instance;
-    return el("li", { "data-health": health },
-      el("span", { class: "health" }, health),
-      el("div", {},
-        el("b", {}, visible(service)), id === service ? null : ` ${visible(id)}`, " on ",
-        el("button", { type: "button", onclick: () => this.open(member) }, visible(member)),
-        el("code", {}, visible(endpoint(instance))),
-        tags.map((tag) => el("span", { class: "chip" }, visible(tag))),
-        reason ? el("p", {}, visible(reason)) : null));
+  #head({ services, complete }, selected, instances) {
+    const { name, query } = this.#route;
+    const healthy = instances.filter((instance) => instance.routable).length;
+    const caveat = complete ? "" : ", as far as this node knows";
+    setText(byId("services-state"), number(services.length) + caveat);
+    setText(byId("instances-title"), visible(selected?.name ?? name ?? "All instances"));
+    setText(byId("instances-state"), instances.length ? healthyOf(healthy, instances.length) : "");
+    byId("services-all").hidden = name === null;
+    byId("services-all").href = link("services", null, query);
   }
 }
 
-function endpoint({ address, port }) {
-  const host = address.includes(":") ? `[${address}]` : address;
-  return port ? `${host}:${port}` : address;
+/** Why no instance is listed. */
+function absence(instances, name) {
+  if (instances.length) {
+    return "No instances match. Press Esc to clear the filter.";
+  }
+  return name === null
+    ? "No services are registered. Add one with: rumord service add NAME --port PORT"
+    : `No member provides ${visible(name)}.`;
+}
+
+function healthyOf(healthy, total) {
+  return `${number(healthy)} of ${number(total)} healthy`;
+}
+
+/** A link to a service, with its counts. */
+export function serviceRow(service, query = "", selected = false) {
+  const { key, name, healthy, instances, state } = service;
+  const target = link("services", name, query);
+  return el("li", { "data-key": key, "data-state": state },
+    el("a", { class: "service", href: target, "aria-current": selected && "true" },
+      el("b", {}, visible(name)), badge(LOOKS[state], state),
+      shares(service), el("span", { class: "quiet" }, healthyOf(healthy, instances.length))));
+}
+
+/** A bar of the passing, otherwise healthy, and unhealthy instances. */
+function shares({ passing, healthy, instances: { length: total } }) {
+  const part = (status, count) => svg("rect", { "data-status": status, width: count, height: 1 });
+  return svg("svg", {
+    class: "shares", viewBox: `0 0 ${total} 1`, preserveAspectRatio: "none", "aria-hidden": "true",
+  }, part("dead", total), part("suspect", healthy), part("alive", Math.min(passing, healthy)));
+}
+
+function instanceRow(instance) {
+  const { service, id, member, health, reason, tags, routable, checks } = instance;
+  const traffic = routable ? "receives traffic" : "no traffic";
+  return el("li", { "data-key": `${member} ${id}`, "data-health": health },
+    badge(LOOKS[health] ?? "suspect", health),
+    el("p", {}, el("b", {}, visible(id)),
+      id === service ? "" : el("span", { class: "quiet" }, ` ${visible(service)}`),
+      " on ", memberLink(member), " ", chips(tags)),
+    el("code", {}, visible(endpoint(instance))),
+    el("span", { class: "quiet" }, checks.length ? counted(checks.length, "check") : "no checks"),
+    health === "passing" ? null : el("p", { class: "reason" }, `${visible(reason)} (${traffic})`));
 }

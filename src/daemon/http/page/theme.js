@@ -3,7 +3,7 @@
 (() => {
   const ORDER = ["system", "light", "dark"];
   const SIGN = { system: "◐", light: "☀", dark: "☾" };
-    const KEY = "rumord-theme";
+  const KEY = "rumord-theme";
 
   const root = document.documentElement;
 
