@@ -9,6 +9,8 @@ import { Abbreviator, fullName } from "./names.js";
 
 /** Extra rows rendered above and below the viewport. */
 const OVERSCAN = 6;
+/** Changed rows flash only if there are this few, because each repaints with every frame. */
+const FLASHES_MAX = 5;
 /** The phi at which the bar is full. */
 const PHI_FULL = 10;
 /** The phi from which a cell is highlighted. */
@@ -203,7 +205,7 @@ export class Members {
     setAttribute(row, "aria-rowindex", String(at + 2));
     setAttribute(row, "aria-selected", String(member.name === this.#active));
     COLUMNS.forEach(({ paint }, column) => paint(row.cells[column], member, frame));
-    if (this.#changed.has(member.name)) {
+    if (this.#changed.has(member.name) && this.#changed.size <= FLASHES_MAX) {
       row.classList.remove("changed");
       requestAnimationFrame(() => row.classList.add("changed"));
     }
