@@ -1,7 +1,7 @@
 //! Sorting, listing and abbreviating member names for display.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ pub(super) fn list(names: &[String], limit: usize) -> String {
     }
 }
 
-/// Maps each name longer than `width` to a unique label of at most `width` characters.
+/// Maps each distinct name longer than `width` to a unique label of at most `width` characters.
 ///
 /// A label normally keeps both ends of the name. Names with the same ends show the part where
 /// they differ instead, and are numbered if even that is not enough.
@@ -88,7 +88,8 @@ pub(super) fn abbreviate<'a>(
 ) -> BTreeMap<&'a str, String> {
     let part = |name: &str, start, count| name.chars().skip(start).take(count).collect::<String>();
     let mut by_ends: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for name in names.filter(|name| name.chars().count() > width) {
+    let long: BTreeSet<_> = names.filter(|name| name.chars().count() > width).collect();
+    for name in long {
         let (head, tail) = (width / 2, width.saturating_sub(1) / 2);
         let end = part(name, name.chars().count() - tail, tail);
         by_ends
@@ -137,8 +138,6 @@ pub(super) fn abbreviate<'a>(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]

@@ -169,6 +169,12 @@ fn report(arguments: &ReportArguments) -> Result<(), Failure> {
     })
 }
 
+/// Shortens `service:ID: output` to the output, for views that already show the instance `id`.
+pub(super) fn short_reason<'a>(reason: &'a str, id: &str) -> &'a str {
+    let prefix = format!("{CHECK_PREFIX}{id}: ");
+    reason.strip_prefix(&prefix).unwrap_or(reason)
+}
+
 fn path(id: &str) -> String {
     format!("/v1/self/services/{}", path_segment(id))
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::actions::Move;
 use crate::cli::api::Instance;
 use crate::cli::service::groups::Group;
+use crate::cli::service::short_reason;
 use crate::member::Health;
 
 /// One response of the agent, prepared for drawing.
@@ -18,9 +19,10 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn new(instances: Vec<Instance>, complete: bool) -> Self {
+    pub(super) fn new(mut instances: Vec<Instance>, complete: bool) -> Self {
         let mut critical = BTreeMap::<_, BTreeSet<_>>::new();
-        for one in &instances {
+        for one in &mut instances {
+            one.reason = short_reason(&one.reason, &one.id).to_owned();
             if one.severity() == Health::Critical {
                 let services = critical.entry(one.member.to_string()).or_default();
                 services.insert(one.service.to_string());

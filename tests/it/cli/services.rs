@@ -115,8 +115,7 @@ fn top_follows_the_health_of_a_service_in_80_columns() {
     terminal.wait_for("the service", |screen| screen.contains("1 passing"));
     run(&agent, "service report db critical --reason disk-full");
     terminal.wait_for("the failure and its whole event", |screen| {
-        screen.contains("1 down (db)")
-            && screen.contains("passing -> critical service:db: disk-full")
+        screen.contains("1 down (db)") && screen.contains("passing -> critical disk-full")
     });
     terminal.keys(&["v", "Enter", "Enter"]);
     terminal.wait_for("the details", |screen| {

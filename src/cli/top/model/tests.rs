@@ -166,7 +166,7 @@ fn repeating_a_sort_key_reverses_and_events_are_bounded() {
     for n in 0..3 {
         let events = (0..EVENTS_MAX).map(|line| Event::Logged {
             head: format!("{n} {line}"),
-            member: None,
+            names: Vec::new(),
             details: String::new(),
         });
         model.update(Update::Events(events.collect()), at(61));

@@ -313,13 +313,25 @@ fn long_names_and_maintenance_are_readable_at_any_width() {
 #[test]
 fn events_and_key_hints_fit_80_columns() {
     let mut model = five();
-    model.update(suspicion_of(&"long-name-".repeat(9)), at(60));
+    for _ in 0..2 {
+        model.update(suspicion_of(&"long-name-".repeat(9)), at(60));
+    }
+    let id = "web-3f2b8c1e-7a44-4e0b-9d51-000000000017";
+    let health = json!({
+        "time": "2026-01-01T12:00:02.000Z", "kind": "service-health", "member": "n1",
+        "instance": id, "previous": "passing", "health": "critical",
+        "reason": format!("service:{id}: disk full"),
+    });
+    let health = Vec::from_iter(events::Event::new(&health));
+    model.update(Update::Events(health), at(60));
     let lines = lines(&model, (80, 24));
     assert_eq!(
-        lines[18..20],
+        lines[18..22],
         [
             "12:00:01 member-suspect   n3 alive -> suspect phi=7.2 rule=own",
-            "12:00:01 member-suspect   long-name-…ong-name- alive -> suspect phi=7.2 rule=own",
+            "12:00:01 member-suspect   long-nam…g-name- alive -> suspect phi=7.2 rule=own",
+            "12:00:01 member-suspect   long-nam…g-name- alive -> suspect phi=7.2 rule=own",
+            "12:00:02 service-health   n1 web-3f2b…0000017 passing -> critical disk full",
         ]
     );
     assert!(lines[23].ends_with("sort"), "{lines:#?}");
@@ -332,7 +344,7 @@ fn a_service_without_a_healthy_instance_is_evident_in_every_view() {
         instance("api", "api", "passing", ""),
         instance("db", "db", "critical", "refused"),
         instance("web", "web-1", "passing", ""),
-        instance("web", "web-2", "critical", "disk full"),
+        instance("web", "web-2", "critical", "service:web-2: disk full"),
     ];
     model.update(catalog(instances), at(60));
     let header = "3 services:  1 passing  1 degraded  1 down (db)";
