@@ -25,9 +25,10 @@ pub fn print(columns: &[Results], pause: Duration, timeout: Duration) {
     let row = |label: &str, cell: &dyn Fn(&Results) -> String| print_row(label, columns, cell);
     row("Median (worst)", &|it| it.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
-    row("Killed process no longer alive anywhere, s", &|it| {
-        summary(&it.kills, timeout)
-    });
+    row(
+        "Killed process `suspect` (rumord) or `failed` (Serf) everywhere, s",
+        &|it| summary(&it.kills, timeout),
+    );
     row("Failed host dead everywhere, s", &|it| {
         summary(&it.host_failures, timeout)
     });
