@@ -125,6 +125,12 @@ pub(super) fn advice(root: &Command, words: &[String]) -> Option<String> {
     if let Some(advice) = find(section(COMMANDS, &path), first) {
         return Some(format!("unknown command {first}: {advice}"));
     }
+    // Flags after a name and a program belong to that program, even if the `--` is missing.
+    let runs_program = command.get_arguments().any(|it| it.is_last_set());
+    let are_operands = |pair: &[String]| pair.iter().all(|word| !word.starts_with('-'));
+    if runs_program && let Some(end) = words.windows(2).position(are_operands) {
+        words = &words[..end];
+    }
     let is_end = |word: &str| matches!(word, "--" | "-h" | "--help" | "-help");
     let mut notes = Vec::new();
     for word in words.iter().take_while(|word| !is_end(word)) {
@@ -215,6 +221,7 @@ mod tests {
             "members --help -status",
             "event deploy -- -name",
             "explain monitor",
+            "lock job make -n",
         ] {
             let words: Vec<_> = line.split(' ').map(String::from).collect();
             assert_eq!(advice(&Cli::command(), &words), None, "{line}");

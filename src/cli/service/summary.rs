@@ -7,7 +7,7 @@ use super::groups::Group;
 use super::list;
 use crate::cli::Failure;
 use crate::cli::client::Target;
-use crate::cli::output::{Format, show};
+use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::table::align;
 
 const AFTER_HELP: &str = "\
@@ -36,5 +36,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let mut rows = vec![Group::HEADING.map(String::from)];
         rows.extend(groups.iter().map(Group::cells));
         align(&rows)
-    })
+    })?;
+    if let Some(name) = &arguments.name
+        && groups.is_empty()
+        && arguments.format == Format::Text
+    {
+        print_stderr(&format!("warning: no member provides {}", escape(name)));
+    }
+    Ok(())
 }

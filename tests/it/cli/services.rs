@@ -50,6 +50,8 @@ fn a_service_whose_only_instance_is_critical_is_shown_as_down() {
     let warning = stderr(&command(&agent, "service list"));
     assert_eq!(warning, "rumord: warning: no healthy instance of db\n");
     assert_eq!(stderr(&command(&agent, "service list --failing")), "");
+    let warning = stderr(&command(&agent, "service summary dv"));
+    assert_eq!(warning, "rumord: warning: no member provides dv\n");
     assert!(stderr(&command(&agent, "members --service db")).contains("service list db"));
 
     let info = run(&agent, "info");
