@@ -145,6 +145,7 @@ fn the_page_reconnects_after_its_agent_restarts() {
     browser.wait_for("!document.getElementById('lost').hidden");
     browser.wait_for("/data shown is \\d+ s old/.test(document.getElementById('lost').innerText)");
     browser.wait_for_text("#verdict", "No current data");
+    browser.wait_for("document.title.startsWith('no current data')");
     // The last known table stays visible.
     browser.visit("#/members");
     browser.settle();

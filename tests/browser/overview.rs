@@ -72,6 +72,18 @@ fn maintenance_is_no_problem_unless_it_takes_a_service_down() {
 }
 
 #[test]
+fn locks_that_cannot_be_loaded_are_not_reported_as_free() {
+    let mock = scenes::calm();
+    mock.change(|answers| answers.broken = Some("/v1/voters"));
+    let Some(browser) = Browser::open_at(&mock.address, "#/locks") else {
+        return;
+    };
+    browser.wait_for_text("#view-locks", "The holders cannot be loaded.");
+    mock.change(|answers| answers.broken = None);
+    browser.wait_for_text("#holders", "scheduler");
+}
+
+#[test]
 fn an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
     let mock = scenes::calm();
     mock.change(|answers| {

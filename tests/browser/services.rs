@@ -21,7 +21,7 @@ fn a_failing_instance_is_listed_first_with_its_reason_as_text() {
     browser.wait_for(
         "/<i>.*<img> disk full/.test(document.querySelector('#instances li').textContent)",
     );
-    browser.wait_for_texts("#service-list .badge", &["down", "healthy"]);
+    browser.wait_for_texts("#service-list .badge", &["down", "passing"]);
     // The member table's own summary omits critical instances.
     browser.visit("#/members");
     browser.wait_for_text("td.services", "web:80");
@@ -29,7 +29,7 @@ fn a_failing_instance_is_listed_first_with_its_reason_as_text() {
 
     // An instance with a warning still receives traffic.
     agent.put("/v1/self/checks/service:web", r#"{"status": "warning"}"#);
-    browser.wait_for_texts("#service-list .badge", &["degraded", "healthy"]);
+    browser.wait_for_texts("#service-list .badge", &["degraded", "passing"]);
     browser.wait_for_texts(
         "#service-list .quiet",
         &["1 of 1 healthy", "2 of 2 healthy"],

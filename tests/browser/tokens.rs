@@ -18,6 +18,12 @@ fn the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     browser.wait_for("document.activeElement.id === 'token'");
     browser.keys("sender".chars().chain([ENTER]));
     browser.wait_for("document.getElementById('lost-what').textContent.includes('refused')");
+    // Without data, no view claims that there is nothing to show.
+    browser.visit("#/overview");
+    browser.wait_for_text("#verdict", "No current data");
+    browser.visit("#/locks");
+    browser.wait_for_text("#view-locks", "The holders are not known yet.");
+    browser.visit("#/events");
     browser.keys("viewer".chars().chain([ENTER]));
     let live = "document.body.dataset.connection === 'live'";
     browser.wait_for(live);

@@ -102,6 +102,10 @@ fn the_status_router_serves_the_page_below_its_prefix_and_accepts_no_writes() {
             get(&service, &format!("/cluster/{link}"));
         }
     }
+    // The page's other sources are optional.
+    for source in ["reachability", "services"] {
+        get(&service, &format!("/cluster/v1/{source}"));
+    }
     assert!(get(&service, "/cluster/v1/members/w1/explain").contains("w1"));
     assert!(get(&service, "/cluster/metrics").contains("rumord_members{status=\"alive\"} 1"));
     let local: Value = serde_json::from_str(&get(&service, "/cluster/v1/self")).unwrap();

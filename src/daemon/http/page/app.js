@@ -57,7 +57,7 @@ function onMove(previous) {
 
 function onTable(table) {
   const resumed = !data.live;
-  Object.assign(data, { table, live: true });
+  Object.assign(data, { table, live: true, lost: false });
   connection.live();
   if (resumed) {
     forgetResults(data);
@@ -67,7 +67,7 @@ function onTable(table) {
 }
 
 function onLost(error, retryAt) {
-  data.live = false;
+  Object.assign(data, { live: false, lost: true });
   connection.lost(error, retryAt, data.table?.local);
   changed();
 }

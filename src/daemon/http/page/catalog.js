@@ -3,7 +3,7 @@
 /** Health states, worst first. */
 const HEALTH = ["critical", "warning", "passing"];
 /** The states of a service, worst first. */
-const STATES = ["down", "degraded", "healthy"];
+const STATES = ["down", "degraded", "passing"];
 
 /**
  * Groups the result of /v1/services, ignoring case as lookups do. An instance is healthy if
@@ -21,7 +21,7 @@ function service(key, instances) {
   const count = (holds) => instances.reduce((sum, instance) => sum + Number(holds(instance)), 0);
   const healthy = count((instance) => instance.routable);
   const passing = count((instance) => instance.health === "passing");
-  const whole = passing === instances.length ? "healthy" : "degraded";
+  const whole = passing === instances.length ? "passing" : "degraded";
   const state = healthy === 0 ? "down" : whole;
   return { key, name: instances[0].service, instances, healthy, passing, state };
 }

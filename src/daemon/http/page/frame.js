@@ -38,7 +38,8 @@ export class Frame {
       const cluster = visible(data.table.cluster);
       setText(byId("cluster"), cluster);
       setText(byId("place"), `viewed from ${visible(data.table.local)}`);
-      const trouble = problems.length > 0 && counted(total(problems), "problem");
+      const found = problems.length > 0 && counted(total(problems), "problem");
+      const trouble = data.lost ? "no current data" : found;
       const title = [trouble, view !== "overview" && view, cluster, "rumord"];
       setText(document.querySelector("title"), title.filter(Boolean).join(" – "));
     }

@@ -36,20 +36,23 @@ export class Locks {
       this.#holders.seek(0);
     }
     const held = (locks ?? []).filter(matcher(query, FIELDS, words));
-    this.#holders.show(held, absence(group, locks));
+    this.#holders.show(held, absence(group, locks, known, failures.has("voters")));
     setText(byId("holders-state"), locks ? number(locks.length) : "");
   }
 }
 
 /** Why no lock is listed. */
-function absence(group, locks) {
+function absence(group, locks, known, failed) {
   if (locks?.length) {
     return "No locks match. Press Esc to clear the filter.";
   }
-  if (locks || group === null) {
+  if (group !== null && group.state !== "ready") {
+    return "The holders are unknown without a quorum.";
+  }
+  if (known && (locks || group === null)) {
     return "No locks are held.";
   }
-  return group.state === "ready" ? "Loading…" : "The holders are unknown without a quorum.";
+  return failed ? "The holders cannot be loaded." : "The holders are not known yet.";
 }
 
 function voterRow(voter) {

@@ -33,7 +33,7 @@ export class LogView {
     });
   }
 
-  render({ deliveries, stalls }, { query }) {
+  render({ deliveries, stalls, table }, { query }) {
     const stalled = stallProblems(stalls);
     byId("outbox").hidden = deliveries.length + stalled.length === 0;
     patch(byId("stalls"), stalled.map(({ title, detail }) => el("li", {},
@@ -48,7 +48,7 @@ export class LogView {
     const entries = this.#frozen ?? this.log.latest();
     const matching = entries.filter(matcher(query, FIELDS, ({ event }) => eventWords(event)));
     const none = entries.length ? "No events match. Press Esc to clear the filter." : "None yet.";
-    this.#events.show(matching, none);
+    this.#events.show(matching, table === null ? "" : none);
     setText(byId("events-state"), this.#frozen ? "paused" : this.log.state);
   }
 }

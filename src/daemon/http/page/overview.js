@@ -36,7 +36,7 @@ export class Overview {
     patch(byId("summary-list"), services.slice(0, SERVICES_MAX).map((it) => serviceRow(it)));
     const notable = this.log.latest().filter(({ event }) => !isRoutine(event));
     patch(byId("latest"), notable.slice(0, EVENTS_MAX).map(eventRow));
-    byId("latest-none").hidden = notable.length > 0;
+    byId("latest-none").hidden = notable.length > 0 || data.table === null;
     this.#draw(data);
     if (data.node) {
       this.#showNode(data);
@@ -63,8 +63,8 @@ export class Overview {
 
 /** The severity, title and detail of the headline. */
 function verdict(data, problems) {
-  if (data.table !== null && !data.live) {
-    return ["unknown", "No current data", "This is the last known state."];
+  if (data.lost) {
+    return ["unknown", "No current data", data.table ? "This is the last known state." : ""];
   }
   if (problems.length > 0) {
     return [problems[0].severity, counted(total(problems), "problem"), standing(data)];

@@ -12,8 +12,7 @@ const INSTANCES_PER_PAGE = 50;
 
 /** The member status whose colour and shape each state borrows. */
 const LOOKS = {
-  healthy: "alive", passing: "alive", degraded: "suspect", warning: "suspect", down: "dead",
-  critical: "dead",
+  passing: "alive", degraded: "suspect", warning: "suspect", down: "dead", critical: "dead",
 };
 
 const FIELDS = {

@@ -24,9 +24,9 @@ const OPTIONAL = ["voters", "outbox"];
 /** What the page knows. Values are replaced, never modified, so views may compare identities. */
 export function emptyData() {
   return {
-    live: false, table: null, node: null, pairs: [], suspicions: [], catalog: null, group: null,
-    wantsLocks: false, locks: null, conditions: [], deliveries: [], moreDeliveries: false,
-    stalls: { delivery: 0, fetch: 0 },
+    live: false, lost: false, table: null, node: null, pairs: [], suspicions: [], catalog: null,
+    group: null, wantsLocks: false, locks: null, conditions: [], deliveries: [],
+    moreDeliveries: false, stalls: { delivery: 0, fetch: 0 },
     loaded: new Set(), unsupported: new Set(), failures: new Map(),
   };
 }
@@ -50,7 +50,8 @@ export function followSources(data, changed) {
     }
     try {
       const fields = await load(data);
-      if (fields === null) {
+      // Null means that the data is current, which also ends an earlier failure.
+      if (fields === null && !data.failures.has(name)) {
         return;
       }
       Object.assign(data, fields);
