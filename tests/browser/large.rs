@@ -16,7 +16,7 @@ const SERVICES: usize = 200;
 /// Updates per view.
 const ROUNDS: usize = 3;
 /// Maximum elements in the document after every view has been shown.
-const ELEMENTS_MAX: u64 = 3_000;
+const ELEMENTS_MAX: u64 = 2_000;
 /// Maximum elements built, and mutations made, without yielding to the browser.
 const BURST_MAX: u64 = 1_500;
 
