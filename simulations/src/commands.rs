@@ -20,6 +20,7 @@ mod services;
 mod shard;
 mod swarm;
 mod sweep;
+mod tune;
 
 use std::fmt;
 use std::io::Write;
@@ -58,6 +59,12 @@ enum Command {
     Services(services::ServicesArguments),
     /// Measure crash detection time and false positives
     Detect(detect::DetectArguments),
+    /// Compare candidate settings on a network and print the recommended ones as TOML
+    ///
+    /// The output is a configuration file for the agent, with the comparison in its comments. No
+    /// candidate has a shorter pause tolerance than the given settings, because only you know how
+    /// long your hosts pause. The exit code is 1 if no candidate is within the limits.
+    Tune(tune::TuneArguments),
     /// Run Lifeguard's experiment: detect a crash while other members stall repeatedly
     Interval(interval::IntervalArguments),
     /// Run one shard of a measuring command
@@ -124,6 +131,7 @@ pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Troub
         Command::Events(arguments) => perform(arguments, out),
         Command::Services(arguments) => perform(arguments, out),
         Command::Detect(arguments) => perform(arguments, out),
+        Command::Tune(arguments) => tune::tune(arguments, out),
         Command::Interval(arguments) => perform(arguments, out),
         Command::Sweep(arguments) => sweep::sweep(arguments, out),
         Command::Merge(arguments) => sweep::merge(arguments, out),

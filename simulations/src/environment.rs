@@ -8,6 +8,7 @@ pub mod memory;
 pub mod settings;
 pub mod spec;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rumord::protocol::Config;
@@ -56,6 +57,23 @@ impl Environment {
         })
     }
 
+    /// The same network with other protocol settings.
+    pub fn with_protocol(
+        &self,
+        profile: &str,
+        settings: BTreeMap<String, String>,
+    ) -> Result<Self, String> {
+        Ok(Environment {
+            config: settings::resolve(profile, &settings)?,
+            spec: Spec {
+                profile: Some(profile.to_owned()),
+                settings,
+                ..self.spec.clone()
+            },
+            latencies: self.latencies.clone(),
+        })
+    }
+
     /// Whether the protocol and the network are those of the profile.
     pub fn is_preset(&self) -> bool {
         let spec = &self.spec;
@@ -70,7 +88,7 @@ impl Environment {
     }
 
     /// Whether members detect process exits from closed connections.
-    pub fn exit_detection(&self) -> bool {
+    fn exit_detection(&self) -> bool {
         self.spec
             .settings
             .get(settings::EXIT_DETECTION)
@@ -137,9 +155,18 @@ impl Environment {
         }
     }
 
-    /// An empty world prepared for the members `n1` to `n{nodes}`.
+    /// An empty world whose processes start as agents without a configuration do.
+    pub fn default_world(options: Options) -> World {
+        Environment::default().world(0, options)
+    }
+
+    /// An empty world prepared for the members `n1` to `n{nodes}`. Every experiment and scenario
+    /// gets its world here, so that its processes start as agents do.
     pub fn world(&self, nodes: usize, options: Options) -> World {
         let mut world = World::new(options);
+        if self.exit_detection() {
+            world.enable_watches();
+        }
         world.network.topology = self.topology(nodes);
         world.presets.fanout = self.spec.fanout;
         let members = &self.spec.members;
@@ -158,10 +185,11 @@ impl Environment {
             .fanout
             .map_or("adaptive".to_owned(), |it| it.to_string());
         let protocol = format!(
-            "profile {}, probe period {:?}, pause tolerance {:?}, fanout {fanout}",
+            "profile {}, probe period {:?}, pause tolerance {:?}, fanout {fanout}, exit detection {}",
             spec.profile(),
             config.probe_period,
-            config.pause_tolerance
+            config.pause_tolerance,
+            if self.exit_detection() { "on" } else { "off" }
         );
         let mut lines = vec![("protocol", protocol)];
         let mut list = |topic, items: Vec<String>| {

@@ -2,4 +2,5 @@
 
 pub mod fit;
 pub(crate) mod html;
+pub(crate) mod number;
 pub mod svg;

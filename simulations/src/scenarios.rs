@@ -15,6 +15,7 @@ mod flapping_links;
 mod join_storm;
 mod joins_at_loss;
 mod key_rotation;
+pub(crate) mod labels;
 mod large;
 mod large_event;
 mod long_pauses;

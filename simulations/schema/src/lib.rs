@@ -11,6 +11,7 @@
 mod duration;
 mod format;
 mod input;
+mod labels;
 mod names;
 mod timeline;
 

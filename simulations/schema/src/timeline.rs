@@ -48,6 +48,7 @@ pub struct Fault {
 }
 
 pub struct Check {
+    /// The key of the result in exported data. [`File::check_labels`] has a fuller description.
     pub label: String,
     /// The file and line, as a prefix for messages.
     pub location: String,

@@ -171,8 +171,11 @@ pub fn tampering(word: &str) -> Result<Tampering, String> {
         .ok_or_else(|| format!("unknown bug {word:?}: expected one of {TAMPERING_WORDS:?}"))
 }
 
-/// Validates a detector name.
+/// Validates a detector name. `rumord` stands for its default schedule.
 pub fn detector(word: &str) -> Result<String, String> {
+    if word == Protocol::Rumord.as_str() {
+        return Ok(Protocol::Rumord.word().to_owned());
+    }
     let words = Protocol::DETECTORS.map(|(word, _)| word);
     match words.contains(&word) {
         true => Ok(word.to_owned()),

@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::Trouble;
 use super::arguments::tampering;
+use super::progress::Progress;
 use crate::engine::world::Tampering;
 use crate::model_check::explore::{self, Path};
 use crate::model_check::merge::{self, Merged};
@@ -58,9 +59,13 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Tro
     )?;
     writeln!(out)?;
     writeln!(out, "{HEAD}")?;
-    for opening in openings(arguments)? {
-        search_from(opening, arguments, out)?;
+    let openings = openings(arguments)?;
+    let progress = Progress::of("check", openings.len() as u64);
+    for opening in openings {
+        search_from(opening, arguments, &progress, out)?;
+        progress.advance(1);
     }
+    drop(progress);
     writeln!(out)?;
     check_merge(arguments.merge_length, out)?;
     writeln!(out, "invariants that held after every step:")?;
@@ -71,7 +76,7 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Tro
 }
 
 const HEAD: &str =
-    "opening    depth      states  transitions     repeated     healed   slowest   seconds";
+    "start      depth      states  transitions    revisited  converged   slowest  run time";
 
 fn openings(arguments: &CheckArguments) -> Result<Vec<Opening>, Trouble> {
     if arguments.openings.is_empty() {
@@ -87,12 +92,13 @@ fn openings(arguments: &CheckArguments) -> Result<Vec<Opening>, Trouble> {
 fn search_from(
     opening: Opening,
     arguments: &CheckArguments,
+    progress: &Progress,
     out: &mut impl Write,
 ) -> Result<(), Trouble> {
     let searched = searched(opening, arguments);
     for depth in 1..=arguments.depth as usize {
         match search(&searched, depth) {
-            Ok(found) => print(&opening, &found, out)?,
+            Ok(found) => progress.aside(|| print(&opening, &found, out))?,
             Err(broken) => return Err(Trouble::Broken(broken.to_string())),
         }
         out.flush()?;
@@ -113,7 +119,7 @@ fn searched(opening: Opening, arguments: &CheckArguments) -> Search {
 fn print(opening: &Opening, found: &Found, out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
-        "{:<10} {:>5} {:>11} {:>12} {:>12} {:>10} {:>7.2} s {:>9.1}",
+        "{:<10} {:>5} {:>11} {:>12} {:>12} {:>10} {:>7.2} s {:>7.1} s",
         opening.name,
         found.depth,
         found.states,

@@ -1,6 +1,7 @@
 //! The `compare` command.
 
 mod chart;
+mod labels;
 mod outcome;
 mod speed;
 mod table;
@@ -28,9 +29,9 @@ Config::new_lan(members), auto-renewing identities and the postcard codec. Lifeg
 memberlist's settings and SWIM follows its paper; both omit TCP pings, and their bytes are estimated.
 The last column is computed from the SWIM paper's formulas, with Lifeguard's timeout.
 A change is a refutation (in foca, a new identity). Bytes include IP and UDP headers, but not TCP
-headers. Never means not within 2 minutes (3 after a mass crash, 5 after a partition).
-T_D is detection time, T_MR the time between mistakes, T_M their duration and P_A query accuracy
-(Chen, Toueg and Aguilera). foca does not report suspicions.
+headers. Never means not within 2 minutes (3 after a mass failure, 5 after a partition).
+Hosts fail silently. False verdicts and traffic are counted over 3 idle minutes. foca does not
+report suspicions.
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]

@@ -1,7 +1,9 @@
 //! The `converge` command.
 
 pub(super) mod chart;
+pub(super) mod conclusion;
 pub(super) mod summary;
+pub(super) mod workload;
 
 use std::io::Write;
 
@@ -10,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::summary::{Group, Metric, Row, groups};
+use self::workload::Workload;
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::converge::{Dissemination, Spreader, Trial, converge_in, timeout};
-use crate::report::svg::short;
 
 /// Loss rates and the extra periods per doubling of the cluster. Fitted from 16 to 4096 members,
 /// with at least 10,000 simulated infections each: round-robin targets at fixed random phases,
@@ -25,12 +27,13 @@ const REFERENCE: [(f64, f64); 3] = [(0.0, 0.582), (0.1, 0.787), (0.3, 1.212)];
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..4096", "0,0.1,0.3")))]
 pub struct ConvergeArguments {
-    /// Changes per run
-    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=1_000_000))]
-    changes: u32,
-    /// Concurrent changes, limited to half the cluster size
-    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=1_000_000))]
-    together: u32,
+    /// Changes per run [default: 10, or --together if that is more]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    changes: Option<u32>,
+    /// Changes that start at once, limited to half the cluster size [default: 1, or 10 for
+    /// piggybacking]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    together: Option<u32>,
     /// Measure SWIM-style piggybacking alone, in probe periods (round-robin probes without push,
     /// anti-entropy or failure detection)
     #[arg(long)]
@@ -39,9 +42,9 @@ pub struct ConvergeArguments {
     #[arg(long, conflicts_with = "infection")]
     #[serde(default)]
     both: bool,
-    /// Number of runs, each with a new cluster
-    #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..))]
-    runs: u64,
+    /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
+    runs: Option<u64>,
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
@@ -64,7 +67,7 @@ impl Measurement for ConvergeArguments {
     }
 
     fn changing(&self) -> usize {
-        self.changes as usize
+        self.workload().changes()
     }
 
     /// Largest first, so that no long run is left for the end.
@@ -76,24 +79,22 @@ impl Measurement for ConvergeArguments {
             (_, true) => &[Spreader::Infection],
             _ => &[Spreader::Product],
         };
-        let seeds = self
-            .seeded
-            .seeds(self.runs, self.conditions.grid().count() * spreaders.len())?;
+        let workload = self.workload();
+        let kinds = self.conditions.grid().count() * spreaders.len();
         let mut trials = Vec::new();
         for (nodes, loss) in self.conditions.grid() {
+            let seeds = self.seeded.seeds(workload.runs(nodes), kinds)?;
             for &spreader in spreaders {
-                trials.extend(seeds.iter().map(|&seed| Trial {
-                    nodes,
-                    loss,
-                    changes: self.changes as usize,
-                    together: self.together as usize,
-                    spreader,
-                    seed,
-                }));
+                let trial = |&seed: &u64| workload.trial(spreader, nodes, loss, seed);
+                trials.extend(seeds.iter().map(trial));
             }
         }
         trials.sort_by_key(|trial| std::cmp::Reverse(trial.nodes));
         Ok(trials)
+    }
+
+    fn cost(&self, trial: &Trial) -> u64 {
+        trial.nodes as u64
     }
 
     fn measure(&self, trial: &Trial) -> Dissemination {
@@ -122,6 +123,14 @@ impl Measurement for ConvergeArguments {
         Ok(())
     }
 
+    fn conclusion(&self, found: &[(Trial, Dissemination)]) -> Vec<String> {
+        let groups = groups(&self.conditions, found);
+        let adaptive = self.conditions.environment.spec.fanout.is_none();
+        let mut sentences = conclusion::notes(&groups, adaptive);
+        sentences.extend(conclusion::conclusions(&groups));
+        sentences
+    }
+
     fn broken(&self, found: &[(Trial, Dissemination)]) -> Vec<String> {
         let seconds = timeout(&self.conditions.environment).as_secs();
         match found.iter().map(|(_, run)| run.times.lost).sum::<usize>() {
@@ -129,6 +138,16 @@ impl Measurement for ConvergeArguments {
             lost => vec![format!(
                 "{lost} changes did not reach all members within {seconds} s"
             )],
+        }
+    }
+}
+
+impl ConvergeArguments {
+    fn workload(&self) -> Workload {
+        Workload {
+            changes: self.changes.map(|count| count as usize),
+            together: self.together.map(|count| count as usize),
+            runs: self.runs,
         }
     }
 }
@@ -151,25 +170,16 @@ pub(super) fn export(groups: &[Group], output: &Output) -> Result<(), Trouble> {
 }
 
 fn print(group: &Group, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (unit, percent) = (group.unit(Metric::Time), short(group.loss * 100.0));
+    let unit = group.unit(Metric::Time);
     writeln!(
         out,
-        "time for a change to reach all members, in {unit}, loss {percent} %"
+        "time for a change to reach all members, in {unit}: {}",
+        group.heading()
     )?;
     writeln!(
         out,
-        "{:>6} {:>8} {:>10} {:>10} {:>10} {:>10} {:>6} {:>10} {:>6} {:>5} {:>7}",
-        "N",
-        "changes",
-        "mean",
-        "p50",
-        "p99.9",
-        "max",
-        "lost",
-        "datagrams",
-        "bytes",
-        "hops",
-        "rounds"
+        "members changes      mean    median     p99.9       max  lost datagrams  bytes  hops  \
+         rounds"
     )?;
     for row in &group.rows {
         let Row {
@@ -185,19 +195,20 @@ fn print(group: &Group, out: &mut dyn Write) -> Result<(), Trouble> {
         let [mean, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
         writeln!(
             out,
-            "{nodes:>6} {changes:>8} {mean:>10.3} {p50:>10.3} {p999:>10.3} {max:>10.3} \
-             {lost:>6} {datagrams:>10.1} {bytes:>6.0} {hops:>5.1} {rounds:>7.1}"
+            "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9.3} {max:>9.3} {lost:>5} \
+             {datagrams:>9.1} {bytes:>6.0} {hops:>5.1} {rounds:>7.1}"
         )?;
     }
     for metric in Metric::ALL {
         let unit = group.unit(metric);
         for (label, line) in group.fits(metric) {
-            let (start, slope, margin) = (line.start, line.slope, line.slope_margin);
-            let (low, high) = (slope - margin, slope + margin);
+            let (slope, margin) = (line.slope, line.slope_margin);
             writeln!(
                 out,
-                "{label}: {start:.3} + {slope:.3} log2 N {unit}, {slope:.3} {unit} per doubling, \
-                 95 % confidence {low:.3} to {high:.3}, R2 {:.4}",
+                "  {label}: {slope:+.3} {unit} per doubling (95 % confidence {:.3} to {:.3}, R² \
+                 {:.3})",
+                slope - margin,
+                slope + margin,
                 line.r_squared
             )?;
         }
@@ -206,8 +217,8 @@ fn print(group: &Group, out: &mut dyn Write) -> Result<(), Trouble> {
     if let (Spreader::Infection, Some((_, slope))) = (group.spreader, reference) {
         writeln!(
             out,
-            "reference, 16 to 4096 members: {slope:.3} periods per doubling"
+            "  reference, 16 to 4096 members: {slope:+.3} periods per doubling"
         )?;
     }
-    Ok(writeln!(out, "{}", group.round_definition())?)
+    Ok(writeln!(out, "{}.\n", group.round_definition())?)
 }

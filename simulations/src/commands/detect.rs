@@ -1,7 +1,7 @@
 //! The `detect` command.
 
 mod bounds;
-mod cell;
+pub(super) mod cell;
 mod chart;
 mod table;
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::cell::Cell;
 use super::arguments::{Running, Seeded, detector, detectors, positive_seconds};
@@ -17,7 +17,7 @@ use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::compare::contender::Profile;
-use crate::experiments::detect::{Course, Finding, Watchfulness, detect_in};
+use crate::experiments::detect::{Course, Failure, Finding, Method, Watchfulness, detect_in};
 use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -37,14 +37,18 @@ pub struct DetectArguments {
     /// Members that crash each time, all within one second
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     together: u32,
+    /// What fails in a crash
+    #[arg(long, value_enum, default_value_t)]
+    #[serde(default)]
+    failure: Failure,
     /// Run for this many seconds without crashes and count false positives
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
-    #[arg(conflicts_with_all = ["crashes", "together"])]
+    #[arg(conflicts_with_all = ["crashes", "together", "failure"])]
     healthy: Option<f64>,
-    /// Comma-separated detectors: slots (rumord), round-robin (rumord with SWIM's probe order),
+    /// Comma-separated detectors: rumord (or slots), round-robin (rumord with SWIM's probe order),
     /// lifeguard, swim, or foca (reports no suspicions)
     #[arg(long, visible_alias = "schedule", value_parser = detector, value_delimiter = ',')]
-    #[arg(default_value = "slots")]
+    #[arg(default_value = "rumord")]
     detector: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
@@ -94,18 +98,34 @@ impl Measurement for DetectArguments {
         Ok(runs)
     }
 
+    fn cost(&self, trial: &Watchfulness) -> u64 {
+        trial.nodes as u64
+    }
+
     fn measure(&self, trial: &Watchfulness) -> Finding {
-        detect_in(&self.conditions.environment, trial)
+        let method = Method {
+            failure: self.failure,
+            ..Method::default()
+        };
+        detect_in(&self.conditions.environment, trial, method)
     }
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
-        let cells = self.cells(found);
+        let cells = Cell::all(found);
         for cell in &cells {
-            table::print(cell, output.text)?;
+            table::print(cell, self.failure, output.text)?;
         }
-        let records: Vec<Value> = found.iter().map(cell::run_record).collect();
+        let with_failure = |mut record: Value| {
+            record["failure"] = json!(self.healthy.is_none().then_some(self.failure));
+            record
+        };
+        let records: Vec<Value> = found
+            .iter()
+            .map(cell::run_record)
+            .map(with_failure)
+            .collect();
         files::export(output.directory, "detect", &records)?;
-        let records: Vec<Value> = cells.iter().map(Cell::record).collect();
+        let records: Vec<Value> = cells.iter().map(Cell::record).map(with_failure).collect();
         files::export(output.directory, "detect-cells", &records)?;
         for (name, chart) in chart::charts(&cells) {
             files::write(output.directory, name, &chart.draw())?;
@@ -114,7 +134,7 @@ impl Measurement for DetectArguments {
     }
 
     fn broken(&self, found: &[Run]) -> Vec<String> {
-        let cells = self.cells(found);
+        let cells = Cell::all(found);
         cells
             .iter()
             .flat_map(|cell| bounds::broken(cell, &self.conditions.environment))
@@ -150,14 +170,4 @@ impl DetectArguments {
             },
         }
     }
-
-    /// Groups runs that differ only in seed. A shard may lack some groups.
-    fn cells<'a>(&self, found: &'a [Run]) -> Vec<Cell<'a>> {
-        found.chunk_by(same_cell).filter_map(Cell::of).collect()
-    }
-}
-
-fn same_cell((one, _): &Run, (other, _): &Run) -> bool {
-    let seedless = |trial: &Watchfulness| Watchfulness { seed: 0, ..*trial };
-    seedless(one) == seedless(other)
 }

@@ -68,24 +68,24 @@ impl Measurement for EventsArguments {
         for cells in cells.chunk_by(|one, other| one.nodes == other.nodes) {
             writeln!(
                 output.text,
-                "time until all {} members acknowledge one event\n\
-             {:>6} {:>5} {:>9} {:>9} {:>7} {:>7} {:>10} {:>10} {:>6}",
+                "time until all {} members acknowledge one event; traffic includes headers and encryption\n\
+             {:>6} {:>5} {:>10} {:>9} {:>7} {:>12} {:>16} {:>14} {:>6}",
                 cells[0].nodes,
                 "loss",
                 "runs",
-                "p50 ms",
-                "max ms",
-                "asked",
-                "acks",
-                "B/node",
-                "busiest",
+                "median, ms",
+                "max, ms",
+                "retries",
+                "ack messages",
+                "bytes per member",
+                "busiest member",
                 "failed"
             )?;
             for cell in cells {
                 let [half, most] = [0.5, 1.0].map(|share| cell.times.quantile(share));
                 writeln!(
                     output.text,
-                    "{:>5}% {:>5} {half:>9.1} {most:>9.1} {:>7.1} {:>7.1} {:>10.0} {:>10} {:>6}",
+                    "{:>5}% {:>5} {half:>10.1} {most:>9.1} {:>7.1} {:>12.1} {:>16.0} {:>14} {:>6}",
                     short(cell.loss * 100.0),
                     cell.runs,
                     cell.asked,

@@ -34,8 +34,15 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     )?;
     writeln!(
         out,
-        "{:>9} {:>8} {:>8} {:>10} {:>8} {:>8} {:>9} {:>10}",
-        "differing", "records", "digest", "difference", "delta", "bytes", "equal", "whole"
+        "{:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {:>11} {:>11}",
+        "differing",
+        "records sent",
+        "digest",
+        "difference",
+        "delta",
+        "total",
+        "equal after",
+        "full tables"
     )?;
     for &differing in &arguments.differing {
         let differing = (differing as usize).min(members - 2);
@@ -45,7 +52,7 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     }
     writeln!(
         out,
-        "bytes without IP, UDP and TCP headers; whole: both tables in full, one exchange"
+        "sizes are bytes without IP, UDP and TCP headers; full tables: sending both tables instead"
     )?;
     Ok(())
 }
@@ -57,7 +64,7 @@ fn print(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Tr
     });
     writeln!(
         out,
-        "{differing:>9} {:>8} {:>8} {:>10} {:>8} {:>8} {equal:>9} {:>10}",
+        "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11}",
         spent.records,
         of("digest"),
         of("difference"),
@@ -66,7 +73,11 @@ fn print(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Tr
         spent.whole_tables
     )?;
     if differing == 0 {
-        writeln!(out, "          in a period: {} bytes", quiet_bytes(spent))?;
+        writeln!(
+            out,
+            "          comparing equal tables costs {} bytes per probe period",
+            quiet_bytes(spent)
+        )?;
     }
     Ok(())
 }

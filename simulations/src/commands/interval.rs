@@ -27,9 +27,14 @@ const SLOW_ONE_IN: usize = 8;
 const MEAN_FROM: usize = 40;
 /// The published results over the paper's whole parameter grid.
 const PAPER: &str = "\
-paper, 128 agents of Consul, its whole grid, alpha 5: SWIM 339,002 FP, 1,326 FP-; Lifeguard 5,193
-and 25, with 110.6 % of SWIM's messages and 98.0 % of its bytes
+For comparison, the Lifeguard paper (128 Consul agents, all its parameters, alpha 5) counts 339,002
+false deaths with SWIM (1,326 involving healthy members) and 5,193 (25) with Lifeguard, which
+sends 110.6 % of SWIM's messages and 98.0 % of its bytes.
 ";
+const HEAD: &str = concat!(
+    "                                 false |  verdicts on healthy members | seconds to first dead verdict  | per member and s\n",
+    "stall    detector    slow  runs deaths |   dead  with gossip  suspect |   mean  median     p99 missed  | datagrams  bytes"
+);
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("128", "0")))]
@@ -58,8 +63,8 @@ pub struct IntervalArguments {
     /// Runs of each combination of C, D and I
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
-    /// Detectors as in the detect command, such as slots,lifeguard,swim
-    #[arg(long, value_parser = detector, value_delimiter = ',', default_value = "slots")]
+    /// Detectors as in the detect command, such as rumord,lifeguard,swim
+    #[arg(long, value_parser = detector, value_delimiter = ',', default_value = "rumord")]
     detector: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
@@ -181,29 +186,10 @@ impl IntervalArguments {
         };
         writeln!(
             output.text,
-            "some of {} members stall {together} for {} s, loss {} %; FP: false deaths, FP-: false \
-             deaths of members that never stalled",
+            "{} members, loss {} %: slow members stall {together} for {} s, and one host fails\n{HEAD}",
             cells[0].experiment.nodes,
-            self.lasting,
-            short(cells[0].loss * 100.0)
-        )?;
-        writeln!(
-            output.text,
-            "{:<8} {:<11} {:>3} {:>5} {:>8} {:>7} {:>9} {:>9} {:>7} {:>7} {:>7} {:>6} {:>9} {:>6}",
-            "anomaly",
-            "detector",
-            "C",
-            "runs",
-            "FP",
-            "FP-",
-            "told FP-",
-            "suspected",
-            "T_D",
-            "p50",
-            "p99",
-            "missed",
-            "datagrams",
-            "bytes"
+            short(cells[0].loss * 100.0),
+            self.lasting
         )?;
         cells.iter().try_for_each(|cell| cell.print(output.text))
     }
@@ -257,6 +243,13 @@ impl Cell<'_> {
         self.runs.iter().map(|(_, finding)| of(finding)).sum()
     }
 
+    fn detector(&self) -> &'static str {
+        match self.experiment.protocol {
+            Protocol::RoundRobin => Protocol::RoundRobin.word(),
+            other => other.as_str(),
+        }
+    }
+
     fn declared(&self) -> Sample {
         let times = self.runs.iter().filter_map(|(_, finding)| finding.declared);
         Sample::new(times.collect())
@@ -274,10 +267,10 @@ impl Cell<'_> {
         let declared = self.declared();
         writeln!(
             out,
-            "{:<8} {:<11} {:>3} {:>5} {:>8} {:>7} {:>9} {:>9} {:>7.3} {:>7.3} {:>7.3} {:>6} \
-             {:>9.2} {:>6.0}",
+            "{:<8} {:<11} {:>4} {:>5} {:>6} {:>8} {:>12} {:>8} {:>8.3} {:>7.3} {:>7.3} {:>6} \
+             {:>12.2} {:>6.0}",
             self.experiment.anomaly.as_str(),
-            self.experiment.protocol.word(),
+            self.detector(),
             self.experiment.slow,
             self.runs.len(),
             self.sum(|finding| finding.wrong),
@@ -311,7 +304,7 @@ impl Cell<'_> {
         }
         broken.extend(self.late().filter(|_| default_lan && self.loss == 0.0));
         let place = format!(
-            "{} slow by {}",
+            "{} slow members ({})",
             self.experiment.slow,
             self.experiment.anomaly.as_str()
         );
@@ -363,7 +356,7 @@ fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
             "{} members, loss {} %, {}, {}",
             cell.experiment.nodes,
             short(cell.loss * 100.0),
-            cell.experiment.protocol.word(),
+            cell.detector(),
             cell.experiment.anomaly.as_str()
         );
         let wrong = cell.sum(|finding| finding.wrong_healthy) as f64;

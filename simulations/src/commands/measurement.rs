@@ -15,6 +15,27 @@ use super::{Trouble, files};
 use crate::environment::Environment;
 use crate::parallel::in_order;
 
+/// The width at which sentences are wrapped.
+const WIDTH: usize = 96;
+/// No line ends at the first space of these, so that a unit stays with its number.
+const UNBROKEN: [&str; 4] = [" %", " ms ", " s ", "log N"];
+
+/// Breaks a paragraph into lines.
+pub fn wrap(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    let join = |text: String, part: &&str| text.replace(*part, &part.replacen(' ', "\u{a0}", 1));
+    let text = UNBROKEN.iter().fold(text.to_owned(), join);
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + word.chars().count() < WIDTH => {
+                *line += &format!(" {word}");
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.join("\n").replace('\u{a0}', " ")
+}
+
 /// The destinations of a report.
 pub struct Output<'a> {
     /// The tables.
@@ -64,6 +85,11 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// The arguments are invalid.
     fn runs(&self) -> Result<Vec<Self::Run>, Trouble>;
 
+    /// The relative duration of a run, for showing progress.
+    fn cost(&self, _: &Self::Run) -> u64 {
+        1
+    }
+
     /// Executes one run.
     fn measure(&self, run: &Self::Run) -> Self::Finding;
 
@@ -80,6 +106,11 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// # Errors
     /// The output cannot be written.
     fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble>;
+
+    /// The sentences with which the output ends.
+    fn conclusion(&self, _: &[Found<Self>]) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Describes every violated bound.
     fn broken(&self, found: &[Found<Self>]) -> Vec<String>;
@@ -102,7 +133,7 @@ pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<
     conclude(measurement, &found, &mut output)
 }
 
-/// Prints the report and its assumptions, and checks the bounds.
+/// Prints the report, its assumptions and its conclusion, and checks the bounds.
 ///
 /// # Errors
 /// A bound was violated, or IO failed.
@@ -114,6 +145,9 @@ pub fn conclude<M: Measurement>(
     measurement.report(found, output)?;
     if let Some(conditions) = measurement.conditions() {
         output.state_assumptions(&conditions.environment)?;
+    }
+    for sentence in measurement.conclusion(found) {
+        writeln!(output.text, "\n{}", wrap(&sentence))?;
     }
     judge(measurement, found)
 }
@@ -131,12 +165,12 @@ pub fn measure<M: Measurement>(
     if let Some(conditions) = measurement.conditions() {
         threads = threads.min(conditions.concurrency(measurement.changing())?);
     }
-    let progress = Progress::of(M::NAME, runs.len());
+    let progress = Progress::of(M::NAME, runs.iter().map(|run| measurement.cost(run)).sum());
     let mut findings = Vec::with_capacity(runs.len());
     let mut shown = Ok(());
     let work = |run: &M::Run| {
         let finding = measurement.measure(run);
-        progress.advance();
+        progress.advance(measurement.cost(run));
         finding
     };
     in_order(&runs, threads, work, |run, finding| {

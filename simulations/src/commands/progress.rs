@@ -1,54 +1,96 @@
-//! A temporary progress bar, shown only on terminals.
+//! Progress on stderr: a temporary bar on terminals, and occasional lines elsewhere.
 
+use std::io::Write;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-/// Share, count, elapsed time, and the time that the rest will take at the present speed.
-const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {pos} of {len}, {elapsed}, {eta} left";
-/// The refresh interval.
+const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {elapsed} elapsed, {eta} left";
+/// The bar's refresh interval.
 const TICK: Duration = Duration::from_secs(1);
+/// The interval between lines. Shorter commands print none.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The bar.
+/// The progress of a command.
 pub struct Progress {
     bar: ProgressBar,
+    /// Dropping this ends the thread that prints lines.
+    _lines: Option<Sender<()>>,
 }
 
 impl Progress {
-    /// Creates a labelled bar for `runs` runs, drawn on stderr if that is a terminal.
-    pub fn of(what: &'static str, runs: usize) -> Self {
+    /// Starts showing the progress of `command` through `total` units of work.
+    pub fn of(command: &'static str, total: u64) -> Self {
         let style = ProgressStyle::with_template(TEMPLATE).expect("a test reads the template");
-        let bar = ProgressBar::new(runs as u64)
+        let bar = ProgressBar::new(total)
             .with_style(style.progress_chars("=> "))
-            .with_prefix(what)
+            .with_prefix(command)
             .with_finish(ProgressFinish::AndClear);
-        if !bar.is_hidden() {
+        let lines = if bar.is_hidden() {
+            Some(print_lines(bar.clone(), LINE_INTERVAL, std::io::stderr()))
+        } else {
             bar.enable_steady_tick(TICK);
-        }
-        Progress { bar }
+            None
+        };
+        Progress { bar, _lines: lines }
     }
 
-    /// Counts a finished run.
-    pub fn advance(&self) {
-        self.bar.inc(1);
+    /// Counts finished units of work.
+    pub fn advance(&self, units: u64) {
+        self.bar.inc(units);
     }
 
-    /// Takes the bar away while `write` writes to what may be the same terminal.
+    /// Hides the bar while `write` writes to what may be the same terminal.
     pub fn aside<R>(&self, write: impl FnOnce() -> R) -> R {
         self.bar.suspend(write)
     }
 }
 
+/// Writes the state of `bar` once per `interval`, until the returned sender is dropped.
+fn print_lines(
+    bar: ProgressBar,
+    interval: Duration,
+    mut out: impl Write + Send + 'static,
+) -> Sender<()> {
+    let (running, stopped) = mpsc::channel();
+    thread::spawn(move || {
+        while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+            let percent = 100 * bar.position() / bar.length().unwrap_or(0).max(1);
+            let line = format!(
+                "progress: {} is {} % done after {} s\n",
+                bar.prefix(),
+                percent.min(100),
+                bar.elapsed().as_secs()
+            );
+            if out.write_all(line.as_bytes()).is_err() {
+                return;
+            }
+        }
+    });
+    running
+}
+
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+
     use super::*;
 
     #[test]
-    fn the_bar_counts_runs() {
-        let progress = Progress::of("detect", 3);
-        progress.advance();
+    fn a_pipe_gets_lines_until_the_command_ends() {
+        let progress = Progress::of("detect", 8);
+        progress.advance(2);
         assert_eq!(progress.aside(|| "written"), "written");
-        assert_eq!(progress.bar.position(), 1);
-        assert_eq!(progress.bar.length(), Some(3));
+        let (reader, writer) = std::io::pipe().unwrap();
+        let running = print_lines(progress.bar.clone(), Duration::from_millis(1), writer);
+        let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
+        let first = lines.next().unwrap();
+        assert!(first.starts_with("progress: detect is 25 % done after "));
+        progress.advance(2);
+        assert!(lines.any(|line| line.contains(" 50 % ")));
+        drop(running);
+        assert!(lines.all(|line| line.contains(" 50 % ")));
     }
 }

@@ -12,22 +12,14 @@ use serde::{Deserialize, Serialize};
 use self::summary::{Job, Outcome, Summary};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
+use super::converge::workload::{CHANGES, Workload};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, converge, files};
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
-use crate::experiments::converge::{Spreader, Trial, converge_in};
-use crate::experiments::detect::{Course, Watchfulness, detect_in};
+use crate::experiments::converge::{Spreader, converge_in};
+use crate::experiments::detect::{CRASH_ONE_IN, Course, Method, Watchfulness, detect_in};
 use crate::experiments::idle::idle;
-
-/// Changes per convergence run.
-const CHANGES: usize = 10;
-/// By default, the runs of one size add up to about this many members.
-const MEMBERS_PER_SIZE: usize = 2048;
-/// The default number of runs for small clusters.
-const RUNS_MAX: usize = 20;
-/// One member in this many crashes, which gives large clusters enough samples in few runs.
-const CRASH_ONE_IN: usize = 128;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..4096", "0")))]
@@ -67,22 +59,15 @@ impl Measurement for ReportArguments {
             .require_nodes(2, "a change needs two members to spread")?;
         let mut grid: Vec<_> = self.conditions.grid().collect();
         grid.sort_by_key(|&(nodes, _)| Reverse(nodes));
+        let workload = Workload {
+            runs: self.runs,
+            ..Workload::default()
+        };
         let mut jobs = Vec::new();
         for &(nodes, loss) in &grid {
-            let runs = self
-                .runs
-                .unwrap_or((MEMBERS_PER_SIZE / nodes).clamp(1, RUNS_MAX) as u64);
-            for seed in self.seeded.seeds(runs, 3 * grid.len())? {
-                for (spreader, together) in [(Spreader::Product, 1), (Spreader::Infection, CHANGES)]
-                {
-                    jobs.push(Job::Converge(Trial {
-                        nodes,
-                        loss,
-                        changes: CHANGES,
-                        together,
-                        spreader,
-                        seed,
-                    }));
+            for seed in self.seeded.seeds(workload.runs(nodes), 3 * grid.len())? {
+                for spreader in [Spreader::Product, Spreader::Infection] {
+                    jobs.push(Job::Converge(workload.trial(spreader, nodes, loss, seed)));
                 }
                 jobs.push(Job::Detect(Watchfulness {
                     protocol: Protocol::Rumord,
@@ -102,11 +87,19 @@ impl Measurement for ReportArguments {
         Ok(jobs)
     }
 
+    fn cost(&self, job: &Job) -> u64 {
+        match job {
+            Job::Converge(trial) => trial.nodes as u64,
+            Job::Detect(trial) => trial.nodes as u64,
+            Job::Idle { nodes, .. } => *nodes as u64,
+        }
+    }
+
     fn measure(&self, job: &Job) -> Outcome {
         let environment = &self.conditions.environment;
         match job {
             Job::Converge(trial) => Outcome::Converge(converge_in(environment, trial)),
-            Job::Detect(trial) => Outcome::Detect(detect_in(environment, trial)),
+            Job::Detect(trial) => Outcome::Detect(detect_in(environment, trial, Method::default())),
             &Job::Idle { nodes, loss } => {
                 Outcome::Idle(idle(environment, nodes, loss, self.seeded.seed))
             }
@@ -134,6 +127,11 @@ impl Measurement for ReportArguments {
             writeln!(output.text, "{topic:<12} {text}")?;
         }
         Ok(writeln!(output.text, "wrote {}", path.display())?)
+    }
+
+    fn conclusion(&self, found: &[(Job, Outcome)]) -> Vec<String> {
+        let groups = Summary::new(&self.conditions, found).convergence;
+        Vec::from_iter(converge::conclusion::conclusions(&groups).pop())
     }
 
     /// The report has no bounds. Its tables show lost changes, missed crashes and false deaths.

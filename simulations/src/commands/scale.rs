@@ -10,6 +10,7 @@ use serde_json::json;
 use super::arguments::gibibytes;
 use super::conditions::{Conditions, defaults};
 use super::measurement::Output;
+use super::progress::Progress;
 use super::{Trouble, files};
 use crate::experiments::scale::{Scale, detection_time, scale_in};
 use crate::report::svg::short;
@@ -19,7 +20,7 @@ const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 #[derive(Debug, Args)]
 #[command(mut_args(defaults("16384", "0")))]
 pub struct ScaleArguments {
-    /// Virtual seconds; a member crashes shortly before the end
+    /// Virtual seconds; a host fails shortly before the end
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(16..=1_000_000))]
     seconds: u64,
     /// Random seed
@@ -50,17 +51,20 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Tro
     grid.sort_by_key(|&(nodes, _)| nodes);
     let (mut records, mut verdict) = (Vec::new(), Ok(()));
     for (nodes, loss) in grid {
+        let progress = Progress::of("scale", seconds);
         let found = scale_in(
             environment,
             nodes,
             loss,
             Duration::from_secs(seconds),
             arguments.seed,
+            || progress.advance(1),
         );
+        drop(progress);
         let percent = short(loss * 100.0);
         writeln!(
             out,
-            "{nodes} members, {seconds} virtual seconds, one crash, loss {percent} %"
+            "{nodes} members, {seconds} virtual seconds, one host failure, loss {percent} %"
         )?;
         print(nodes, seconds, &found, out)?;
         records.push(json!({
@@ -84,14 +88,17 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Tro
 }
 
 fn print(nodes: usize, seconds: u64, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
-    let mut line = |what: &str, figure: String| writeln!(out, "  {what:<34} {figure}");
+    let mut line = |what: &str, figure: String| writeln!(out, "  {what:<36} {figure}");
     line("setup time", format!("{:.1} s", found.setup))?;
     line("run time", format!("{:.1} s", found.wall))?;
     let rate = found.events as f64 / found.wall.max(f64::MIN_POSITIVE);
     line("events", found.events.to_string())?;
     line("events per second", format!("{rate:.0}"))?;
     let periods = nodes as f64 * seconds as f64 / found.wall.max(f64::MIN_POSITIVE);
-    line("node-periods per second", format!("{periods:.0}"))?;
+    line(
+        "member-seconds simulated per second",
+        format!("{periods:.0}"),
+    )?;
     if let (Some(empty), Some(peak)) = (found.empty, found.peak) {
         let pairs = nodes as f64 * nodes as f64;
         let each = peak.saturating_sub(empty) as f64 / pairs;
@@ -101,7 +108,7 @@ fn print(nodes: usize, seconds: u64, found: &Scale, out: &mut impl Write) -> Res
     let buried = found
         .buried
         .map_or("never".to_owned(), |s| format!("{s:.2} s"));
-    line("crash detected by all after", buried)?;
+    line("failure detected by all after", buried)?;
     line(
         "all tables equal",
         if found.agreed { "yes" } else { "no" }.to_owned(),

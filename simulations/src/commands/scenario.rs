@@ -9,10 +9,15 @@ use serde_json::json;
 
 use super::conditions::Flags;
 use super::measurement::Output;
+use super::progress::Progress;
 use super::{Trouble, files};
 use crate::environment::Environment;
 use crate::scenarios::file::{Overrides, Script};
+use crate::scenarios::labels::reword;
 use crate::scenarios::{SCENARIOS, Scenario, Stage, source};
+
+/// Longer labels do not widen their column.
+const LABEL_WIDTH_MAX: usize = 72;
 
 #[derive(Debug, Args)]
 pub struct ScenarioArguments {
@@ -46,6 +51,8 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
     let directory = arguments.out.as_deref();
     files::prepare(directory)?;
     let (mut records, mut failed) = (Vec::new(), Vec::new());
+    let built_in = name == "all" || SCENARIOS.iter().any(|it| it.name == name);
+    let progress = Progress::of("scenario", selected.len() as u64);
     for (name, scenario) in selected {
         let mut stage = Stage::new(arguments.seed);
         let (about, environment, result) = match &scenario {
@@ -62,19 +69,20 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
         };
         let violation = stage.world.violations().first().map(ToString::to_string);
         let failure = violation.or(result.err());
-        writeln!(out, "{name}: {about}")?;
-        for (label, figure) in &stage.figures {
-            writeln!(out, "  {label:<40} {figure}")?;
-        }
-        match &failure {
-            None => writeln!(out, "  holds")?,
-            Some(reason) => writeln!(out, "  FAILED {reason}")?,
-        }
-        Output {
-            text: out,
-            directory,
-        }
-        .state_assumptions(&environment)?;
+        progress.advance(1);
+        progress.aside(|| {
+            writeln!(out, "{name}: {about}")?;
+            print_figures(&stage, built_in, out)?;
+            match &failure {
+                None => writeln!(out, "  all checks passed")?,
+                Some(reason) => writeln!(out, "  FAILED {reason}")?,
+            }
+            Output {
+                text: out,
+                directory,
+            }
+            .state_assumptions(&environment)
+        })?;
         let figures: serde_json::Value = stage.figures.into_iter().collect();
         records.push(json!({
             "scenario": name,
@@ -89,6 +97,20 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
         true => Ok(()),
         false => Err(Trouble::Broken(failed.join("; "))),
     }
+}
+
+fn print_figures(stage: &Stage, built_in: bool, out: &mut impl Write) -> Result<(), Trouble> {
+    let label = |label: &String| match built_in {
+        true => reword(label),
+        false => label.clone(),
+    };
+    let labels: Vec<String> = stage.labels.iter().map(label).collect();
+    let width = labels.iter().map(|it| it.chars().count()).max();
+    let width = width.unwrap_or(0).min(LABEL_WIDTH_MAX);
+    for (label, (_, figure)) in labels.iter().zip(&stage.figures) {
+        writeln!(out, "  {label:<width$}  {figure}")?;
+    }
+    Ok(())
 }
 
 /// Finds and validates the scenarios that `name` stands for. Built-in names take precedence.

@@ -30,7 +30,7 @@ pub struct ServicesArguments {
     /// Duration of the changes
     #[arg(long, default_value_t = 10.0, value_parser = positive_seconds, value_name = "SECONDS")]
     duration: f64,
-    /// Share of members that crash unnoticed just before the changes, such as 0.05 or 5%
+    /// Share of hosts that fail silently just before the changes, such as 0.05 or 5%
     #[arg(long, default_value_t = 0.0, value_name = "SHARE")]
     #[arg(value_parser = |text: &str| share("the share", text))]
     crashed: f64,
@@ -95,8 +95,8 @@ impl Measurement for ServicesArguments {
         writeln!(
             output.text,
             "time for a health change to reach all members, in ms; traffic per member and second\n\
-             {} instances per member, {} changes per second for {} s, {} % of members crashed\n     \
-             N  loss     p50     p99     max in 0.5 s  lost    bytes  busiest datagrams fetches  \
+             {} instances per member, {} changes per second for {} s, {} % of hosts failed\n\
+             members  loss  median     p99     max in 0.5 s  lost    bytes  busiest datagrams fetches  \
              syncs deaths",
             self.instances,
             self.rate,
@@ -107,7 +107,7 @@ impl Measurement for ServicesArguments {
         for row in &rows {
             writeln!(
                 output.text,
-                "{:>6} {:>4}% {:>7.1} {:>7.1} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
+                "{:>7} {:>4}% {:>7.1} {:>7.1} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
                  {:>6} {:>6}",
                 row.nodes,
                 short(row.loss * 100.0),

@@ -240,7 +240,7 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
             "converged after {:.1} s",
             agreed.as_secs_f64()
         )?),
-        (None, None) => Ok(writeln!(out, "sound")?),
+        (None, None) => Ok(writeln!(out, "invariants held")?),
     }
 }
 

@@ -20,7 +20,7 @@ mod tampering;
 mod versions;
 mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -158,6 +158,8 @@ pub struct World {
     exits: exits::Sockets,
     processes: Vec<Process>,
     listeners: BTreeMap<SocketAddr, ProcessId>,
+    /// Addresses that answer no TCP segment until a process starts there again.
+    failed_hosts: BTreeSet<SocketAddr>,
     effects: Effects,
     /// Set once a scenario runs commands of its own.
     notifications: Option<Vec<(ProcessId, Notification)>>,
@@ -195,6 +197,7 @@ impl World {
             exits: exits::Sockets::new(options.seed),
             processes: Vec::new(),
             listeners: BTreeMap::new(),
+            failed_hosts: BTreeSet::new(),
             effects: Effects::new(),
             notifications: None,
             checker: Checker::default(),

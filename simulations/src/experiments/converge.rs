@@ -72,6 +72,13 @@ pub struct Trial {
     pub seed: u64,
 }
 
+impl Trial {
+    /// The largest number of changes that spread at the same time.
+    pub(crate) fn concurrency(&self) -> usize {
+        self.changes.min(self.together).min(self.nodes / 2).max(1)
+    }
+}
+
 /// The result of one run.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -127,7 +134,7 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     };
     let mut left = trial.changes;
     loop {
-        let count = left.min(trial.together).min(nodes.len() / 2).max(1);
+        let count = left.clamp(1, trial.concurrency());
         let watches = change(&mut world, &nodes, count, &mut rng);
         wait_for(&mut world, &watches, timeout(environment));
         for watch in watches {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::time::Instant;
@@ -10,12 +11,16 @@ use serde::{Deserialize, Serialize};
 use self::mistakes::Ledger;
 pub use self::mistakes::{Mistakes, Wrong};
 use crate::environment::Environment;
-use crate::experiments::compare::contender::{Change, Contender, Member, Profile, Setting, View};
+use crate::experiments::compare::contender::{
+    Change, Contender, Member, Profile, Sent, Setting, View,
+};
 use crate::experiments::compare::measure::Protocol;
 pub use crate::experiments::compare::mistakes;
 use crate::net::link::{Bursts, Link, Loss};
 use crate::rng::{Consumer, fork};
 
+/// If one member in this many crashes at a time, large clusters get enough samples in few runs.
+pub(crate) const CRASH_ONE_IN: usize = 128;
 /// The warm-up before the first crash.
 const WARM_UP: Duration = Duration::from_secs(30);
 /// Members that crash together do so within this time.
@@ -49,6 +54,27 @@ pub enum Course {
     },
     /// No crashes for this duration.
     Healthy(Duration),
+}
+
+/// The way in which members fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Failure {
+    /// The host fails silently, so that only missed probes reveal it
+    #[default]
+    Host,
+    /// The process is killed, and its host closes its connections
+    Process,
+}
+
+/// The choices for a run that [`Watchfulness`] has no field for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Method {
+    pub failure: Failure,
+    /// Skips the invariant checks, which take most of the time in small clusters.
+    pub unchecked: bool,
+    /// Starts counting mistakes and traffic only after a warm-up.
+    pub warm: bool,
 }
 
 /// The parameters of one run.
@@ -85,7 +111,7 @@ impl Watchfulness {
         }
     }
 
-    fn settled(&self, environment: &Environment) -> Box<dyn Contender> {
+    fn settled(&self, environment: &Environment, method: Method) -> Box<dyn Contender> {
         self.protocol.empty_in(
             environment,
             &Setting {
@@ -94,7 +120,7 @@ impl Watchfulness {
                 link: self.link(environment),
                 seed: self.seed,
                 keeping: true,
-                checked: self.nodes <= CHECKED_MAX,
+                checked: self.nodes <= CHECKED_MAX && !method.unchecked,
             },
         )
     }
@@ -132,14 +158,21 @@ pub struct Finding {
     pub bytes: u64,
 }
 
-/// Runs one trial in a cluster with full tables.
+/// Runs one trial in a cluster with full tables. Crashes are silent host failures.
 #[must_use]
 pub fn detect(trial: &Watchfulness) -> Finding {
-    detect_in(&trial.profile.environment(), trial)
+    detect_in(&trial.profile.environment(), trial, Method::default())
 }
 
-pub(crate) fn detect_in(environment: &Environment, trial: &Watchfulness) -> Finding {
-    let mut watch = Watch::begin(environment, trial);
+pub(crate) fn detect_in(
+    environment: &Environment,
+    trial: &Watchfulness,
+    method: Method,
+) -> Finding {
+    let mut watch = Watch::begin(environment, trial, method);
+    if method.warm {
+        watch.warm_up();
+    }
     match trial.course {
         Course::Healthy(length) => watch.gather_for(length),
         Course::Crashes { times, together } => watch.crashes(times, together),
@@ -165,11 +198,14 @@ struct Watch {
     crashes: Vec<Crash>,
     /// Seconds that members were down.
     down: f64,
+    failure: Failure,
+    /// The start of the measurement, and the traffic before it.
+    start: (Instant, Sent),
 }
 
 impl Watch {
-    fn begin(environment: &Environment, trial: &Watchfulness) -> Self {
-        let mut contender = trial.settled(environment);
+    fn begin(environment: &Environment, trial: &Watchfulness, method: Method) -> Self {
+        let mut contender = trial.settled(environment, method);
         Watch {
             members: contender.start_full(trial.nodes),
             contender,
@@ -181,7 +217,16 @@ impl Watch {
             ledger: Ledger::default(),
             crashes: Vec::new(),
             down: 0.0,
+            failure: method.failure,
+            start: (Instant::ORIGIN, Sent::default()),
         }
+    }
+
+    /// Lets the members measure their round trips, and discards what happened meanwhile.
+    fn warm_up(&mut self) {
+        self.gather_for(WARM_UP);
+        self.ledger = Ledger::default();
+        self.start = (self.contender.now(), self.contender.sent());
     }
 
     /// Passes new status changes to the ledger and returns them.
@@ -236,7 +281,10 @@ impl Watch {
             }
             let member = self.another(&down);
             let since = self.contender.now();
-            self.contender.crash(member);
+            match self.failure {
+                Failure::Host => self.contender.crash(member),
+                Failure::Process => self.contender.kill(member),
+            }
             self.ledger.crashed(member, since);
             down.push(Down {
                 member,
@@ -305,7 +353,8 @@ impl Watch {
     fn end(mut self) -> Finding {
         self.gather();
         let now = self.contender.now();
-        let lived = now.since(Instant::ORIGIN).as_secs_f64() * self.members.len() as f64;
+        let (start, before) = self.start;
+        let lived = now.since(start).as_secs_f64() * self.members.len() as f64;
         let sent = self.contender.sent();
         let (suspicions, deaths, told) = self.ledger.close(now);
         Finding {
@@ -314,8 +363,8 @@ impl Watch {
             deaths,
             told,
             member_seconds: lived - self.down,
-            datagrams: sent.datagrams,
-            bytes: sent.bytes,
+            datagrams: sent.datagrams - before.datagrams,
+            bytes: sent.bytes - before.bytes,
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant as WallInstant};
 
+use rumord::time::Instant;
+
 use crate::engine::world::{Checking, Keeping, Options};
 use crate::environment::{Environment, memory};
 
@@ -29,18 +31,20 @@ pub struct Scale {
     pub agreed: bool,
 }
 
-/// Runs `nodes` members with full tables for `length`, and crashes one of them on the way.
+/// Runs `nodes` members with full tables for `length`, during which one host fails.
 #[must_use]
 pub fn scale(nodes: usize, length: Duration, seed: u64) -> Scale {
-    scale_in(&Environment::default(), nodes, 0.0, length, seed)
+    scale_in(&Environment::default(), nodes, 0.0, length, seed, || ())
 }
 
+/// Calls `on_second` after each virtual second.
 pub(crate) fn scale_in(
     environment: &Environment,
     nodes: usize,
     loss: f64,
     length: Duration,
     seed: u64,
+    on_second: impl Fn(),
 ) -> Scale {
     let detection = detection_time(environment);
     let empty = memory("VmRSS:");
@@ -56,14 +60,25 @@ pub(crate) fn scale_in(
     let members = world.start_full(nodes);
     let setup = started.elapsed().as_secs_f64();
     let started = WallInstant::now();
-    world.run_for(length.saturating_sub(detection));
-    let crashed = world.now();
-    world.crash(members[0]);
-    let end = crashed + length.min(detection);
-    let found = world.run_until(end.since(crashed), |world| {
-        world.everyone_buries(members[0])
-    });
-    world.run_for(end.since(world.now()));
+    let end = Instant::ORIGIN + length;
+    let crashed = Instant::ORIGIN + length.saturating_sub(detection);
+    let step = |now: Instant, until: Instant| until.since(now).min(Duration::from_secs(1));
+    while world.now() < crashed {
+        world.run_for(step(world.now(), crashed));
+        on_second();
+    }
+    world.fail_host(members[0]);
+    let mut found = None;
+    while world.now() < end {
+        let (length, dead) = (step(world.now(), end), members[0]);
+        let next = world.now() + length;
+        if found.is_none() {
+            let detected = world.run_until(length, |world| world.everyone_buries(dead));
+            found = detected.map(|_| world.now().since(crashed));
+        }
+        world.run_for(next.since(world.now()));
+        on_second();
+    }
     let mut fingerprints = world.up().map(|process| process.node.fingerprint());
     let first = fingerprints.next();
     Scale {

@@ -75,7 +75,9 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
         |world, rng| preload(world, trial, rng),
     );
     nodes.shuffle(&mut rng);
-    nodes.drain(..trial.crashed).for_each(|id| world.crash(id));
+    nodes
+        .drain(..trial.crashed)
+        .for_each(|id| world.fail_host(id));
     world.track_versions();
 
     let sent = |world: &World, id| wire_bytes(world.process(id).node.stats());

@@ -41,6 +41,8 @@ pub struct Script {
     pub environment: Environment,
     /// One timeline per cluster size.
     timelines: Vec<Timeline>,
+    /// The label of each check.
+    labels: Vec<String>,
     losses: Vec<f64>,
 }
 
@@ -91,6 +93,7 @@ impl Script {
             about: file.about.trim().to_owned(),
             environment,
             timelines,
+            labels: file.check_labels(),
             losses: losses
                 .into_iter()
                 .find(|it| !it.is_empty())
@@ -103,18 +106,22 @@ impl Script {
         let mut failures = Vec::new();
         for timeline in &self.timelines {
             for &loss in &self.losses {
-                let mut prefix = String::new();
+                let (mut key_prefix, mut prefix) = (String::new(), String::new());
                 if self.timelines.len() > 1 {
-                    prefix += &format!("{}: ", timeline.nodes());
+                    key_prefix += &format!("{}: ", timeline.nodes());
+                    prefix += &format!("{} members, ", timeline.nodes());
                 }
                 if self.losses != [0.0] {
-                    prefix += &format!("loss {} %, ", short(loss * 100.0));
+                    let loss = format!("loss {} %, ", short(loss * 100.0));
+                    key_prefix += &loss;
+                    prefix += &loss;
                 }
                 let first = stage.figures.len();
-                let failed = run::play(stage, &self.environment, timeline, loss);
+                let failed = run::play(stage, &self.environment, timeline, &self.labels, loss);
                 failures.extend(failed.iter().map(|failure| format!("{prefix}{failure}")));
-                for (label, _) in &mut stage.figures[first..] {
-                    label.insert_str(0, &prefix);
+                for index in first..stage.figures.len() {
+                    stage.figures[index].0.insert_str(0, &key_prefix);
+                    stage.labels[index].insert_str(0, &prefix);
                 }
             }
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::world::{Checking, OnViolation, Options, Start, World};
+use crate::environment::Environment;
 use crate::net::link::Link;
 
 /// Members that come together.
@@ -25,7 +26,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     for loss in LOSSES {
-        stage.replace_world(World::new(Options {
+        stage.replace_world(Environment::default_world(Options {
             link: Link::LAN.losing(loss),
             checking: Checking::Everything,
             on_violation: OnViolation::Keep,

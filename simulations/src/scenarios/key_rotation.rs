@@ -10,6 +10,7 @@ use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, OnViolation, Options, Restart, World, ring_key};
+use crate::environment::Environment;
 use crate::net::link::{Link, Loss};
 
 /// Datagrams that are lost.
@@ -28,7 +29,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// hashicorp/serf#194, hashicorp/memberlist#11: a member that missed a rotation could not decrypt
 /// afterwards, and some messages were rejected during the switch.
 fn play(stage: &mut Stage) -> Result<(), String> {
-    stage.replace_world(World::new(Options {
+    stage.replace_world(Environment::default_world(Options {
         link: Link {
             loss: Loss::Independent(LOSS),
             ..Link::LAN

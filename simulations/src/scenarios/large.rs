@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::stage::Stage;
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, Keeping, Options, World};
+use crate::environment::Environment;
 use crate::net::link::Link;
 
 /// The cluster size.
@@ -15,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An empty world with packet loss. Invariant checks and event recording are off for speed.
 pub(super) fn world(seed: u64, loss: f64) -> World {
-    World::new(Options {
+    Environment::default_world(Options {
         checking: Checking::Nothing,
         keeping: Keeping::Nothing,
         link: Link::LAN.losing(loss),

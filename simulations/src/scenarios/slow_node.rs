@@ -42,7 +42,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 let after = declared.map_or("never".to_owned(), |after| format!("{after:.3} s"));
                 let (wrong, healthy) = (found.wrong, found.held_healthy);
                 let figure = format!("{wrong} wrong, {healthy} about others; crash: {after}");
-                stage.record(&what, figure);
+                let label = format!(
+                    "{}, {slow} members stall ({word}) for {length} ms with gaps of {between} ms",
+                    protocol.as_str()
+                );
+                stage.record_as(&what, &label, figure);
                 let bound = (tolerance() + VERDICT).as_secs_f64();
                 if protocol == Protocol::Rumord && healthy > 0 {
                     broken = Some("a member that never stalled was declared dead".to_owned());

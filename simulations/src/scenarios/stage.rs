@@ -10,6 +10,7 @@ use rumord::time::Instant;
 
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, OnViolation, Options, World};
+use crate::environment::Environment;
 use crate::net::link::Link;
 use crate::report::fit::Sample;
 use crate::rng::{Consumer, fork};
@@ -18,8 +19,10 @@ use crate::rng::{Consumer, fork};
 pub struct Stage {
     /// The world; a scenario may begin with another.
     pub world: World,
-    /// The results as label and value.
+    /// The results as key and value.
     pub figures: Vec<(String, String)>,
+    /// The label of each result.
+    pub(crate) labels: Vec<String>,
     seed: u64,
 }
 
@@ -32,8 +35,9 @@ impl Stage {
             ..Options::seeded(seed)
         };
         Stage {
-            world: World::new(options),
+            world: Environment::default_world(options),
             figures: Vec::new(),
+            labels: Vec::new(),
             seed,
         }
     }
@@ -41,7 +45,7 @@ impl Stage {
     /// Continues in `world`, carrying over the digest if one is recorded.
     pub(super) fn replace_world(&mut self, mut world: World) {
         world.digest = self.world.final_digest();
-        world.inherit_watch_options(&self.world);
+        world.inherit_forged_exits(&self.world);
         self.world = world;
     }
 
@@ -66,7 +70,7 @@ impl Stage {
 
     /// Like [`full`](Self::full), with another default link.
     pub(super) fn full_on(&mut self, count: usize, link: Link) -> Vec<ProcessId> {
-        self.replace_world(World::new(Options {
+        self.replace_world(Environment::default_world(Options {
             checking: Checking::Nothing,
             link,
             ..Options::seeded(self.seed)
@@ -83,7 +87,13 @@ impl Stage {
 
     /// Records a result.
     pub(super) fn record(&mut self, label: &str, figure: impl ToString) {
-        self.figures.push((label.to_owned(), figure.to_string()));
+        self.record_as(label, label, figure);
+    }
+
+    /// Records a result whose key in exported data differs from its label.
+    pub(super) fn record_as(&mut self, key: &str, label: &str, figure: impl ToString) {
+        self.figures.push((key.to_owned(), figure.to_string()));
+        self.labels.push(label.to_owned());
     }
 
     /// Records the number of anti-entropy syncs.

@@ -159,7 +159,7 @@ impl fmt::Display for Plan {
         let schedule = self.config.schedule.as_str();
         writeln!(
             f,
-            "seed {}: {} nodes, {} {schedule}, dead for {:?}, {}",
+            "seed {}: {} nodes, profile {}, schedule {schedule}, dead retention {:?}, {}",
             self.seed,
             self.starts.len(),
             self.profile,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod compare;
+mod converge;
 mod determinism;
 mod digests;
 mod docs;
@@ -11,6 +12,7 @@ mod report;
 mod scenario_files;
 mod services;
 mod sweep;
+mod tune;
 mod workspace;
 
 /// Scenarios that take minutes unless they are built with `--release`.

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use crate::commands::Trouble;
+use crate::commands::progress::Progress;
 use crate::experiments::compare::speed::{Speeds, speeds};
 use crate::report::fit::Sample;
 
@@ -10,7 +11,7 @@ use crate::report::fit::Sample;
 pub fn print(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
-        "thousands of node-periods per second of wall time, idle, one thread, {turns} turns each; \
+        "thousands of idle member-seconds simulated per second, one thread, {turns} runs each; \
          depends on the machine"
     )?;
     writeln!(
@@ -18,6 +19,7 @@ pub fn print(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Re
         "{:>7} {:>22} {:>22} {:>13}",
         "members", "rumord median (fastest)", "foca median (fastest)", "rumord / foca"
     )?;
+    let progress = Progress::of("compare", sizes.len() as u64);
     for &nodes in sizes {
         let Speeds { rumord, foca } = speeds(nodes, turns as usize, seed);
         let [rumord, foca] = [rumord, foca].map(Sample::new);
@@ -28,7 +30,8 @@ pub fn print(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Re
         // Noise only slows a run down, so compare the fastest ones.
         let ratio = rumord.quantile(1.0) / foca.quantile(1.0).max(f64::MIN_POSITIVE);
         let [ours, theirs] = [cell(&rumord), cell(&foca)];
-        writeln!(out, "{nodes:>7} {ours:>23} {theirs:>22} {ratio:>13.2}")?;
+        progress.advance(1);
+        progress.aside(|| writeln!(out, "{nodes:>7} {ours:>23} {theirs:>22} {ratio:>13.2}"))?;
         out.flush()?;
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use super::labels::label;
 use super::outcome::{Outcome, values_of};
 use crate::commands::Trouble;
 use crate::experiments::compare::measure::{Measure, Protocol, Unit};
@@ -34,7 +35,7 @@ pub fn print(
             });
             let computed = formula.get(number).copied().flatten();
             let computed = computed.map_or("-".to_owned(), |value| plain(figure.unit, value));
-            print_row(figure.what, &cells, &computed, out)?;
+            print_row(label(figure.what), &cells, &computed, out)?;
         }
     }
     writeln!(
@@ -51,7 +52,7 @@ fn print_row(
     formula: &str,
     out: &mut dyn Write,
 ) -> Result<(), Trouble> {
-    write!(out, "{what:<36}")?;
+    write!(out, "{what:<42}")?;
     for cell in cells {
         write!(out, " {cell:>18}")?;
     }
@@ -70,7 +71,7 @@ fn cell(unit: Unit, values: &[Option<f64>]) -> String {
     match (never, happened.is_empty()) {
         (_, true) => "never".to_owned(),
         (0, _) => format!("{half} ({})", plain(unit, happened.quantile(1.0))),
-        _ => format!("{half} (never {never}x)"),
+        _ => format!("{half} ({never} never)"),
     }
 }
 
@@ -79,7 +80,7 @@ fn plain(unit: Unit, value: f64) -> String {
         Unit::Seconds => format!("{value:.3}"),
         Unit::Count => format!("{value:.0}"),
         Unit::Rate => format!("{value:.2}"),
-        Unit::Share => format!("{value:.1e}"),
+        Unit::Share => format!("{:.5}", value * 100.0),
     }
 }
 
@@ -91,7 +92,7 @@ mod tests {
     fn timeouts_are_shown_beside_results() {
         let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, values);
         assert_eq!(seconds(&[Some(1.0), Some(3.0), Some(2.0)]), "2.000 (3.000)");
-        assert_eq!(seconds(&[Some(1.0), None, None]), "1.000 (never 2x)");
+        assert_eq!(seconds(&[Some(1.0), None, None]), "1.000 (2 never)");
         assert_eq!(seconds(&[None, None]), "never");
         assert_eq!(cell(Unit::Count, &[Some(2.0), Some(3.0)]), "5");
     }

@@ -42,6 +42,8 @@ pub struct Group {
 pub struct Row {
     pub nodes: usize,
     pub changes: usize,
+    /// The largest number of changes that spread at the same time.
+    pub together: usize,
     pub lost: usize,
     /// Datagrams per member and change.
     pub datagrams: f64,
@@ -115,6 +117,7 @@ impl Row {
         Row {
             nodes,
             changes,
+            together: runs[0].0.concurrency(),
             lost: results().map(|it| it.times.lost).sum(),
             datagrams: share(results().map(|it| it.times.datagrams).sum()),
             bytes: results()
@@ -167,6 +170,19 @@ impl Group {
         format!("{}, loss {} %", self.protocol(), short(self.loss * 100.0))
     }
 
+    /// The largest number of changes that spread at the same time.
+    pub fn together(&self) -> usize {
+        self.rows.iter().map(|row| row.together).max().unwrap_or(1)
+    }
+
+    /// The label, with the concurrency of the changes.
+    pub fn heading(&self) -> String {
+        match self.together() {
+            1 => format!("{}, one change at a time", self.label()),
+            many => format!("{}, up to {many} changes at once", self.label()),
+        }
+    }
+
     pub fn unit(&self, metric: Metric) -> &'static str {
         match (metric, self.spreader) {
             (Metric::Time, Spreader::Product) => "ms",
@@ -182,9 +198,9 @@ impl Group {
             Spreader::Infection => "the probe period",
         };
         format!(
-            "{}: one round is {:.1?}, {meaning}",
+            "One round of {} is {:?}, {meaning}",
             self.protocol(),
-            self.round
+            Duration::from_micros(self.round.as_micros() as u64)
         )
     }
 
@@ -226,6 +242,7 @@ impl Group {
                 "loss": self.loss,
                 "seed": row.first_seed,
                 "changes": row.changes,
+                "together": row.together,
                 "lost": row.lost,
                 "round_ms": self.round.as_secs_f64() * 1000.0,
                 "datagrams_per_member_and_change": row.datagrams,

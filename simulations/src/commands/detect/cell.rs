@@ -59,13 +59,16 @@ impl Quality {
 }
 
 impl<'a> Cell<'a> {
-    /// Groups `runs`; `None` if there are none.
-    pub fn of(runs: &'a [Run]) -> Option<Self> {
-        let (trial, _) = runs.first()?;
-        Some(Cell {
-            trial: *trial,
-            runs,
-        })
+    /// Groups consecutive runs that differ only in seed.
+    pub fn all(runs: &'a [Run]) -> Vec<Self> {
+        let seedless = |(trial, _): &Run| Watchfulness { seed: 0, ..*trial };
+        let cells = runs.chunk_by(|one, other| seedless(one) == seedless(other));
+        cells
+            .map(|runs| Cell {
+                trial: runs[0].0,
+                runs,
+            })
+            .collect()
     }
 
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
@@ -116,9 +119,9 @@ impl<'a> Cell<'a> {
         (datagrams / seconds, bytes / seconds)
     }
 
-    /// The detector's name.
+    /// The detector's display name.
     pub fn detector(&self) -> &'static str {
-        self.trial.protocol.word()
+        self.trial.protocol.as_str()
     }
 
     /// The loss model, formatted for display.

@@ -151,7 +151,7 @@ fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
             let colour = 2 * place + offset;
             let dots = Shape::Points(points.clone());
             series.push(Series {
-                name: format!("wrong {trial}, {name}"),
+                name: format!("false {trial}, {name}"),
                 colour,
                 shape: dots,
             });

@@ -6,27 +6,29 @@ use rumord::wire::SEALING_BYTES;
 
 use super::cell::{Cell, Quality};
 use crate::commands::Trouble;
-use crate::experiments::detect::Course;
+use crate::experiments::detect::{Course, Failure};
 use crate::report::fit::Sample;
+use crate::report::number::{percent, significant};
 use crate::report::svg::short;
 
 /// Maximum false positives listed individually, deaths first.
 const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
-pub fn print(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+pub fn print(cell: &Cell, failure: Failure, out: &mut dyn Write) -> Result<(), Trouble> {
     let (nodes, detector, loss) = (cell.trial.nodes, cell.detector(), cell.loss());
+    write!(out, "{detector}, {nodes} members, {loss}: ")?;
     match cell.trial.course {
-        Course::Healthy(_) => writeln!(out, "no crashes in {nodes}, {detector}, {loss}")?,
+        Course::Healthy(_) => writeln!(out, "no failures")?,
         Course::Crashes { together, .. } => {
-            let victims = match together {
-                1 => "one".to_owned(),
-                many => many.to_string(),
-            };
-            writeln!(
-                out,
-                "crash of {victims} in {nodes}, {detector}, {loss}: seconds until"
-            )?;
+            match (failure, together) {
+                (Failure::Host, 1) => writeln!(out, "one host fails silently")?,
+                (Failure::Host, many) => writeln!(out, "{many} hosts fail silently within 1 s")?,
+                (Failure::Process, 1) => writeln!(out, "one process is killed")?,
+                (Failure::Process, many) => {
+                    writeln!(out, "{many} processes are killed within 1 s")?
+                }
+            }
             print_crashes(cell, out)?;
         }
     }
@@ -38,78 +40,74 @@ pub fn print(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
         "sent per member and second: {datagrams:.2} datagrams, {bytes:.0} bytes with \
          headers, {sealed:.0} encrypted"
     )?;
-    print_false_positives(cell, out)
+    print_false_positives(cell, out)?;
+    Ok(writeln!(out)?)
 }
 
 fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     writeln!(
         out,
-        "{:<18} {:>7} {:>8} {:>8} {:>8} {:>8} {:>8}",
-        "T_D", "crashes", "mean", "p50", "p99", "p99.9", "max"
+        "seconds until       failures     mean   median      p99    p99.9      max"
     )?;
-    print_times("first suspected", &cell.times(|crash| crash.suspected), out)?;
-    print_times("first declared", &cell.times(|crash| crash.declared), out)?;
-    print_times("known everywhere", &cell.times(|crash| crash.known), out)
+    print_times("first suspicion", &cell.times(|crash| crash.suspected), out)?;
+    print_times(
+        "first dead verdict",
+        &cell.times(|crash| crash.declared),
+        out,
+    )?;
+    print_times("dead on all members", &cell.times(|crash| crash.known), out)
 }
 
 fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
-    let [half, p99, p999, most] = [0.5, 0.99, 0.999, 1.0].map(|share| times.quantile(share));
-    let (count, mean) = (times.len(), times.mean());
+    let [p50, p99, p999, max] = [0.5, 0.99, 0.999, 1.0].map(|share| times.quantile(share));
+    let [mean, p50, p99, p999, max] =
+        [times.mean(), p50, p99, p999, max].map(|value| seconds(times, value));
+    let count = times.len();
     writeln!(
         out,
-        "{label:<18} {count:>7} {mean:>8.3} {half:>8.3} {p99:>8.3} {p999:>8.3} {most:>8.3}"
+        "{label:<19} {count:>8} {mean:>8} {p50:>8} {p99:>8} {p999:>8} {max:>8}"
     )?;
     Ok(())
+}
+
+/// Formats a statistic of `sample`, or a dash if there is no data.
+fn seconds(sample: &Sample, statistic: f64) -> String {
+    match sample.is_empty() {
+        true => "-".to_owned(),
+        false => format!("{statistic:.3}"),
+    }
 }
 
 fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let seconds = cell.member_seconds();
     writeln!(
         out,
-        "mistakes in {seconds:.0} member-seconds (T_MR, T_M in s; lambda_M per member and hour)"
-    )?;
-    writeln!(
-        out,
-        "{:<11} {:>8} {:>8} {:>9} {:>8} {:>8} {:>8} {:>9} {:>13}",
-        "", "accused", "mistakes", "T_MR", "T_M mean", "p99", "max", "lambda_M", "P_A"
+        "mistakes about running members in {seconds:.0} member-seconds\n                 verdicts \
+         mistakes every, s  mean, s   p99, s   max, s per hour  wrong views"
     )?;
     let suspicions = cell.quality(|finding| &finding.suspicions);
     let deaths = cell.quality(|finding| &finding.deaths);
-    print_quality("suspicions", &suspicions, out)?;
-    print_quality("deaths", &deaths, out)
+    print_quality("false suspicions", &suspicions, out)?;
+    print_quality("false deaths", &deaths, out)
 }
 
 fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (accused, mistakes) = (quality.accusations, quality.mistakes());
-    let recurrence = quality.recurrence();
-    let recurrence = recurrence.map_or("-".to_owned(), |seconds| format!("{seconds:.3e}"));
+    let (verdicts, mistakes) = (quality.accusations, quality.mistakes());
+    let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
     let lengths = &quality.lengths;
-    let length = |seconds: f64| match lengths.is_empty() {
-        true => "-".to_owned(),
-        false => format!("{seconds:.3}"),
-    };
     let [mean, p99, max] = [
         lengths.mean(),
         lengths.quantile(0.99),
         lengths.quantile(1.0),
     ]
-    .map(length);
-    let (rate, accuracy) = (quality.per_hour(), accuracy(quality.error));
+    .map(|value| seconds(lengths, value));
+    let (rate, error) = (significant(quality.per_hour()), percent(quality.error));
     writeln!(
         out,
-        "{label:<11} {accused:>8} {mistakes:>8} {recurrence:>9} {mean:>8} {p99:>8} {max:>8} \
-         {rate:>9.2e} {accuracy:>13}"
+        "{label:<16} {verdicts:>8} {mistakes:>8} {recurrence:>8} {mean:>8} {p99:>8} {max:>8} \
+         {rate:>8} {error:>12}"
     )?;
     Ok(())
-}
-
-/// Formats P_A as its distance from 1, which is easier to read.
-fn accuracy(error: f64) -> String {
-    match error {
-        0.0 => "1".to_owned(),
-        ..0.001 => format!("1 - {error:.2e}"),
-        _ => format!("{:.5}", 1.0 - error),
-    }
 }
 
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
@@ -122,12 +120,12 @@ fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble
     let all = cell.quality(|finding| &finding.suspicions).accusations
         + cell.quality(|finding| &finding.deaths).accusations;
     for (seed, wrong) in told.iter().take(EXAMPLES_MAX) {
-        let verb = if wrong.dead { "declared" } else { "suspected" };
+        let status = if wrong.dead { "dead" } else { "suspect" };
         let (observer, subject, why) = (wrong.observer, wrong.subject, &wrong.why);
         let at = short(wrong.at);
         writeln!(
             out,
-            "  seed {seed}, {at} s: n{observer} {verb} n{subject}: {why}"
+            "  seed {seed}, {at} s: n{observer} declared n{subject} {status}: {why}"
         )?;
     }
     let rest = all.saturating_sub(told.len().min(EXAMPLES_MAX) as u64);
@@ -135,16 +133,4 @@ fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble
         writeln!(out, "  and {rest} more")?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accuracy_is_shown_as_distance_from_one() {
-        assert_eq!(accuracy(0.0), "1");
-        assert_eq!(accuracy(2.5e-7), "1 - 2.50e-7");
-        assert_eq!(accuracy(0.25), "0.75000");
-    }
 }

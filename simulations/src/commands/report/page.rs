@@ -2,8 +2,8 @@
 
 use super::summary::{Cell, Summary};
 use crate::commands::conditions::Conditions;
-use crate::commands::converge::chart;
 use crate::commands::converge::summary::{Group, Metric};
+use crate::commands::converge::{chart, conclusion};
 use crate::experiments::converge::Spreader;
 use crate::report::html::Page;
 use crate::report::svg::{Chart, Series, short};
@@ -12,7 +12,7 @@ const CONVERGENCE: &str = "A random member changes its record. rumord pushes the
     while plain SWIM only piggybacks it on probes. Straight lines are fits against log2 N, with \
     95 % confidence bands. In the 2^k model, each informed member informs one more per round.";
 const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
-    meanwhile. rumord's changes run one at a time; up to ten piggybacked changes share probes.";
+    meanwhile.";
 const DETECTION: &str = "One host in 128 (at least one) fails silently, so that only missed \
     probes reveal the failure. Times are counted from the failure.";
 const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
@@ -32,7 +32,7 @@ pub fn render(conditions: &Conditions, summary: &Summary, command: &str) -> Stri
         &format!("All times are virtual. To reproduce them with version {version}:"),
     );
     page.element("pre", command);
-    convergence(&mut page, &summary.convergence);
+    convergence(&mut page, conditions, &summary.convergence);
     detection(&mut page, conditions, &summary.cells);
     bandwidth(&mut page, conditions, &summary.cells);
     page.finish()
@@ -61,7 +61,9 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         ),
         (
             "convergence",
-            format!("{time:.1} ms to reach all members ({hops:.1} hops, {rounds:.1} rounds)"),
+            format!(
+                "{time:.1} ms on average to reach all members ({hops:.1} hops, {rounds:.1} rounds)"
+            ),
         ),
         (
             "detection",
@@ -80,8 +82,15 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn convergence(page: &mut Page, groups: &[Group]) {
+fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
     page.element("h2", "Convergence");
+    let mut sentences = conclusion::conclusions(groups);
+    sentences.reverse();
+    let adaptive = conditions.environment.spec.fanout.is_none();
+    sentences.extend(conclusion::notes(groups, adaptive));
+    for sentence in sentences {
+        page.element("p", &sentence);
+    }
     page.element("p", CONVERGENCE);
     let mut rounds: Vec<String> = groups.iter().map(Group::round_definition).collect();
     rounds.dedup();
@@ -100,10 +109,12 @@ fn convergence(page: &mut Page, groups: &[Group]) {
     for group in groups {
         let rows = group.rows.iter().map(|row| {
             let rounds = row.mean(Metric::Rounds);
+            let median = row.sample(Metric::Rounds).quantile(0.5);
             [
                 row.nodes.to_string(),
                 row.changes.to_string(),
                 format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
+                format!("{:.1}", median * group.round.as_secs_f64() * 1000.0),
                 format!("{:.1}", row.mean(Metric::Hops)),
                 format!("{rounds:.1}"),
                 format!("{:.1}", row.datagrams),
@@ -115,13 +126,14 @@ fn convergence(page: &mut Page, groups: &[Group]) {
             "Members",
             "Changes",
             "Mean, ms",
+            "Median, ms",
             "Hops",
             "Rounds",
             "Datagrams",
             "Bytes",
             "Lost",
         ];
-        page.table(&group.label(), columns, rows);
+        page.table(&group.heading(), columns, rows);
         let mut text = String::new();
         for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
             for (_, line) in group.fits(metric) {

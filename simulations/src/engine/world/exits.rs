@@ -125,8 +125,7 @@ impl World {
         self.exits.open.len()
     }
 
-    pub(crate) fn inherit_watch_options(&mut self, other: &World) {
-        self.exits.enabled |= other.exits.enabled;
+    pub(crate) fn inherit_forged_exits(&mut self, other: &World) {
         if let Some(mean) = other.exits.forge_interval {
             self.forge_exits(mean);
         }

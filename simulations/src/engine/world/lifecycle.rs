@@ -121,6 +121,7 @@ impl World {
         );
         self.processes.push(process);
         self.listeners.insert(address, id);
+        self.failed_hosts.remove(&address);
         self.changes += 1;
         self.feed(id, Input::WallClock { since_epoch: wall });
         self.feed(id, Input::Keyring { ring: &ring });
@@ -355,8 +356,16 @@ impl World {
         self.join(id, addresses);
     }
 
-    /// Crashes a process without notice to its watchers, as a host failure does; compare
-    /// [`World::exit`]. The host then refuses connections.
+    /// Cuts the power of a process's host. Connections to it time out until it restarts.
+    pub fn fail_host(&mut self, id: ProcessId) {
+        if self.processes[id.0].is_up() {
+            self.failed_hosts.insert(self.address(id));
+            self.crash(id);
+        }
+    }
+
+    /// Ends a process without notice to its watchers. The host then refuses connections. Compare
+    /// [`World::exit`] and [`World::fail_host`].
     pub fn crash(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if !process.is_up() {

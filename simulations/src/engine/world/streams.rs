@@ -77,9 +77,9 @@ impl World {
         let Connection { from, to, .. } = connection;
         let rules = self.network.rules();
         let silent = |address: SocketAddr| {
-            self.listeners
-                .get(&address)
-                .is_some_and(|id| self.processes[id.0].condition == Condition::Outage)
+            let listener = self.listeners.get(&address);
+            listener.is_some_and(|id| self.processes[id.0].condition == Condition::Outage)
+                || self.failed_hosts.contains(&address)
         };
         rules.is_cut(from, to, Carried::Streams)
             || rules.is_cut(to, from, Carried::Streams)
@@ -163,11 +163,14 @@ impl World {
         self.deliver(caller, Arrival::Ended { exchange });
     }
 
-    /// A process has ended: its host resets what it had accepted, and nobody waits for what it
-    /// had opened.
+    /// A process has ended: nobody waits for what it had opened, and a running host resets what it
+    /// had accepted.
     pub(super) fn reset_streams(&mut self, process: ProcessId) {
         for (id, connection) in self.connections.abandon(process) {
             self.note_closed(id, connection);
+        }
+        if self.failed_hosts.contains(&self.address(process)) {
+            return;
         }
         for id in self.connections.accepted_by(process) {
             if let Some(connection) = self.connections.get(id) {

@@ -152,8 +152,14 @@ pub trait Contender {
     /// Starts a member that joins through another.
     fn start_joining(&mut self, through: Member) -> Member;
 
-    /// Crashes a member.
+    /// Makes a member's host fail silently.
     fn crash(&mut self, member: Member);
+
+    /// Kills a member's process while its host stays up. A protocol without exit detection cannot
+    /// tell this from a [`crash`](Contender::crash).
+    fn kill(&mut self, member: Member) {
+        self.crash(member);
+    }
 
     /// Starts a crashed member again at its address; it joins through others that run.
     fn restart(&mut self, member: Member);

@@ -133,7 +133,7 @@ pub enum Unit {
 /// One line of the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figure {
-    /// The row label.
+    /// The key in exported data.
     pub what: &'static str,
     /// How a value is formatted and aggregated over runs.
     pub unit: Unit,

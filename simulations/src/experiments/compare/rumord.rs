@@ -117,7 +117,11 @@ impl Contender for RumordWorld {
     }
 
     fn crash(&mut self, member: Member) {
-        self.world.crash(self.run(member));
+        self.world.fail_host(self.run(member));
+    }
+
+    fn kill(&mut self, member: Member) {
+        self.world.exit(self.run(member));
     }
 
     fn restart(&mut self, member: Member) {

@@ -65,7 +65,7 @@ impl<'a> Cluster<'a> {
                 Kind::Stop {} => world.pause(id, length),
                 Kind::Kill(_) => world.exit(id),
                 Kind::Leave {} => world.leave(id, LEAVE_TIME / 2),
-                Kind::Crash {} => world.crash(id),
+                Kind::Crash {} => world.fail_host(id),
                 Kind::BlockIo {} => world.block_io(id, length),
                 Kind::Starve {} => world.starve(id, length),
                 Kind::LateTimers { ms } => {

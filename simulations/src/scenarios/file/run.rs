@@ -31,11 +31,13 @@ enum Step {
     Wait,
 }
 
-/// Records the figures on `stage` and returns the failed expectations.
+/// Records the figures on `stage` and returns the failed expectations. `labels` has one entry for
+/// each of the file's checks.
 pub fn play(
     stage: &mut Stage,
     environment: &Environment,
     timeline: &Timeline,
+    labels: &[String],
     loss: f64,
 ) -> Vec<String> {
     stage.replace_world(new_world(environment, timeline, loss, stage.seed()));
@@ -70,11 +72,12 @@ pub fn play(
                 .map(|it| it.to_string()),
             _ => waits[&index].clone().map(seconds),
         };
-        stage.record(&check.label, result.as_deref().unwrap_or("failed"));
+        let label = labels.get(index).unwrap_or(&check.label);
+        stage.record_as(&check.label, label, result.as_deref().unwrap_or("failed"));
         failures.extend(
             result
                 .err()
-                .map(|reason| format!("{}{}: {reason}", check.location, check.label)),
+                .map(|reason| format!("{}{label}: {reason}", check.location)),
         );
     }
     let false_deaths = verdicts.false_deaths(&environment.config);
@@ -137,16 +140,7 @@ fn new_world(environment: &Environment, timeline: &Timeline, loss: f64, seed: u6
         on_violation: OnViolation::Keep,
         ..environment.options(loss, seed)
     };
-    let mut world = environment.world(timeline.nodes(), options);
-    // Watch connections matter only when a process exits without leaving.
-    let kills = timeline
-        .faults
-        .iter()
-        .any(|fault| matches!(fault.kind, Kind::Kill(_)));
-    if kills && environment.exit_detection() {
-        world.enable_watches();
-    }
-    world
+    environment.world(timeline.nodes(), options)
 }
 
 fn suspicions(world: &World) -> u64 {

@@ -7,7 +7,7 @@ fn holds(name: &str, seeds: std::ops::RangeInclusive<u64>) {
         let seed = seed.to_string();
         let (told, trouble) = printed(&["scenario", name, "--seed", &seed]);
         assert_eq!(trouble, None, "{name}, seed {seed}: {told}");
-        assert!(told.contains("  holds"), "{told}");
+        assert!(told.contains("  all checks passed"), "{told}");
     }
 }
 

@@ -309,12 +309,11 @@ fn churn_leaves_two_silent_watches_per_member() {
     assert_no_deaths(&world);
 }
 
-/// Replays scenarios with exit detection on, while the network forges FINs and refusals.
+/// Replays scenarios while the network forges FINs and refusals.
 fn replay_with_forged_exits(selected: impl Fn(&str) -> bool) {
     let mut failed = Vec::new();
     for scenario in SCENARIOS.iter().filter(|it| selected(it.name)) {
         let mut stage = Stage::new(1);
-        stage.world.enable_watches();
         stage.world.forge_exits(seconds(1.0));
         let outcome = (scenario.play)(&mut stage);
         let violations = stage.world.violations();

@@ -1,15 +1,17 @@
 //! Checks that the simulator's output is repeatable and its figures are within bounds.
 
+use rumord_sim::engine::trace::Tracing;
 use rumord_sim::experiments::converge::{Spreader, Trial, converge};
 use rumord_sim::report::fit::{Line, Sample};
+use rumord_sim::{Options, ProcessId, Restart, World};
 
 use super::LARGE;
-use crate::support::{directory, printed};
+use crate::support::{directory, printed, seconds};
 
 fn assert_holds(name: &str) {
     let (told, trouble) = printed(&["scenario", name, "--seed", "2"]);
     assert_eq!(trouble, None, "{told}");
-    assert!(told.contains("\n  holds\n"), "{told}");
+    assert!(told.contains("\n  all checks passed\n"), "{told}");
 }
 
 #[test]
@@ -123,8 +125,10 @@ fn detect_finds_every_crash_without_false_positives() {
         ];
         let (table, trouble) = printed(&arguments);
         assert_eq!(trouble, None, "{table}");
-        let deaths = table.lines().filter(|line| line.starts_with("deaths "));
-        let counts = deaths.map(|line| line.split_whitespace().nth(2));
+        let deaths = table
+            .lines()
+            .filter(|line| line.starts_with("false deaths "));
+        let counts = deaths.map(|line| line.split_whitespace().nth(3));
         assert_eq!(counts.collect::<Vec<_>>(), [Some("0"); 2], "{table}");
         let file = |name: &str| std::fs::read_to_string(path.join(name)).unwrap();
         assert_eq!(file("detect.jsonl").lines().count(), 20);
@@ -132,9 +136,9 @@ fn detect_finds_every_crash_without_false_positives() {
     }
 }
 
-/// The last columns of a table row.
+/// The columns that follow a row's label.
 fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
-    let row = table.lines().find(|line| line.starts_with(name));
+    let row = table.lines().find_map(|line| line.strip_prefix(name));
     row.expect("a row").split_whitespace().collect()
 }
 
@@ -145,8 +149,8 @@ fn detect_measures_consecutive_crashes_in_one_cluster() {
     for profile in ["local", "lan", "wan"] {
         let (table, trouble) = printed(&[&arguments[..], &["--profile", profile]].concat());
         assert_eq!(trouble, None, "{table}");
-        assert_eq!(row(&table, "known everywhere")[2], "12", "{table}");
-        let declared: f64 = row(&table, "first declared")[3].parse().unwrap();
+        assert_eq!(row(&table, "dead on all members")[0], "12", "{table}");
+        let declared: f64 = row(&table, "first dead verdict")[1].parse().unwrap();
         let tolerance = match profile {
             "local" => 2.0,
             "lan" => 5.0,
@@ -172,13 +176,54 @@ fn false_positives_are_counted_with_their_durations() {
     ];
     let (table, trouble) = printed(&[&arguments[..], &["--detector", "slots,foca"]].concat());
     assert_eq!(trouble, None, "{table}");
-    let (ours, theirs) = table.split_once("16, foca").unwrap();
-    assert_eq!(row(ours, "deaths")[2], "0", "{table}");
-    assert_eq!(row(ours, "mistakes")[2], "9600", "2 runs of 16 for 300 s");
-    let deaths = row(theirs, "deaths");
-    let [count, recurrence, mean]: [f64; 3] = [2, 3, 4].map(|place| deaths[place].parse().unwrap());
+    let (ours, theirs) = table.split_once("foca, 16 members").unwrap();
+    assert_eq!(row(ours, "false deaths")[1], "0", "{table}");
+    assert!(
+        ours.contains(" 9600 member-seconds"),
+        "2 runs of 16 for 300 s"
+    );
+    let deaths = row(theirs, "false deaths");
+    let [count, recurrence, mean]: [f64; 3] = [1, 2, 3].map(|place| deaths[place].parse().unwrap());
     assert!(count > 10.0 && mean > 0.0, "{table}");
     assert!((count * recurrence / 9600.0 - 1.0).abs() < 0.01, "{table}");
+}
+
+#[test]
+fn only_a_killed_process_is_suspected_at_once() {
+    let suspected = |options: &[&str], heading: &str| -> f64 {
+        let (table, trouble) =
+            printed(&[&["detect", "--nodes", "12", "--runs", "8"], options].concat());
+        assert_eq!(trouble, None, "{table}");
+        assert!(table.contains(heading), "{table}");
+        row(&table, "first suspicion")[1].parse().unwrap()
+    };
+    let (kill, killed) = (["--failure", "process"], "one process is killed");
+    assert!(suspected(&kill, killed) < 0.1);
+    assert!(suspected(&[], "one host fails silently") > 0.2);
+    let unwatched = [&kill[..], &["--set", "exit_detection=off"]].concat();
+    assert!(suspected(&unwatched, killed) > 0.2);
+}
+
+#[test]
+fn a_failed_host_refuses_no_connection() {
+    let refusals = |fail: fn(&mut World, ProcessId)| {
+        let mut world = World::new(Options {
+            tracing: Tracing::On,
+            ..Options::seeded(1)
+        });
+        world.enable_watches();
+        let nodes = world.start_cluster(5);
+        world.run_for(seconds(5.0));
+        fail(&mut world, nodes[2]);
+        let dead = world.run_until(seconds(10.0), |world| world.everyone_buries(nodes[2]));
+        assert!(dead.is_some());
+        let refusals = world.trace().to_lowercase().matches("refused").count();
+        world.restart(nodes[2], Restart::default());
+        assert!(world.run_until(seconds(5.0), World::all_alive).is_some());
+        refusals
+    };
+    assert_eq!(refusals(World::fail_host), 0);
+    assert!(refusals(World::exit) > 0);
 }
 
 #[test]
@@ -209,7 +254,7 @@ fn slow_members_affect_no_other_member() {
     ];
     let (table, trouble) = printed(&arguments);
     assert_eq!(trouble, None, "{table}");
-    let ours = table.lines().filter(|line| line.contains(" slots "));
+    let ours = table.lines().filter(|line| line.contains(" rumord "));
     let figures: Vec<Vec<&str>> = ours.map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(
         figures.len(),

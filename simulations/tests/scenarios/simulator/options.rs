@@ -159,10 +159,12 @@ fn every_protocol_setting_of_the_agent_is_simulated_with_its_default() {
     let run = |options| space.run(&format!("detect --nodes 8 --runs 1 {options}"));
     let [plain, all, protocol] = ["", "--config all.toml", "--config protocol.toml"].map(run);
     assert_contains(&protocol, "dead_retention=");
+    assert_contains(&protocol, "exit_detection=");
     assert!(!protocol.contains("ignored"), "{protocol}");
+    // The results and the first assumption, which describes the protocol.
     assert_eq!(
-        all.split("assumptions").next(),
-        plain.split("assumptions").next()
+        all.split("  settings").next(),
+        plain.split("  latency").next()
     );
 }
 

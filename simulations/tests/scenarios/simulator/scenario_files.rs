@@ -131,11 +131,30 @@ fn a_kill_is_suspected_at_once_unless_exit_detection_is_off() {
     let seconds = |options| {
         figure(
             &space.run(&format!("scenario s.toml {options}")),
-            "on all after",
+            "by all members after",
         )
     };
     let (on, off) = (seconds(""), seconds("--set exit_detection=off"));
     assert!(on < 0.1 && off > 0.5, "{on}, {off}");
+}
+
+#[test]
+fn labels_describe_checks_and_exported_keys_stay() {
+    let space = Workspace::new("labels");
+    space.write(
+        "s.toml",
+        &file("fault = 'block', for = 1", "check = 'deaths', at_most = 0"),
+    );
+    let text = space.run("scenario s.toml --out .");
+    assert_eq!(
+        figure(
+            &text,
+            "from 0 s: most times that one member was declared dead"
+        ),
+        0.0
+    );
+    let figures = &space.records("scenario.jsonl")[0]["figures"];
+    assert_eq!(figures["from 0s: deaths of all on all"], "0");
 }
 
 #[test]

@@ -272,9 +272,9 @@ fn a_sweep_needs_a_shard_and_an_output_directory() {
     assert!(trouble.is_some_and(|trouble| trouble.contains("give --out DIR")));
 }
 
-/// Only terminals get a progress bar.
+/// Only terminals get a progress bar, and only long commands print progress lines.
 #[test]
-fn progress_is_not_shown_in_pipes() {
+fn a_short_command_shows_no_progress_in_pipes() {
     let program = env!("CARGO_BIN_EXE_rumord-sim");
     let output = std::process::Command::new(program)
         .args(["detect", "--nodes", "4", "--runs", "2"])

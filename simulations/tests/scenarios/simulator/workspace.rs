@@ -49,12 +49,14 @@ impl Workspace {
             .collect()
     }
 
-    /// Checks the exit code and returns stdout followed by stderr.
+    /// Checks the exit code and returns stdout followed by stderr, without the progress lines that
+    /// a busy machine causes.
     pub fn exits(&self, code: i32, arguments: &str) -> String {
         let output = shell(&self.0, &format!("rumord-sim {arguments}"));
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
         assert_eq!(output.status.code(), Some(code), "{arguments}: {text}");
-        text
+        let lines = text.split_inclusive('\n');
+        lines.filter(|it| !it.starts_with("progress: ")).collect()
     }
 
     pub fn run(&self, arguments: &str) -> String {

@@ -1,4 +1,4 @@
-//! One member crashes.
+//! One member's host fails silently.
 
 use std::time::Duration;
 

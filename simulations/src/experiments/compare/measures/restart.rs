@@ -1,4 +1,4 @@
-//! A member crashes and is back after a second, before anybody is sure that it was gone.
+//! A member's process is killed and restarts after a second, before it is declared dead.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub const MEASURE: Measure = Measure {
 
 fn take(stage: &mut Stage) -> Values {
     let member = stage.any();
-    stage.contender.crash(member);
+    stage.contender.kill(member);
     stage.contender.run_for(AWAY);
     stage.contender.restart(member);
     vec![stage.until(LIMIT, |contender| contender.is_shown_alive(member))]

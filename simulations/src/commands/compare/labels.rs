@@ -1,0 +1,92 @@
+//! Row labels. A figure's own name is its key in exported data.
+
+/// The key and the label of every figure.
+const LABELS: &[(&str, &str)] = &[
+    (
+        "one change, known to all",
+        "a change reaches all members, s",
+    ),
+    ("one joins, known to all", "a join reaches all members, s"),
+    (
+        "T_D, one crashes, held dead by one",
+        "one host fails: first dead verdict, s",
+    ),
+    (
+        "T_D, one crashes, held dead by all",
+        "one host fails: dead on all members, s",
+    ),
+    (
+        "25 % crash, one held dead by one",
+        "25 % of hosts fail: first dead verdict, s",
+    ),
+    (
+        "25 % crash, all held dead by all",
+        "25 % of hosts fail: dead on all members, s",
+    ),
+    (
+        "25 % crash, healthy ones held dead",
+        "25 % of hosts fail: false deaths",
+    ),
+    (
+        "one restarts, new life known to all",
+        "a process restart reaches all members, s",
+    ),
+    (
+        "5 s pause, held dead meanwhile",
+        "5 s pause: paused member declared dead",
+    ),
+    (
+        "5 s pause, healthy ones held dead",
+        "5 s pause: other members declared dead",
+    ),
+    ("5 s pause, forced to rejoin", "5 s pause: forced rejoins"),
+    (
+        "30 s in halves, one view again after",
+        "recovery from a 30 s partition, s",
+    ),
+    (
+        "3 minutes, healthy ones held dead",
+        "idle: members falsely declared dead",
+    ),
+    (
+        "T_MR, suspicions of one member",
+        "false suspicions: interval per member, s",
+    ),
+    ("T_M, suspicions", "false suspicions: duration, s"),
+    ("1 - P_A, suspicions", "false suspicions: wrong views, %"),
+    (
+        "T_MR, deaths of one member",
+        "false deaths: interval per member, s",
+    ),
+    ("T_M, deaths", "false deaths: duration, s"),
+    ("1 - P_A, deaths", "false deaths: wrong views, %"),
+    ("3 minutes, forced to rejoin", "idle: forced rejoins"),
+    (
+        "datagrams per member and second",
+        "idle: datagrams per member and second",
+    ),
+    (
+        "bytes per member and second",
+        "idle: bytes per member and second",
+    ),
+];
+
+/// The label of the figure with this key.
+pub fn label(key: &'static str) -> &'static str {
+    let found = LABELS.iter().find(|(known, _)| *known == key);
+    found.map_or(key, |(_, label)| label)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::experiments::compare::measures;
+
+    #[test]
+    fn every_figure_has_a_label() {
+        let figures = measures::ALL.iter().flat_map(|measure| measure.figures);
+        let keys: Vec<&str> = figures.map(|figure| figure.what).collect();
+        let labelled: Vec<&str> = LABELS.iter().map(|(key, _)| *key).collect();
+        assert_eq!(keys, labelled);
+    }
+}
