@@ -57,16 +57,11 @@ impl Environment {
         })
     }
 
-    /// The same network with other protocol settings.
-    pub fn with_protocol(
-        &self,
-        profile: &str,
-        settings: BTreeMap<String, String>,
-    ) -> Result<Self, String> {
+    /// The same network and profile with other protocol settings.
+    pub fn with_settings(&self, settings: BTreeMap<String, String>) -> Result<Self, String> {
         Ok(Environment {
-            config: settings::resolve(profile, &settings)?,
+            config: settings::resolve(self.spec.profile(), &settings)?,
             spec: Spec {
-                profile: Some(profile.to_owned()),
                 settings,
                 ..self.spec.clone()
             },

@@ -10,7 +10,7 @@ use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use self::candidates::{candidates, to_toml};
+use self::candidates::{TUNED, candidates, to_toml};
 use self::choice::{Limits, Resolved, Score, choose};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
@@ -29,9 +29,12 @@ const HEALTHY_MIN: Duration = Duration::from_secs(30);
 /// The approximate length of a run with a failure, for showing progress.
 const FAILURE_RUN: Duration = Duration::from_secs(50);
 
+/// The typical one-way latency from which the `wan` profile is worth a try.
+const DISTANT: Duration = Duration::from_millis(10);
+
 const HEAD: &str = concat!(
-    "           probe     pause     ack       first  dead on all, s        false   bytes\n",
-    "  profile period tolerance timeout  suspect, s    mean   worst   suspicions   per s"
+    "   probe     pause     ack       first  dead on all, s        false   bytes\n",
+    "  period tolerance timeout  suspect, s    mean   worst   suspicions   per s"
 );
 
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -160,7 +163,7 @@ impl Measurement for TuneArguments {
         writeln!(
             output.text,
             "{} members at {} % loss{worst}\n{} host failures and at least {} healthy member-hours \
-             per candidate; 1 has the given settings\n{HEAD}",
+             per candidate\nCandidate 1 has the given settings.\n{HEAD}",
             nodes.join(", "),
             losses.join(", "),
             self.failures,
@@ -201,7 +204,23 @@ impl Measurement for TuneArguments {
                 self.conditions.environment.config.pause_tolerance
             ),
         };
-        vec![self.limits().describe(), advice]
+        let environment = &self.conditions.environment;
+        let mut sentences = vec![self.limits().describe()];
+        let mut keys = environment.spec.settings.keys();
+        if keys.any(|key| !TUNED.contains(&key.as_str())) {
+            sentences.push(
+                "The results assume that you also keep the other settings listed above.".to_owned(),
+            );
+        }
+        if environment.spec.profile() != "wan" && environment.typical_latency() >= DISTANT {
+            sentences.push(
+                "At this latency, also try --profile wan. It adapts locks, events and gossip too, \
+                 which tune does not measure."
+                    .to_owned(),
+            );
+        }
+        sentences.push(advice);
+        sentences
     }
 
     fn broken(&self, found: &[Found<Self>]) -> Vec<String> {
@@ -261,10 +280,9 @@ fn row(index: usize, candidate: &Environment, score: &Score) -> String {
         }
     });
     format!(
-        "{} {:<7} {period:>6} {tolerance:>9} {timeout:>7} {suspected:>11} {mean:>7} {worst:>7} \
+        "{} {period:>6} {tolerance:>9} {timeout:>7} {suspected:>11} {mean:>7} {worst:>7} \
          {:>12} {:>7.0}",
         index + 1,
-        candidate.spec.profile(),
         significant(score.false_suspicions_per_member_hour),
         score.bytes_per_member_second
     )

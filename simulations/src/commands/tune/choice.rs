@@ -126,8 +126,8 @@ pub struct Choice {
     pub reason: String,
 }
 
-/// Chooses the cheapest among the fastest candidates within the limits. Near ties go to the earlier
-/// candidate, so that noise does not recommend a change.
+/// Chooses among the fastest candidates within the limits: the given settings if they are among
+/// them, and otherwise the cheapest. Near ties go to the earlier candidate.
 pub fn choose(scores: &[Score], limits: Resolved) -> Option<Choice> {
     let time = |index: usize| scores[index].known_mean_seconds;
     let bytes = |index: usize| scores[index].bytes_per_member_second;
@@ -136,7 +136,11 @@ pub fn choose(scores: &[Score], limits: Resolved) -> Option<Choice> {
         .collect();
     let (fastest, fast) = near_best(&good, time)?;
     let (_, cheap) = near_best(&fast, bytes)?;
-    let index = *cheap.first()?;
+    let index = if fast.contains(&0) {
+        0
+    } else {
+        *cheap.first()?
+    };
     let (number, margin) = (index + 1, MARGIN * 100.0);
     let reason = if good.len() == 1 {
         format!("Candidate {number} is the only one within the limits.")
@@ -200,7 +204,13 @@ mod tests {
         assert_eq!(chosen(&[given, score(5.3, 560.0)]), Some(0));
         assert_eq!(chosen(&[given, score(5.4, 270.0)]), Some(0));
         assert_eq!(chosen(&[given, score(4.0, 560.0)]), Some(1));
-        assert_eq!(chosen(&[given, score(5.8, 140.0)]), Some(1));
+        let fast = [given, score(4.0, 560.0), score(4.2, 280.0)];
+        assert_eq!(chosen(&fast), Some(2));
+    }
+
+    #[test]
+    fn less_traffic_never_justifies_slower_detection_than_given() {
+        assert_eq!(chosen(&[score(5.5, 280.0), score(5.8, 140.0)]), Some(0));
     }
 
     #[test]

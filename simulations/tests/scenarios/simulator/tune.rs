@@ -86,11 +86,27 @@ fn the_recommendation_follows_the_network_and_the_limits() {
 }
 
 #[test]
+fn the_given_profile_and_other_settings_stay() {
+    let space = Workspace::new("tune-profile");
+    let run = |options: &str| space.run(&format!("{QUICK} --nodes 8 {options} --out ."));
+    let text = run("--profile wan --set relays=5");
+    assert_eq!(settings(&text)["profile"].as_str(), Some("wan"));
+    assert_contains(&text, "also keep the other settings");
+    assert!(!text.contains("also try"), "{text}");
+    for record in space.records("tune.jsonl") {
+        assert_eq!(record["profile"], "wan", "{record}");
+    }
+    let text = run("--latency 40ms");
+    assert_eq!(settings(&text)["profile"].as_str(), Some("lan"));
+    assert_contains(&text, "also try --profile wan");
+}
+
+#[test]
 fn no_candidate_shortens_the_given_pause_tolerance() {
     let space = Workspace::new("tune-candidates");
     space.run(&format!("{QUICK} --nodes 8 --pause-tolerance 20s --out ."));
     let records = space.records("tune.jsonl");
-    assert_eq!(records.len(), 7);
+    assert_eq!(records.len(), 6);
     for record in records {
         let score = |key: &str| record["score"][key].as_f64().unwrap();
         assert!(score("known_mean_seconds") > 20.0, "{record}");
