@@ -41,6 +41,7 @@ mod progress;
 mod query;
 mod reachability;
 mod reconnect;
+mod reload;
 mod restart;
 mod ring;
 mod rtt;
@@ -126,6 +127,8 @@ enum Command {
     Forget(forget::Arguments),
     /// Leave the cluster gracefully and stop the agent
     Leave(leave::Arguments),
+    /// Reload the agent's configuration and report the result
+    Reload(reload::Arguments),
     /// Restart the agent and keep its services in discovery
     Restart(restart::Arguments),
     /// Set or remove the agent's tags
@@ -308,6 +311,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Join(arguments) => join::run(&arguments),
         Command::Forget(arguments) => forget::run(&arguments),
         Command::Leave(arguments) => leave::run(&arguments),
+        Command::Reload(arguments) => reload::run(&arguments),
         Command::Restart(arguments) => restart::run(&arguments),
         Command::Tags(command) => tags::run(&command),
         Command::Service(command) => service::run(&command),

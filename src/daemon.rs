@@ -56,8 +56,11 @@ pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     agent::{Ending, run_configured},
+    process::reload::socket::REQUEST as RELOAD_REQUEST,
     process::signals::Restarts,
+    process::supervisor::is_supervised,
     subprocess::reap_orphans,
+    telemetry::logging::stderr_is_journal,
 };
 #[cfg(feature = "daemon")]
 pub use self::{

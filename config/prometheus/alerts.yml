@@ -126,6 +126,17 @@ groups:
             `/readyz?verbose` shows the error. Free space or repair the disk; writing resumes
             automatically.
 
+      - alert: RumordReloadFailed
+        expr: rumord_reload_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its configuration"
+          description: "It runs with earlier settings, and its next start may fail."
+          runbook: >-
+            `rumord doctor` shows the error. Correct the file and run `rumord reload`.
+
       # Gaps usually appear right after a start, before the first scrape, so `increase` alone would
       # miss them. The second term covers an agent that started within the window.
       - alert: RumordEventsLost

@@ -142,6 +142,8 @@ tests:
         values: 5x20
       - series: 'rumord_local_health{job="rumord", instance="b"}'
         values: 5 0x20
+      - series: 'rumord_reload_failing{job="rumord", instance="a"}'
+        values: 1x20
       - series: 'rumord_store_failing{job="rumord", instance="a"}'
         values: 1x20
       - series: 'rumord_clock_skew_seconds{job="rumord", instance="a"}'
@@ -175,6 +177,15 @@ tests:
               runbook: >-
                 `/readyz?verbose` shows the error. Free space or repair the disk; writing resumes
                 automatically.
+      - eval_time: 10m
+        alertname: RumordReloadFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a}
+            exp_annotations:
+              summary: "a could not reload its configuration"
+              description: "It runs with earlier settings, and its next start may fail."
+              runbook: >-
+                `rumord doctor` shows the error. Correct the file and run `rumord reload`.
       - eval_time: 12m
         alertname: RumordClockWrong
         exp_alerts:

@@ -20,6 +20,10 @@ pub(crate) struct Keys {
     /// Members that did not report their keys.
     pub(crate) silent: Vec<String>,
     pub(crate) keys: Vec<Key>,
+    /// Why this node's key file would stop its next start. Only a listing checks the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) key_file_problem: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]

@@ -74,6 +74,31 @@ pub(crate) struct AgentInfo<'a> {
     pub(crate) sealing: Encryption,
     pub(crate) detection: Detection,
     pub(crate) counters: Counters,
+    /// The last reload. Absent if there has been none since the start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) reload: Option<Reload>,
+}
+
+/// The result of reloading the configuration.
+#[derive(Serialize, Deserialize, Clone, Default, Debug, ToSchema)]
+pub(crate) struct Reload {
+    #[schema(format = DateTime)]
+    pub(crate) time: String,
+    /// What could not be applied, and why. Empty if the reload succeeded.
+    pub(crate) errors: Vec<String>,
+    /// Likely mistakes that did not stop the reload.
+    pub(crate) warnings: Vec<String>,
+    /// The changed settings that take effect only after a restart.
+    pub(crate) needs_restart: Vec<String>,
+}
+
+#[cfg(feature = "daemon")]
+impl Reload {
+    /// The errors as one message, if there are any.
+    pub(crate) fn failure(&self) -> Option<String> {
+        (!self.errors.is_empty()).then(|| format!("reload failed: {}", self.errors.join("; ")))
+    }
 }
 
 /// The state of gossip encryption.

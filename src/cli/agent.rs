@@ -1,5 +1,6 @@
 //! `rumord agent`: runs one node in the foreground.
 
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ use crate::daemon::{self, Ending, Hangups, Restarts, RunError, StdinRole};
 const WORKER_THREADS: usize = 2;
 /// Maximum time to wait for busy tasks at exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
+/// The exit code that makes a service manager try again (`EX_TEMPFAIL`).
+const EXIT_TEMPORARY: u8 = 75;
 
 const AFTER_HELP: &str = "\
 Flags override environment variables, which override configuration files. SIGHUP reloads the \
@@ -38,6 +41,15 @@ pub(super) struct Arguments {
 
 /// Runs the agent until it has left or restarts.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    serve(arguments).inspect_err(|_| {
+        // The caller prints the message. This prefix gives that line the priority of an error.
+        if daemon::stderr_is_journal() {
+            let _ = io::stderr().write_all(b"<3>");
+        }
+    })
+}
+
+fn serve(arguments: &Arguments) -> Result<(), Failure> {
     let stdin = match arguments.stop_on_stdin_eof {
         true => StdinRole::Leash,
         false => StdinRole::Ignored,
@@ -55,15 +67,25 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let flags = arguments.flags.clone();
     let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
-    let config = load(Phase::Startup)?;
+    let config = load(Phase::Startup).map_err(|error| failure(error.is_unavailable(), error))?;
     let reload = Arc::new(move || load(Phase::Reload));
     runtime.spawn(daemon::reap_orphans());
     let outcome = runtime.block_on(daemon::run_configured(config, stdin, signals, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    match outcome? {
+    match outcome.map_err(|error| failure(error.is_unavailable(), error))? {
         Ending::Exit => Ok(()),
         Ending::Restart => Err(execute_again()),
     }
+}
+
+/// In a shell, a missing file is a mistake. At boot it may only be late, and a service manager does
+/// not retry after the exit code of a bad configuration.
+fn failure(is_unavailable: bool, error: impl Into<Failure>) -> Failure {
+    let mut failure = error.into();
+    if is_unavailable && daemon::is_supervised() {
+        failure.code = EXIT_TEMPORARY;
+    }
+    failure
 }
 
 /// Replaces this process by a new one with the same command line. The program is looked up by its

@@ -1,10 +1,13 @@
 //! `rumord config`: validates and imports configuration files, and prints the defaults.
 
+mod check;
+mod unit;
+
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{AgentConfig, default_file, serf};
+use crate::daemon::settings::{default_file, serf};
 
 use super::output::{escape, print_stderr};
 use super::{Failure, print};
@@ -16,6 +19,8 @@ pub enum Command {
     ///
     /// Exits with code 78 and prints the file and line of the first error. Likely mistakes, and
     /// key files or handler programs that are missing on this host, are only warnings.
+    ///
+    /// If rumord.service is installed, its environment and credentials are taken into account.
     #[command(visible_alias = "validate")]
     Check {
         /// Files or directories, merged in order as by `rumord agent --config`
@@ -42,7 +47,7 @@ pub enum Command {
 pub fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
-            for warning in AgentConfig::check(paths)?.warnings {
+            for warning in check::warnings(paths)? {
                 print_stderr(&format!("warning: {}", escape(&warning)));
             }
             paths

@@ -20,11 +20,12 @@ use self::shutdown::Serving;
 use super::credentials::{CredentialError, Credentials};
 use super::descriptors;
 use super::dns;
+use super::files;
 use super::handlers::Callers;
 use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
 use super::process::ready::Ready;
-use super::process::reload::{Reloader, Reread};
+use super::process::reload::{self, Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
 use super::services::{self, Registry, Restored, Views, Window};
@@ -119,6 +120,19 @@ impl RunError {
             | RunError::NodeStopped => 1,
         }
     }
+
+    /// Whether a file or directory is unavailable for a reason that may pass, although the error
+    /// has the exit code of a bad configuration.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        match self {
+            RunError::Credentials(error) | RunError::Keys(KeyringError::Unread(error)) => {
+                error.is_unavailable()
+            }
+            RunError::Store(StoreError::Directory { source, .. }) => files::may_pass(source),
+            RunError::Store(StoreError::InUse { .. }) => true,
+            _ => false,
+        }
+    }
 }
 
 /// Runs an agent until it leaves the cluster because of a signal, an HTTP request or the end of
@@ -179,11 +193,15 @@ pub(crate) async fn run_configured(
     let views = Arc::new(Views::new(settings.keep_suspects, node.services.clone()));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
     let (restarter, restarts) = Restarter::new(&settings, reread.clone(), registry.clone()).await;
+    let (inbox, reloads) = Inbox::new(requests.reloads());
+    let mut reloading = serve_reload_socket(&requests, &reloads);
     let subsystems = http::Subsystems {
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
         restarts: requests.allows_restarts().then_some(restarts),
+        reloads: Some(reloads),
+        key_file: settings.key_file.clone(),
     };
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));
@@ -191,19 +209,13 @@ pub(crate) async fn run_configured(
         listener.map(|(listener, address)| Server::start(listener, address, state, subsystems));
     announce(&node, server.as_ref().map(|server| server.address), dns);
     supervisor.ready();
-    let _background = Background {
-        node: &node,
-        registry: registry.clone(),
-        views,
-        metrics,
-        supervisor: &supervisor,
-    }
-    .start();
+    let _background = start_background(&node, &registry, views, &metrics, &supervisor);
     let reloader = Reloader {
         reread,
         registry: registry.clone(),
         node: node.clone(),
         log: log.level(),
+        metrics,
         store: Arc::clone(&store),
         credentials,
         callers,
@@ -218,38 +230,43 @@ pub(crate) async fn run_configured(
         supervisor,
         leave_timeout: settings.leave_timeout,
     };
-    let mut reloads = JoinSet::new();
-    reloads.spawn(reloader.serve(settings, requests.reloads()));
+    reloading.spawn(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
 }
 
-/// Background tasks for health checks, the catalog, metrics and the service manager.
-struct Background<'a> {
-    node: &'a Node,
-    registry: Registry,
-    views: Arc<Views>,
-    metrics: Arc<Metrics>,
-    supervisor: &'a Arc<Supervisor>,
+/// Serves the reload socket until the set is dropped, if the process is nothing but an agent.
+fn serve_reload_socket(requests: &Requests, reloads: &http::Reloads) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    if requests.allows_restarts()
+        && let Some(listener) = reload::socket::listen()
+    {
+        tasks.spawn(reload::socket::serve(listener, reloads.clone()));
+    }
+    tasks
 }
 
-impl Background<'_> {
-    /// Spawns the tasks. Dropping the set stops them.
-    fn start(self) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
-        let (node, supervisor) = (self.node, self.supervisor);
-        tasks.spawn(self.registry.run_checks());
-        tasks.spawn(http::follow_catalog(self.views, Arc::new(node.clone())));
-        tasks.spawn(telemetry::upkeep(Arc::clone(&self.metrics)));
-        tasks.spawn(telemetry::measure_convergence(
-            node.converged(),
-            self.metrics,
-        ));
-        tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
-        tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
-        tasks
-    }
+/// Runs the tasks for health checks, the catalog, metrics and the service manager until the set is
+/// dropped.
+fn start_background(
+    node: &Node,
+    registry: &Registry,
+    views: Arc<Views>,
+    metrics: &Arc<Metrics>,
+    supervisor: &Arc<Supervisor>,
+) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(registry.clone().run_checks());
+    tasks.spawn(http::follow_catalog(views, Arc::new(node.clone())));
+    tasks.spawn(telemetry::upkeep(Arc::clone(metrics)));
+    tasks.spawn(telemetry::measure_convergence(
+        node.converged(),
+        Arc::clone(metrics),
+    ));
+    tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
+    tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
+    tasks
 }
 
 /// A running HTTP server.

@@ -33,6 +33,8 @@ pub struct CredentialError {
     /// Counted from 1.
     line: Option<usize>,
     problem: String,
+    /// Whether the file could not be read for a reason that may pass.
+    unavailable: bool,
 }
 
 impl CredentialError {
@@ -42,7 +44,13 @@ impl CredentialError {
             path: path.into(),
             line: None,
             problem: problem.into(),
+            unavailable: false,
         }
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.unavailable
     }
 }
 

@@ -60,3 +60,18 @@ pub(super) fn restrict_permissions(path: &Path) {
 pub(super) fn own_user() -> u32 {
     rustix::process::geteuid().as_raw()
 }
+
+/// Whether opening a file may succeed later without an operator, for example once its volume is
+/// mounted or another service has written it.
+pub(super) fn may_pass(error: &io::Error) -> bool {
+    use io::ErrorKind::*;
+    !matches!(
+        error.kind(),
+        PermissionDenied
+            | AlreadyExists
+            | NotADirectory
+            | IsADirectory
+            | InvalidFilename
+            | InvalidInput
+    )
+}

@@ -52,7 +52,7 @@ mod work;
 pub(in crate::daemon) mod tests;
 
 #[cfg(feature = "daemon")]
-pub(crate) use self::agent::{RestartReply, RestartRequests};
+pub(crate) use self::agent::{Reloads, RestartReply, RestartRequests};
 #[cfg(feature = "daemon")]
 #[doc(hidden)]
 pub use self::fuzz::read_untrusted;

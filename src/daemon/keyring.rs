@@ -1,6 +1,6 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 
-pub(super) mod key_file;
+pub(crate) mod key_file;
 mod ring_file;
 
 use std::io;

@@ -57,6 +57,9 @@ pub(crate) use values::{Text, parse_member_name};
 use security::HttpReads;
 use sources::RawSettings;
 
+/// The variable with the data directory to use if no source sets one.
+const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
+
 /// Validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
@@ -254,17 +257,12 @@ impl AgentConfig {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
-        // The systemd unit and the image set this. Unlike RUMORD_DATA_DIR, files override it.
-        let default_data_dir = env("RUMORD_DEFAULT_DATA_DIR").filter(|dir| !dir.is_empty());
-        let overrides = environment::read(env)?.overridden_by(flags.raw()?);
+        let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
         let paths = overrides.all("config").iter().map(|path| &path.text);
         let raw = file::read(paths, phase, &overrides)?;
-        let mut config = raw.apply()?;
+        let mut config = raw.apply()?.with_default_data_dir(&env);
         addresses::resolve_listeners(&mut config, &raw)?;
         let mut config = config.validated(&raw)?;
-        if raw.last("data_dir").is_none() {
-            config.data_dir = default_data_dir.map(PathBuf::from);
-        }
         if raw.last("name").is_none() {
             let host = rustix::system::uname();
             config
@@ -274,13 +272,26 @@ impl AgentConfig {
         Ok(config)
     }
 
-    /// Validates files without flags or environment. The warnings include referenced files and
-    /// programs that are missing on this host.
-    pub(crate) fn check(paths: &[PathBuf]) -> Result<Self, SettingsError> {
-        let raw = file::read(paths, Phase::Startup, &RawSettings::default())?;
-        let mut config = raw.apply()?.validated(&raw)?;
+    /// Validates files as an agent with `flags` and `env` would, but resolves no addresses. The
+    /// warnings include referenced files and programs that are missing on this host.
+    pub(crate) fn check(
+        paths: &[PathBuf],
+        flags: &Flags,
+        env: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, SettingsError> {
+        let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
+        let raw = file::read(paths, Phase::Startup, &overrides)?;
+        let mut config = raw.apply()?.with_default_data_dir(&env).validated(&raw)?;
         config.warnings.extend(warnings::missing_files(&raw));
         Ok(config)
+    }
+
+    /// Applies the default that the systemd unit and the image set. Unlike `RUMORD_DATA_DIR`, it
+    /// does not override files.
+    fn with_default_data_dir(mut self, env: impl Fn(&str) -> Option<OsString>) -> Self {
+        let default = env(DEFAULT_DATA_DIR).filter(|dir| !dir.is_empty());
+        self.data_dir = self.data_dir.take().or(default.map(PathBuf::from));
+        self
     }
 
     fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {
@@ -306,6 +317,12 @@ impl AgentConfig {
             tracing::warn!("{warning}");
         }
     }
+}
+
+/// Whether the variable `name` locates a secret, a certificate or the data directory.
+pub(crate) fn is_location_variable(name: &str) -> bool {
+    let mut locations = keys().filter(|key| matches!(key.value_name, "FILE" | "DIR"));
+    name == DEFAULT_DATA_DIR || locations.any(|key| key.variable() == name)
 }
 
 /// Reads and validates one configuration file or directory, ignoring the environment. The result is

@@ -12,9 +12,11 @@ const NAMED_MAX: usize = 5;
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
     all.extend(conditions(facts));
+    all.extend(reload(facts));
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
+    all.extend(key_file(facts));
     all
 }
 
@@ -69,6 +71,27 @@ fn conditions(facts: &Facts) -> Vec<Check> {
         wrong.insert(0, Check::ok("state", detail));
     }
     wrong
+}
+
+/// Reports a last reload that failed, or that left settings waiting for a restart.
+fn reload(facts: &Facts) -> Option<Check> {
+    let last = facts.own.reload.as_ref()?;
+    if let Some(failure) = last.failure() {
+        let remedy = "correct this and run `rumord reload`; the next start may fail too";
+        return Some(Check::fail("reload", "reload", failure, remedy));
+    }
+    (!last.needs_restart.is_empty()).then(|| {
+        let detail = format!("not applied yet: {}", last.needs_restart.join(", "));
+        Check::note("reload", detail, "restart the agent")
+    })
+}
+
+/// Warns about a key file that would stop the next start.
+fn key_file(facts: &Facts) -> Option<Check> {
+    let keys = facts.keys.as_ref()?.as_ref().ok()?;
+    let problem = keys.key_file_problem.as_deref()?;
+    let (detail, remedy) = problem.rsplit_once("; ").unwrap_or((problem, ""));
+    Some(Check::note("key", detail, remedy))
 }
 
 /// Compares clocks, and blames those that differ from the majority.

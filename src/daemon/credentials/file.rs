@@ -9,7 +9,7 @@ use rustix::fs::OFlags;
 use zeroize::Zeroizing;
 
 use super::CredentialError;
-use crate::daemon::files::{OTHERS, own_user};
+use crate::daemon::files::{OTHERS, may_pass, own_user};
 
 /// Some editors start UTF-8 files with this.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -40,7 +40,10 @@ pub(crate) fn read(
 ) -> Result<Zeroizing<Vec<u8>>, CredentialError> {
     let unread = |error: io::Error| {
         let problem = format!("cannot be read ({error}); check the path and its permissions");
-        CredentialError::new(path, problem)
+        CredentialError {
+            unavailable: may_pass(&error),
+            ..CredentialError::new(path, problem)
+        }
     };
     let mut options = OpenOptions::new();
     if access == Access::Owner {

@@ -57,15 +57,26 @@ impl Credentials {
 
     /// Reloads the files. An unusable file is logged and its previous contents are kept.
     pub fn reload(&self) {
+        for error in self.try_reload() {
+            tracing::error!("{error}");
+        }
+    }
+
+    /// Like [`Self::reload`], but returns a message for each unusable file.
+    pub(crate) fn try_reload(&self) -> Vec<String> {
+        let mut errors = Vec::new();
+        let mut keep = |what, error: CredentialError| {
+            errors.push(format!(
+                "cannot reload the {what}, keeping the previous ones: {error}"
+            ));
+        };
         match read_tokens(&self.files) {
             Ok(Some(tokens)) => {
                 tracing::info!(count = tokens.len(), "reloaded the HTTP tokens");
                 self.tokens.store(Some(tokens));
             }
             Ok(None) => {}
-            Err(error) => {
-                tracing::error!(%error, "cannot reload the HTTP tokens; keeping the previous ones")
-            }
+            Err(error) => keep("HTTP tokens", error),
         }
         match tls::server(&self.files) {
             Ok(Some(config)) => {
@@ -73,10 +84,9 @@ impl Credentials {
                 self.tls.store(Some(config));
             }
             Ok(None) => {}
-            Err(error) => {
-                tracing::error!(%error, "cannot reload the TLS certificates; keeping the previous ones")
-            }
+            Err(error) => keep("TLS certificates", error),
         }
+        errors
     }
 
     /// Whether there is anything to reload.

@@ -1,13 +1,15 @@
 //! The state of the agent's own server.
 
 use std::ops::Deref;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::extract::FromRef;
-use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
 use super::access::Hosts;
 use super::state::{App, Writes};
+use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::locks::Gateway;
 use crate::daemon::services::Registry;
@@ -20,6 +22,23 @@ pub(crate) type Locks = Option<Arc<Gateway>>;
 pub(crate) type RestartRequests = mpsc::Sender<RestartReply>;
 /// Receives the result of the announcement, or the reason for a refusal.
 pub(crate) type RestartReply = oneshot::Sender<Result<LeaveReport, String>>;
+
+/// Asks the agent to reload its configuration.
+#[derive(Clone)]
+pub(crate) struct Reloads {
+    pub(crate) requests: mpsc::Sender<oneshot::Sender<api::Reload>>,
+    /// The result of the last reload, whoever asked for it.
+    pub(crate) last: watch::Receiver<Option<api::Reload>>,
+}
+
+impl Reloads {
+    /// Waits for a reload that starts after this call. Returns `None` if the agent is stopping.
+    pub(crate) async fn request(&self) -> Option<api::Reload> {
+        let (reply, result) = oneshot::channel();
+        self.requests.send(reply).await.ok()?;
+        result.await.ok()
+    }
+}
 
 /// An [`App`] with the parts that an embedded node lacks. A handler extracts either.
 #[derive(Clone)]
@@ -35,6 +54,9 @@ pub(crate) struct AgentParts {
     pub(crate) locks: Locks,
     /// `None` if the agent is part of another program.
     pub(crate) restarts: Option<RestartRequests>,
+    /// `None` if the server has no configuration files.
+    pub(crate) reloads: Option<Reloads>,
+    pub(crate) key_file: Option<PathBuf>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
 }

@@ -129,6 +129,12 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::post(
             Admin,
+            "/v1/reload",
+            lifecycle::reload,
+            lifecycle::reload_doc,
+        ),
+        Route::post(
+            Admin,
             "/v1/restart",
             lifecycle::restart,
             lifecycle::restart_doc,

@@ -1,6 +1,7 @@
 //! Starts the HTTP server and drains it at shutdown.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +10,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::access::Hosts;
-use super::agent::{Agent, AgentParts, Locks, RestartRequests};
+use super::agent::{Agent, AgentParts, Locks, Reloads, RestartRequests};
 use super::permits::Permits;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{Listener, connections_max};
-use super::state::{App, Membership, Writes};
+use super::state::{App, Membership, Process, Writes};
 use crate::daemon::credentials::Credentials;
 use crate::daemon::services::{Registry, Restored, Views};
 use crate::daemon::store::SqliteStore;
@@ -47,6 +48,8 @@ pub(crate) struct Subsystems {
     pub(crate) views: Arc<Views>,
     pub(crate) locks: Locks,
     pub(crate) restarts: Option<RestartRequests>,
+    pub(crate) reloads: Option<Reloads>,
+    pub(crate) key_file: Option<PathBuf>,
 }
 
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
@@ -105,6 +108,8 @@ pub(super) async fn serve_on(
         views,
         locks: None,
         restarts: None,
+        reloads: None,
+        key_file: None,
     };
     run(listener, state, subsystems, shutdown).await;
 }
@@ -124,11 +129,15 @@ async fn run(
         STREAMS_MAX,
         Arc::clone(&state.metrics),
     );
+    let process = Process {
+        dns: state.dns,
+        last_reload: subsystems.reloads.clone().map(|reloads| reloads.last),
+    };
     let app = App::new(
         state.node,
         state.store,
         state.metrics,
-        state.dns,
+        process,
         subsystems.views,
         permits,
         stop,
@@ -145,6 +154,8 @@ async fn run(
         registry: subsystems.registry,
         locks: subsystems.locks,
         restarts: subsystems.restarts,
+        reloads: subsystems.reloads,
+        key_file: subsystems.key_file,
         working: Arc::default(),
     });
     let working = Arc::clone(&agent.working);

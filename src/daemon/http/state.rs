@@ -13,6 +13,7 @@ use super::permits::Permits;
 use super::problem::Problem;
 use super::render::{Output, Renderer};
 use super::response_cache::{ResponseCache, Stamp};
+use crate::api;
 use crate::daemon::services::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -248,6 +249,13 @@ pub enum Writes {
     Off,
 }
 
+/// What the routes report about an agent's process. An embedded node has the default.
+#[derive(Default)]
+pub(crate) struct Process {
+    pub(crate) dns: Option<SocketAddr>,
+    pub(crate) last_reload: Option<watch::Receiver<Option<api::Reload>>>,
+}
+
 /// The state of the read-only routes, which embedded nodes serve too. It is one pointer, because
 /// the router clones it several times per request.
 #[derive(Clone)]
@@ -257,7 +265,7 @@ pub(crate) struct AppParts {
     pub(crate) node: Arc<dyn Membership>,
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) dns: Option<SocketAddr>,
+    pub(crate) process: Process,
     pub(crate) views: Arc<Views>,
     pub(crate) permits: Arc<Permits>,
     pub(crate) renderer: Arc<Renderer>,
@@ -279,7 +287,7 @@ impl App {
         node: Arc<dyn Membership>,
         store: Arc<SqliteStore>,
         metrics: Arc<Metrics>,
-        dns: Option<SocketAddr>,
+        process: Process,
         views: Arc<Views>,
         permits: Permits,
         stop: watch::Receiver<()>,
@@ -291,7 +299,7 @@ impl App {
             node,
             store,
             metrics,
-            dns,
+            process,
             views,
             permits,
             renderer,

@@ -17,7 +17,7 @@ use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
-use super::state::App;
+use super::state::{App, Process};
 use crate::daemon::services::Views;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -97,7 +97,7 @@ pub(in crate::daemon) fn router<S>(
         Arc::new(node.clone()),
         Arc::clone(store),
         Arc::clone(metrics),
-        None,
+        Process::default(),
         views,
         permits,
         stop,

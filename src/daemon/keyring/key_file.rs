@@ -5,6 +5,8 @@ use std::path::Path;
 
 use super::{KeyringError, read_key};
 use crate::daemon::credentials::file::{Access, read};
+#[cfg(feature = "daemon")]
+use crate::member::KeyId;
 use crate::member::{Key, Keyring};
 
 /// Largest file that is read.
@@ -13,6 +15,54 @@ const BYTES_MAX: usize = 64 * 1024;
 /// Reads a key file, skipping blank lines and `#` comments.
 pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError> {
     with_text(path, |text| parse(path, text))
+}
+
+/// Why an agent whose keyring has the key `primary` could not start from the file at `path`.
+#[cfg(feature = "daemon")]
+pub(in crate::daemon) fn start_problem(path: &Path, primary: KeyId) -> Option<String> {
+    // Reading a pipe could block, and says nothing about the next start.
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return None;
+    }
+    match read_keys(path) {
+        Ok(given) => outdated(path, &given, primary),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// Like [`start_problem`], for a process of another user than the agent's. A file that this user
+/// cannot read is not reported.
+#[cfg(feature = "daemon")]
+pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Option<String> {
+    let bytes = path
+        .is_file()
+        .then(|| read(path, Access::Any, BYTES_MAX))?
+        .ok()?;
+    let given = match parse(path, &String::from_utf8_lossy(&bytes)) {
+        Ok(given) => given,
+        Err(error) => return Some(error.to_string()),
+    };
+    let kept = super::RingFile::of(data_dir?).read().ok()??;
+    outdated(path, &given, kept.primary().0)
+}
+
+/// Advice for a file whose first key is not `primary`.
+#[cfg(feature = "daemon")]
+pub(in crate::daemon) fn outdated(path: &Path, given: &Keyring, primary: KeyId) -> Option<String> {
+    let first = given.primary().0;
+    let is_credential = std::env::var_os("CREDENTIALS_DIRECTORY")
+        .is_some_and(|directory| path.starts_with(directory));
+    let place = match is_credential {
+        true => "the file that LoadCredential= names, which systemd copies again only at a restart",
+        false => "the file",
+    };
+    (first != primary).then(|| {
+        format!(
+            "{}: the first key is {first}, but the primary key is {primary}, which would stop the \
+             next start; put {primary} first in {place}",
+            path.display()
+        )
+    })
 }
 
 /// Passes the contents of a private file to `use_text`, then zeroes them.

@@ -1,7 +1,8 @@
 //! Connects locks to the agent: starts the voter, advertises it and reports its state.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -21,15 +22,20 @@ use crate::daemon::telemetry::locks::LockGauges;
 use crate::node::Node;
 use crate::protocol::Config;
 
+/// The first and the longest pause between attempts to start the voter.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// An agent's part in the lock service.
 pub(crate) struct Service {
     gateway: Arc<Gateway>,
-    voter: Option<Arc<Voter>>,
+    /// Set once the voter has started.
+    voter: Arc<OnceLock<Arc<Voter>>>,
     tasks: JoinSet<()>,
 }
 
 impl Service {
-    /// A storage error keeps the agent from voting, but not from running.
+    /// A storage error keeps the agent from voting, but not from running. It keeps trying.
     pub(crate) async fn start(node: &Node, settings: &AgentConfig, metrics: &Arc<Metrics>) -> Self {
         let data_dir = settings.data_dir.as_deref();
         let tcp = Arc::new(Tcp::new(node.clone(), Timing::of(settings.profile)));
@@ -37,29 +43,37 @@ impl Service {
         let gateway = Arc::new(Gateway::new(tcp.clone(), Arc::clone(&pin)));
         let mut service = Service {
             gateway: Arc::clone(&gateway),
-            voter: None,
+            voter: Arc::default(),
             tasks: JoinSet::new(),
         };
         let Some(dir) = data_dir.filter(|_| settings.voter) else {
             return service;
         };
-        match start_voter(dir, Arc::clone(&tcp), pin).await.map(Arc::new) {
-            Ok(voter) => {
-                let tasks = &mut service.tasks;
-                tasks.spawn(tcp.listen(Arc::clone(&voter)));
-                tasks.spawn(advertise(node.clone(), Arc::clone(&voter)));
-                tasks.spawn(monitor(gateway, Arc::clone(&voter), Arc::clone(metrics)));
-                service.voter = Some(voter);
-            }
-            Err(error) => {
-                tracing::error!(%error, "this agent cannot vote");
+        let mut attempt = start_voter(dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
+        let (dir, node, metrics) = (dir.to_owned(), node.clone(), Arc::clone(metrics));
+        let started = Arc::clone(&service.voter);
+        service.tasks.spawn(async move {
+            let mut pause = RETRY_PAUSE_MIN;
+            let voter = loop {
+                match attempt {
+                    Ok(voter) => break started.get_or_init(|| Arc::new(voter)),
+                    Err(error) => tracing::error!(%error, "this agent cannot vote; retrying"),
+                }
                 let gauges = LockGauges {
                     is_voter: true,
                     ..LockGauges::default()
                 };
                 metrics.recording(|| gauges.record());
-            }
-        }
+                tokio::time::sleep(pause).await;
+                pause = RETRY_PAUSE_MAX.min(pause * 2);
+                attempt = start_voter(&dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
+            };
+            tokio::join!(
+                tcp.listen(Arc::clone(voter)),
+                advertise(node, Arc::clone(voter)),
+                monitor(gateway, Arc::clone(voter), metrics),
+            );
+        });
         service
     }
 
@@ -75,7 +89,7 @@ impl Service {
 
     pub(crate) async fn stop(mut self) {
         self.tasks.shutdown().await;
-        if let Some(voter) = self.voter {
+        if let Some(voter) = self.voter.get() {
             // Everything acknowledged is durable, so a stalled disk need not delay the exit.
             let _ = timeout(REQUEST_TIMEOUT, voter.stop()).await;
         }

@@ -1,23 +1,28 @@
-//! Reloads the configuration and the files that it names on SIGHUP.
+//! Reloads the configuration and the files that it names, on SIGHUP or on request.
 //!
 //! An invalid configuration aborts the whole reload. Token, certificate and key files are then
 //! reloaded independently of each other.
 
 mod keys;
 mod metadata;
+pub(crate) mod socket;
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::keys::KeyFile;
 use super::supervisor::Supervisor;
+use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::Callers;
+use crate::daemon::http::Reloads;
+use crate::daemon::json::timestamp;
 use crate::daemon::services::Registry;
 use crate::daemon::settings::{AgentConfig, Loader, Settings, SettingsError};
 use crate::daemon::store::SqliteStore;
-use crate::daemon::telemetry::LogLevel;
+use crate::daemon::telemetry::{LogLevel, Metrics};
 use crate::node::Node;
 
 /// A function that loads the settings again from their original sources.
@@ -33,12 +38,49 @@ const RELOADABLE: [&str; 6] = [
     "log_level",
 ];
 
+/// The reloader's end of [`Reloads`].
+pub(in crate::daemon) struct Inbox {
+    hangups: Arc<Notify>,
+    requests: mpsc::Receiver<oneshot::Sender<api::Reload>>,
+    last: watch::Sender<Option<api::Reload>>,
+}
+
+impl Inbox {
+    pub(in crate::daemon) fn new(hangups: Arc<Notify>) -> (Self, Reloads) {
+        let (requests, receiver) = mpsc::channel(1);
+        let (sender, last) = watch::channel(None);
+        let inbox = Inbox {
+            hangups,
+            requests: receiver,
+            last: sender,
+        };
+        (inbox, Reloads { requests, last })
+    }
+}
+
+/// Collects the problems of one reload, and logs each.
+#[derive(Default)]
+struct Report(api::Reload);
+
+impl Report {
+    fn fail(&mut self, error: String) {
+        tracing::error!("reload failed: {error}");
+        self.0.errors.push(error);
+    }
+
+    fn warn(&mut self, warning: String) {
+        tracing::warn!("{warning}");
+        self.0.warnings.push(warning);
+    }
+}
+
 /// The components that a reload updates.
 pub(in crate::daemon) struct Reloader {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) node: Node,
     pub(in crate::daemon) registry: Registry,
     pub(in crate::daemon) log: LogLevel,
+    pub(in crate::daemon) metrics: Arc<Metrics>,
     pub(in crate::daemon) store: Arc<SqliteStore>,
     pub(in crate::daemon) credentials: Arc<Credentials>,
     pub(in crate::daemon) callers: Callers,
@@ -46,23 +88,41 @@ pub(in crate::daemon) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever `asked` is notified, starting from the current `settings`.
-    pub(in crate::daemon) async fn serve(mut self, settings: AgentConfig, asked: Arc<Notify>) {
-        let mut settings = settings;
+    /// Reloads whenever `inbox` has a request, starting from the current `settings`.
+    pub(in crate::daemon) async fn serve(mut self, mut settings: AgentConfig, mut inbox: Inbox) {
         let mut keys = KeyFile::of(&settings, &self.node);
         loop {
-            asked.notified().await;
+            let reply = tokio::select! {
+                () = inbox.hangups.notified() => None,
+                Some(reply) = inbox.requests.recv() => Some(reply),
+            };
             self.supervisor.reloading();
-            let read = self.read().await;
-            match read.and_then(|read| settings.accept_skipped(&read).map(|()| read)) {
-                Ok(read) => {
-                    self.apply(&mut settings, read).await;
-                    self.reread_credentials().await;
-                    keys.reread(&self.node).await;
-                }
-                Err(error) => tracing::error!(error, "reload failed; nothing was changed"),
-            }
+            let result = self.reload(&mut settings, &mut keys).await;
+            self.metrics.reloaded(result.errors.is_empty());
+            self.supervisor.set_problem(result.failure());
             self.supervisor.ready();
+            inbox.last.send_replace(Some(result.clone()));
+            if let Some(reply) = reply {
+                // The client may have stopped waiting.
+                let _ = reply.send(result);
+            }
+        }
+    }
+
+    async fn reload(&mut self, settings: &mut AgentConfig, keys: &mut KeyFile) -> api::Reload {
+        let mut report = Report::default();
+        let read = self.read().await;
+        match read.and_then(|read| settings.accept_skipped(&read).map(|()| read)) {
+            Ok(read) => {
+                self.apply(settings, read, &mut report).await;
+                self.reread_credentials(&mut report).await;
+                keys.reread(&self.node, &mut report).await;
+            }
+            Err(error) => report.fail(format!("{error} (nothing was changed)")),
+        }
+        api::Reload {
+            time: timestamp(SystemTime::now()),
+            ..report.0
         }
     }
 
@@ -73,8 +133,10 @@ impl Reloader {
     }
 
     /// Applies the reloadable settings and logs the changed ones that need a restart.
-    async fn apply(&mut self, settings: &mut AgentConfig, read: AgentConfig) {
-        read.log_warnings();
+    async fn apply(&mut self, settings: &mut AgentConfig, read: AgentConfig, report: &mut Report) {
+        for warning in &read.warnings {
+            report.warn(warning.clone());
+        }
         let differing = settings.differing(&read);
         let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
@@ -84,12 +146,13 @@ impl Reloader {
         tracing::info!(
             changed = changed.join(" "),
             handlers_and_webhooks_changed = targets,
-            "reloaded the configuration on SIGHUP"
+            "reloaded the configuration"
         );
         if !restart.is_empty() {
             let settings = restart.join(" ");
             tracing::warn!(settings, "these settings have changed and need a restart");
         }
+        report.0.needs_restart = restart.into_iter().map(String::from).collect();
         if targets {
             self.store.tell(read.targets.clone());
             self.callers.serve_with(&read.targets, &read.target_options);
@@ -111,11 +174,9 @@ impl Reloader {
                 _ => self.apply_log_level(settings, &read),
             };
             if let Err(error) = result {
-                tracing::error!(
-                    key,
-                    error,
-                    "cannot apply a setting; keeping its previous value"
-                );
+                report.fail(format!(
+                    "cannot apply {key}, keeping its previous value: {error}"
+                ));
             }
         }
     }
@@ -141,9 +202,12 @@ impl Reloader {
         Ok(())
     }
 
-    async fn reread_credentials(&self) {
+    async fn reread_credentials(&self, report: &mut Report) {
         let credentials = Arc::clone(&self.credentials);
         // File reads can block. An error means that the runtime is shutting down.
-        let _ = tokio::task::spawn_blocking(move || credentials.reload()).await;
+        let errors = tokio::task::spawn_blocking(move || credentials.try_reload()).await;
+        for error in errors.unwrap_or_default() {
+            report.fail(error);
+        }
     }
 }

@@ -26,6 +26,8 @@ const WATCHDOG_TIMEOUT: &str = "WATCHDOG_USEC";
 const WATCHDOG_PROCESS: &str = "WATCHDOG_PID";
 /// Maximum queued state notifications. Only the most recent ones matter.
 const UNSENT_MAX: usize = 4;
+/// Maximum characters of a problem. systemd drops notifications longer than 4,096 bytes.
+const PROBLEM_CHARS_MAX: usize = 500;
 
 /// The service manager, if there is one.
 pub(in crate::daemon) struct Supervisor {
@@ -36,6 +38,13 @@ pub(in crate::daemon) struct Supervisor {
     unsent: Mutex<VecDeque<String>>,
     /// Whether the last send failed, so that an outage is logged once.
     failed: AtomicBool,
+    /// A problem to show in the status line.
+    problem: Mutex<Option<String>>,
+}
+
+/// Whether a service manager has started this process.
+pub(crate) fn is_supervised() -> bool {
+    std::env::var_os(SOCKET).is_some_and(|path| !path.is_empty())
 }
 
 impl Supervisor {
@@ -65,6 +74,7 @@ impl Supervisor {
             ping_interval: length.map(|length| Duration::from_micros(length) / 2),
             unsent: Mutex::default(),
             failed: AtomicBool::new(false),
+            problem: Mutex::default(),
         }
     }
 
@@ -83,6 +93,24 @@ impl Supervisor {
     /// Reports the start of shutdown.
     pub(in crate::daemon) fn stopping(&self) {
         self.notify("STOPPING=1\nSTATUS=leaving the cluster".to_owned());
+    }
+
+    /// Sets or clears the problem at the end of the status line.
+    pub(in crate::daemon) fn set_problem(&self, problem: Option<String>) {
+        // A line break would start another notification.
+        let one_line = |text: String| {
+            let printable = text.chars().filter(|character| !character.is_control());
+            printable.take(PROBLEM_CHARS_MAX).collect()
+        };
+        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem.map(one_line);
+    }
+
+    /// Appends the current problem to a status line.
+    fn with_problem(&self, line: String) -> String {
+        match &*self.problem.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(problem) => format!("{line}; {problem}"),
+            None => line,
+        }
     }
 
     /// Sets the line shown by `systemctl status`. Returns whether it was sent.

@@ -84,7 +84,8 @@ pub(super) fn resolve_listeners(
     for (listener, address) in [(HTTP, &mut settings.http), (DNS, &mut settings.dns)] {
         if let Some(value) = raw.last(listener.key) {
             let resolved = listener.resolve(&value.text);
-            *address = resolved.map_err(|problem| SettingsError::at(&value.place, problem))?;
+            *address =
+                resolved.map_err(|problem| SettingsError::unresolved(&value.place, &problem))?;
         }
     }
     Ok(())
@@ -137,8 +138,9 @@ pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsErr
     }
     let resolve = |key: &str, spec: &AddressSpec, port| {
         let place = Place::Flag(format!("--{key}"));
-        spec.listen_address(port)
-            .map_err(|error| SettingsError::at(&place, describe(&spec.to_string(), &error)))
+        spec.listen_address(port).map_err(|error| {
+            SettingsError::unresolved(&place, &describe(&spec.to_string(), &error))
+        })
     };
     let bind = resolve("bind", &config.gossip.bind, DEFAULT_GOSSIP_PORT)?;
     let advertise = config

@@ -1,11 +1,14 @@
 //! Configuration errors and their locations.
 
-use std::fmt;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 use super::keys::Key;
 use crate::daemon::credentials::redact::redact;
+use crate::daemon::files::may_pass;
 
+/// Exit code for a setting that this host may be able to satisfy later.
+const FAILED: u8 = 1;
 /// Exit code for an invalid command line.
 const USAGE: u8 = 2;
 /// Exit code for an invalid environment variable or file.
@@ -35,7 +38,11 @@ enum Origin {
     Value(Place),
     /// A value that is valid by itself but conflicts with another.
     Conflict(Place),
+    /// An interface, network or host name that has no address at present.
+    Unresolved(Place),
     WholeFile(PathBuf),
+    /// A file that cannot be read for a reason that may pass.
+    Unavailable(PathBuf),
     Host,
 }
 
@@ -68,6 +75,25 @@ impl SettingsError {
         Self::new(Origin::WholeFile(path), problem)
     }
 
+    /// A file that the system could not read.
+    pub(super) fn unreadable(path: PathBuf, error: &io::Error) -> Self {
+        let problem = format!("cannot be read ({error}); check the path and its permissions");
+        match may_pass(error) {
+            true => Self::new(Origin::Unavailable(path), &problem),
+            false => Self::file(path, &problem),
+        }
+    }
+
+    /// A valid address that does not resolve.
+    pub(super) fn unresolved(place: &Place, problem: &str) -> Self {
+        Self::new(Origin::Unresolved(place.clone()), problem)
+    }
+
+    /// Whether a file or the host name may become usable without a change of the settings.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        matches!(self.origin, Origin::Unavailable(_) | Origin::Host)
+    }
+
     /// The host name is not a valid member name.
     pub(super) fn host(problem: String) -> Self {
         Self::new(Origin::Host, &problem)
@@ -79,11 +105,12 @@ impl SettingsError {
         SettingsError { origin, problem }
     }
 
-    /// The process exit code: 2 for an invalid flag; 78 for an invalid variable or file, and for
-    /// conflicting values from any source.
+    /// The process exit code: 1 for an address that does not resolve; 2 for an invalid flag; 78 for
+    /// an invalid variable or file, and for conflicting values from any source.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.origin {
+            Origin::Unresolved(_) => FAILED,
             Origin::Value(Place::Flag(_)) => USAGE,
             _ => BAD_CONFIGURATION,
         }
@@ -103,8 +130,12 @@ impl fmt::Display for SettingsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let problem = &self.problem;
         match &self.origin {
-            Origin::Value(place) | Origin::Conflict(place) => write!(f, "{place}: {problem}"),
-            Origin::WholeFile(path) => write!(f, "{}: {problem}", path.display()),
+            Origin::Value(place) | Origin::Conflict(place) | Origin::Unresolved(place) => {
+                write!(f, "{place}: {problem}")
+            }
+            Origin::WholeFile(path) | Origin::Unavailable(path) => {
+                write!(f, "{}: {problem}", path.display())
+            }
             Origin::Host => write!(f, "cannot use the host name: {problem}; set --name"),
         }
     }

@@ -159,8 +159,7 @@ pub(super) fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsErr
 }
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
-    let problem = format!("cannot be read ({error}); check the path and its permissions");
-    SettingsError::file(path.into(), &problem)
+    SettingsError::unreadable(path.into(), error)
 }
 
 pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<&'a str, SettingsError> {

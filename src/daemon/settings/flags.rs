@@ -17,6 +17,11 @@ use super::sources::{RawSettings, Value};
 pub struct Flags(BTreeMap<&'static str, Vec<String>>);
 
 impl Flags {
+    /// The values of `--config`.
+    pub(crate) fn config_paths(&self) -> &[String] {
+        self.0.get("config").map_or(&[], Vec::as_slice)
+    }
+
     pub(super) fn raw(&self) -> Result<RawSettings, SettingsError> {
         let mut raw = RawSettings::default();
         for key in keys::all() {

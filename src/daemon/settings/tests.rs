@@ -510,7 +510,7 @@ fn a_reload_may_not_skip_a_further_file() {
     let dir = tempfile::tempdir().unwrap();
     let load = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
-        AgentConfig::check(&[dir.path().to_owned()]).unwrap()
+        AgentConfig::check(&[dir.path().to_owned()], &Flags::default(), |_| None).unwrap()
     };
     let mut running = load("old.hcl", "service {");
     let valid = load("web.hcl", "service { name = \"web\", port = 80 }");

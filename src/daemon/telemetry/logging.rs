@@ -91,7 +91,7 @@ pub fn init(format: LogFormat, level: &str) -> Result<LogGuard, LoggingError> {
     let filter = filter(level)?;
     let terminal = std::io::stderr().is_terminal();
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let writer = LineWriter::start(std::io::stderr())?;
+    let writer = LineWriter::start(std::io::stderr(), stderr_is_journal())?;
     let text = match format {
         LogFormat::Text => true,
         LogFormat::Auto => terminal,
@@ -102,6 +102,14 @@ pub fn init(format: LogFormat, level: &str) -> Result<LogGuard, LoggingError> {
         false => start_json(filter, writer.clone()),
     };
     Ok(LogGuard { writer, set_filter })
+}
+
+/// Whether stderr is connected to the systemd journal. A process can inherit `JOURNAL_STREAM` with
+/// stderr redirected, so the device and inode numbers in it must match.
+pub(crate) fn stderr_is_journal() -> bool {
+    let stream = std::env::var("JOURNAL_STREAM").ok();
+    let stderr = rustix::fs::fstat(std::io::stderr());
+    stderr.is_ok_and(|file| stream == Some(format!("{}:{}", file.st_dev, file.st_ino)))
 }
 
 fn start_text(filter: EnvFilter, writer: LineWriter, colour: bool) -> SetFilter {

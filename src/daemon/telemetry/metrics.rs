@@ -62,6 +62,7 @@ const STORE_WORK: &str = "rumord_store_work_seconds";
 const STORE_COMMIT: &str = "rumord_store_commit_seconds";
 const STORE_FAILING: &str = "rumord_store_failing";
 const STORE_FAILURES: &str = "rumord_store_failures_total";
+const RELOAD_FAILING: &str = "rumord_reload_failing";
 const BUILD_INFO: &str = "rumord_build_info";
 
 /// From a local round trip to one between continents.
@@ -115,6 +116,7 @@ impl Metrics {
                 LockGauges::default().record();
             }
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+            gauge!(RELOAD_FAILING).set(0.0);
             set_calls((0, 0));
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
@@ -210,6 +212,12 @@ impl Metrics {
         if let Some((_, counter)) = self.events.iter().find(|(label, _)| *label == kind) {
             counter.increment(1);
         }
+    }
+
+    /// Records the result of a reload.
+    #[cfg(feature = "daemon")]
+    pub(in crate::daemon) fn reloaded(&self, succeeded: bool) {
+        self.recording(|| gauge!(RELOAD_FAILING).set(f64::from(u8::from(!succeeded))));
     }
 
     /// Records the time that the cluster took to converge.

@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Lines that may wait to be written.
@@ -30,6 +31,7 @@ enum Message {
 pub(super) struct LineWriter {
     messages: SyncSender<Message>,
     dropped: Arc<AtomicU64>,
+    journal: bool,
 }
 
 /// One line being formatted; it is handed over when dropped.
@@ -39,22 +41,30 @@ pub(super) struct Line<'a> {
 }
 
 impl LineWriter {
-    /// Starts the thread that writes to `sink`.
+    /// Starts the thread that writes to `sink`. Lines for the `journal` start with their priority.
     ///
     /// # Errors
     /// Fails if the thread cannot be created.
-    pub(super) fn start(sink: impl Write + Send + 'static) -> io::Result<Self> {
-        Self::with_capacity(sink, LINES_MAX)
+    pub(super) fn start(sink: impl Write + Send + 'static, journal: bool) -> io::Result<Self> {
+        Self::with_capacity(sink, journal, LINES_MAX)
     }
 
-    fn with_capacity(sink: impl Write + Send + 'static, capacity: usize) -> io::Result<Self> {
+    fn with_capacity(
+        sink: impl Write + Send + 'static,
+        journal: bool,
+        capacity: usize,
+    ) -> io::Result<Self> {
         let (messages, queue) = sync_channel(capacity);
         let dropped = Arc::new(AtomicU64::new(0));
         let count = dropped.clone();
         thread::Builder::new()
             .name("log".into())
-            .spawn(move || write(queue, sink, &count))?;
-        Ok(LineWriter { messages, dropped })
+            .spawn(move || write(queue, sink, journal, &count))?;
+        Ok(LineWriter {
+            messages,
+            dropped,
+            journal,
+        })
     }
 
     /// Waits, briefly, until the lines so far are written.
@@ -75,8 +85,19 @@ impl LineWriter {
     }
 }
 
+/// The syslog priority that the systemd journal reads from the start of a line, and removes.
+fn prefix(journal: bool, level: Level) -> &'static str {
+    match level {
+        _ if !journal => "",
+        Level::ERROR => "<3>",
+        Level::WARN => "<4>",
+        Level::INFO => "<6>",
+        _ => "<7>",
+    }
+}
+
 /// Writes queued lines until all senders are dropped, ignoring write errors.
-fn write(queue: Receiver<Message>, mut sink: impl Write, dropped: &AtomicU64) {
+fn write(queue: Receiver<Message>, mut sink: impl Write, journal: bool, dropped: &AtomicU64) {
     for message in queue {
         let _ = match message {
             Message::Line(line) => sink.write_all(&line),
@@ -87,7 +108,11 @@ fn write(queue: Receiver<Message>, mut sink: impl Write, dropped: &AtomicU64) {
         };
         let lost = dropped.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            let _ = writeln!(sink, "{{\"level\":\"WARN\",\"log_lines_dropped\":{lost}}}");
+            let prefix = prefix(journal, Level::WARN);
+            let _ = writeln!(
+                sink,
+                "{prefix}{{\"level\":\"WARN\",\"log_lines_dropped\":{lost}}}"
+            );
         }
     }
 }
@@ -100,6 +125,13 @@ impl<'a> MakeWriter<'a> for LineWriter {
             bytes: Vec::with_capacity(256),
             writer: self,
         }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line<'a> {
+        let mut line = self.make_writer();
+        let prefix = prefix(self.journal, *event.level());
+        line.bytes.extend_from_slice(prefix.as_bytes());
+        line
     }
 }
 
@@ -152,7 +184,7 @@ mod tests {
     fn stalled_reader_drops_lines_without_blocking() {
         let (open, tokens) = channel();
         let (written, seen) = channel();
-        let writer = LineWriter::with_capacity(Gate { tokens, written }, 2).expect("thread");
+        let writer = LineWriter::with_capacity(Gate { tokens, written }, false, 2).expect("thread");
         for n in 0..50 {
             writer
                 .make_writer()

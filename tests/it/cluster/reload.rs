@@ -1,4 +1,4 @@
-//! Configuration reload on SIGHUP.
+//! Configuration reload on SIGHUP and with `rumord reload`.
 
 use std::fs;
 use std::io::Write;
@@ -6,7 +6,8 @@ use std::io::Write;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use serde_json::Value;
-use support::{Agent, Dir, Starting, count, keygen, poll, write_keys};
+use support::tools::clean;
+use support::{Agent, Dir, Starting, binary, count, keygen, poll, write_keys};
 
 /// An agent with a settings file and a log.
 struct Configured {
@@ -34,6 +35,13 @@ impl Configured {
     fn reload(&self, text: &str) {
         fs::write(&self.settings, text).unwrap();
         self.agent.signal(Signal::HUP);
+    }
+
+    /// Runs a command, and returns its exit code and all its output.
+    fn run(&self, arguments: &[&str]) -> (i32, String) {
+        let output = self.agent.command(arguments);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
     }
 
     fn log(&self) -> String {
@@ -131,6 +139,72 @@ fn invalid_file_is_logged_and_changes_nothing() {
     fs::remove_file(&node.settings).unwrap();
     node.reload("tags = [\"zone=c\"]\n");
     node.wait_for("/tags", &json(r#"{"zone": "c"}"#));
+}
+
+#[test]
+fn a_failed_reload_is_reported_until_one_succeeds() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "# valid");
+    let failing = || node.agent.metric("rumord_reload_failing", &[]);
+    assert_eq!((failing(), node.own().get("reload")), (0.0, None));
+    fs::write(&node.settings, "nonsense").unwrap();
+    for (command, expected) in [("reload", 1), ("doctor", 1), ("info", 0)] {
+        let (code, text) = node.run(&[command]);
+        assert!(code == expected && text.contains("n1.toml:1: "), "{text}");
+    }
+    assert_eq!(failing(), 1.0);
+    fs::write(&node.settings, "tags = ['a=1']\ncluster = 'other'").unwrap();
+    let warned = "reloaded\nrumord: warning: restart the agent to apply cluster\n";
+    assert_eq!(node.run(&["reload"]), (0, warned.into()));
+    assert_eq!(node.own()["tags"], json(r#"{"a": "1"}"#));
+    assert_eq!(failing(), 0.0);
+    let (code, text) = node.run(&["doctor"]);
+    assert!(
+        code == 0 && text.contains("not applied yet: cluster"),
+        "{text}"
+    );
+}
+
+#[test]
+fn the_reload_socket_needs_no_token_and_outlives_a_crash() {
+    let dir = Dir::new();
+    let (socket, tokens) = (dir.path("socket"), dir.path("tokens"));
+    let wrapper = ["env", &format!("RUMORD_RELOAD_SOCKET={socket}")];
+    let reload = || binary::run(&["reload", "--socket", &socket], &[]);
+    for _ in 0..2 {
+        assert_eq!(reload().status.code(), Some(69));
+        dir.secret("tokens", &format!("ops:{}", "a".repeat(32)));
+        let mut agent = Starting::spawn_by(&wrapper, "n1", &["--http-token-file", &tokens]).ready();
+        assert_eq!(agent.post("/v1/reload", "{}").unwrap().status, 401);
+        assert_eq!(reload().stdout, b"reloaded\n");
+        fs::remove_file(&tokens).unwrap();
+        let failed = reload();
+        assert_eq!(failed.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&failed.stderr).contains("HTTP tokens"));
+        agent.kill();
+    }
+}
+
+#[test]
+fn a_key_file_from_before_a_rotation_gets_the_advice_to_update_it() {
+    let dir = Dir::new();
+    let (old, new, keys) = (keygen(), keygen(), dir.path("keys"));
+    write_keys(&keys, &[&old]);
+    let node = Configured::start(&dir, "n1", &format!("key_file = '{keys}'"));
+    clean(&node.agent.command(&["keys", "install", &new]));
+    clean(&node.agent.command(&["keys", "use", &new]));
+    let advice = format!("put {} first", ring(&node.agent)[0]);
+    for command in ["reload", "doctor"] {
+        let (code, text) = node.run(&[command]);
+        assert!(code == 0 && text.contains(&advice), "{text}");
+        assert!(!text.contains("keys remove"), "{text}");
+    }
+    write_keys(&keys, &[&new, &old]);
+    assert!(!node.run(&["doctor"]).1.contains(&advice));
+    assert_eq!(node.run(&["reload"]), (0, "reloaded\n".into()));
+    fs::remove_file(&keys).unwrap();
+    assert!(node.run(&["doctor"]).1.contains("cannot be read"));
+    assert_eq!(node.run(&["reload"]).0, 1);
 }
 
 #[test]
@@ -300,12 +374,19 @@ fn new_first_key_is_installed_and_used_cluster_wide() {
     );
     write_keys(&keys, &[&two]);
     node.agent.signal(Signal::HUP);
+    node.wait_for_log(&format!("put {} first", old[0]));
+    assert!(!node.log().contains("keys remove"), "{}", node.log());
+    let primary = poll("the rotation back to the second key", || {
+        let output = node.agent.command(&["keys", "use", &two]);
+        output.status.success().then(|| ring(&node.agent).remove(0))
+    });
+    node.agent.signal(Signal::HUP);
     // Deleting a key from the file does not remove it, because members may still use it.
     node.wait_for_log(&format!("`rumord keys remove {}`", old[0]));
     write_keys(&keys, &["nonsense"]);
     node.agent.signal(Signal::HUP);
     node.wait_for_log("keeping the current keys");
-    assert_eq!(ring(&node.agent)[0], old[0]);
+    assert_eq!(ring(&node.agent)[0], primary);
     assert_eq!(ring(&node.agent).len(), 2);
 }
 

@@ -236,6 +236,8 @@ impl Walk {
 
     fn restart(&mut self, dir: &Dir) {
         let agent = Agent::start("restarted", &["--data-dir", &dir.path("restarted")]);
+        let reload = Request::new("POST", "/v1/reload").json("{}");
+        assert_eq!(self.send(&agent.http, "/v1/reload", &reload).status, 200);
         let restart = Request::new("POST", "/v1/restart").json("{}");
         assert_eq!(self.send(&agent.http, "/v1/restart", &restart).status, 202);
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use support::tools::{clean, has, repository, run};
-use support::{Agent, BOUND, Dir, Starting, binary, count};
+use support::{Agent, BOUND, Dir, Starting, binary, count, poll};
 
 const UNIT: &str = "config/systemd/rumord.service";
 /// Limit for the `systemd-analyze security` score, which ranges from 0 (safest) to 10.
@@ -78,6 +78,47 @@ fn manager_is_notified_of_readiness_liveness_reload_and_shutdown() {
     let path = dir.path("notify");
     let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
     check_lifecycle(&manager, start(&path));
+}
+
+#[test]
+fn status_line_shows_a_failed_reload_until_one_succeeds() {
+    let dir = Dir::new();
+    let path = dir.path("notify");
+    let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
+    let wrapper = ["env", &format!("NOTIFY_SOCKET={path}")];
+    let config = dir.write("rumord.toml", "log_level = 'off'");
+    let agent = Starting::spawn_by(&wrapper, "n1", &["--config", &config]).ready();
+    for (text, fails) in [("nonsense", true), ("log_level = 'off'", false)] {
+        dir.write("rumord.toml", text);
+        agent.signal(Signal::HUP);
+        manager.receive_until(|message| {
+            message.starts_with("STATUS=") && message.contains("; reload failed: ") == fails
+        });
+    }
+}
+
+#[test]
+fn log_lines_have_priorities_only_if_stderr_is_the_journal() {
+    for (stream, expected) in [("log", ["<6>{", "<3>{"]), ("other", ["{", "{"])] {
+        let dir = Dir::new();
+        let [log, _] = ["log", "other"].map(|name| dir.write(name, ""));
+        let stream = dir.path(stream);
+        let script = format!("JOURNAL_STREAM=$(stat -c %d:%i {stream}) exec \"$@\" 2>{log}");
+        let config = dir.write("rumord.toml", "# valid");
+        let wrapper = ["sh", "-c", &script, "sh"];
+        let agent = Starting::spawn_by(&wrapper, "n1", &["--config", &config]).ready();
+        dir.write("rumord.toml", "nonsense");
+        agent.signal(Signal::HUP);
+        for (message, prefix) in ["agent started", "reload failed"].into_iter().zip(expected) {
+            let line = poll(message, || {
+                let text = std::fs::read_to_string(&log).unwrap();
+                text.lines()
+                    .find(|line| line.contains(message))
+                    .map(String::from)
+            });
+            assert!(line.starts_with(prefix), "{line}");
+        }
+    }
 }
 
 /// After `STOPPING=1` the manager would kill the process.

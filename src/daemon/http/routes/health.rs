@@ -67,7 +67,7 @@ pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<R
         None => StatusCode::OK,
     };
     match (query.one("verbose")?, cause) {
-        (Some(_), _) => Ok((status, TEXT, explain(&snapshot, app.dns)).into_response()),
+        (Some(_), _) => Ok((status, TEXT, explain(&snapshot, app.process.dns)).into_response()),
         (None, Some(detail)) => Err(Problem::new(status, detail)),
         (None, None) => Ok((TEXT, "ok\n").into_response()),
     }

@@ -10,12 +10,13 @@ use zeroize::Zeroizing;
 
 use crate::api;
 use crate::api::schema::{one_of, schemas};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::keyring::{KeyTextError, key_name, read_key};
+use crate::daemon::keyring::{KeyTextError, key_file, key_name, read_key};
 use crate::member::{KeyId, KeyringChange, KeyringError};
 use crate::node::KeysError;
 use crate::protocol::KeyringReport;
@@ -59,10 +60,16 @@ schemas! {
 }
 
 /// Reports which members have each key.
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(State(app): State<Agent>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
-    Ok(Json(json(&app, &report)).into_response())
+    let (path, primary) = (app.key_file.clone(), report.ring.primary().0);
+    let check = tokio::task::spawn_blocking(move || key_file::start_problem(&path?, primary));
+    let keys = api::Keys {
+        key_file_problem: check.await.ok().flatten(),
+        ..json(&app, &report)
+    };
+    Ok(Json(keys).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -117,6 +124,7 @@ fn json(app: &App, report: &KeyringReport) -> api::Keys {
     let ids = report.ring.keys().map(|key| key.id());
     let mode = app.node.snapshot().node.sealing.mode;
     api::Keys {
+        key_file_problem: None,
         sealing: mode.map(|mode| mode.as_str().into()),
         primary: primary.to_string(),
         members: report.held.len() + report.silent.len(),

@@ -1,4 +1,4 @@
-//! `POST /v1/join`, `POST /v1/leave` and `POST /v1/restart`.
+//! `POST /v1/join`, `POST /v1/leave`, `POST /v1/reload` and `POST /v1/restart`.
 
 use axum::Json;
 use axum::extract::State;
@@ -89,6 +89,38 @@ pub(crate) fn leave_doc() -> Operation {
     Operation::new("leave", "Leave the cluster and stop the agent")
         .optional_body::<EmptyBody>()
         .json::<api::LeaveResult>(202, "This node has left.")
+        .error(415, "The Content-Type is not application/json.")
+}
+
+/// Responds once the reload has finished.
+pub(crate) async fn reload(
+    State(agent): State<Agent>,
+    query: Parameters,
+    JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let refuse = |detail: &str| Problem::new(StatusCode::CONFLICT, detail);
+    let Some(reloads) = &agent.reloads else {
+        return Err(refuse(
+            "this server is part of another program; reload that program",
+        ));
+    };
+    let result = reloads.request().await.ok_or_else(|| stopped(Stopped))?;
+    match result.failure() {
+        Some(failure) => Err(refuse(&failure)),
+        None => Ok(Json(result).into_response()),
+    }
+}
+
+pub(crate) fn reload_doc() -> Operation {
+    Operation::new("reload", "Reload the configuration")
+        .description("Has the effect of SIGHUP, and returns the result.")
+        .optional_body::<EmptyBody>()
+        .json::<api::Reload>(200, "The configuration has been reloaded.")
+        .error(
+            409,
+            "A file is invalid, or a setting could not be applied. It keeps its previous value.",
+        )
         .error(415, "The Content-Type is not application/json.")
 }
 

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use axum::Json;
@@ -14,7 +13,7 @@ use crate::api::{self, Numbers};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::state::App;
+use crate::daemon::http::state::{App, Process};
 use crate::daemon::http::table::json::fingerprint;
 use crate::daemon::json::{full_name, millis, thousandths, timestamp};
 use crate::node::{MemberView, MetadataVersion, NodeView, Readiness, SealingView, Snapshot};
@@ -86,7 +85,7 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);
-    Ok((etag, Json(api::AgentInfo::new(&snapshot, app.dns))).into_response())
+    Ok((etag, Json(api::AgentInfo::new(&snapshot, &app.process))).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
@@ -116,7 +115,8 @@ pub(super) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1]
 }
 
 impl<'a> api::AgentInfo<'a> {
-    fn new(snapshot: &'a Snapshot, dns: Option<SocketAddr>) -> Self {
+    fn new(snapshot: &'a Snapshot, process: &Process) -> Self {
+        let last_reload = process.last_reload.as_ref();
         let node = &snapshot.node;
         let own = snapshot.members.iter().find(|member| member.local);
         let metadata = own.and_then(|member| member.metadata.as_deref());
@@ -132,7 +132,7 @@ impl<'a> api::AgentInfo<'a> {
             generation: own.map_or(0, |member| member.generation.0),
             bound: node.bound,
             advertised: own.and_then(|member| member.address),
-            dns,
+            dns: process.dns,
             readiness: readiness_word(node.readiness).into(),
             conflict: node.rival.map(|rival| api::NameConflict::new(rival, own)),
             clock_skew_s: node.clock_skew,
@@ -155,6 +155,7 @@ impl<'a> api::AgentInfo<'a> {
             sealing: api::Encryption::new(&node.sealing),
             detection: api::Detection::new(node),
             counters: api::Counters::new(&node.stats),
+            reload: last_reload.and_then(|last| last.borrow().clone()),
         }
     }
 }

@@ -4,10 +4,10 @@
 //! Keys deleted from the file stay in the keyring until `rumord keys remove`, because members may
 //! still encrypt with them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use crate::daemon::keyring::KeyringError;
-use crate::daemon::keyring::key_file::read_keys;
+use super::Report;
+use crate::daemon::keyring::key_file::{outdated, read_keys};
 use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};
@@ -28,58 +28,66 @@ impl KeyFile {
         }
     }
 
-    /// Reads the file and updates the keyring. Errors are logged.
-    pub(super) async fn reread(&mut self, node: &Node) {
+    /// Reads the file and updates the keyring.
+    pub(super) async fn reread(&mut self, node: &Node, report: &mut Report) {
         let Some(path) = self.path.clone() else {
             return;
         };
         let file = path.display().to_string();
         // Reading a pipe could block forever.
-        if !path.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            tracing::warn!(file, "cannot reload the key file: not a regular file");
-            return;
+        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return report.warn(format!(
+                "{file}: cannot reload the key file: not a regular file"
+            ));
         }
-        let read = tokio::task::spawn_blocking(move || read_keys(&path)).await;
-        let given: Result<Keyring, KeyringError> = match read {
-            Ok(given) => given,
-            // The runtime is shutting down.
-            Err(_) => return,
-        };
-        match given {
-            Ok(given) => {
-                if let Err(error) = self.apply(node, &given).await {
-                    tracing::error!(file, %error, "cannot apply the key file to the keyring");
+        let source = path.clone();
+        match tokio::task::spawn_blocking(move || read_keys(&source)).await {
+            Ok(Ok(given)) => {
+                if let Err(error) = self.apply(node, &path, &given, report).await {
+                    report.fail(format!("cannot apply {file} to the keyring: {error}"));
                 }
             }
-            Err(error) => {
-                tracing::error!(%error, "cannot reload the key file; keeping the current keys")
-            }
+            Ok(Err(error)) => report.fail(format!("{error} (keeping the current keys)")),
+            // The runtime is shutting down.
+            Err(_) => {}
         }
     }
 
-    async fn apply(&mut self, node: &Node, given: &Keyring) -> Result<(), KeysError> {
-        let ring = node.keys().await?.ring;
+    async fn apply(
+        &mut self,
+        node: &Node,
+        path: &Path,
+        given: &Keyring,
+        report: &mut Report,
+    ) -> Result<(), KeysError> {
+        let mut ring = node.keys().await?.ring;
         for key in given.keys() {
             let id = key.id();
             if ring.has_removed(id) {
-                tracing::warn!(key = %id, "ignored a key that was removed from the keyring; delete it from the key file");
+                report.warn(format!(
+                    "ignored key {id}, which was removed from the keyring; delete it from the key \
+                     file"
+                ));
             } else if ring.key(id).is_none() {
                 node.change_keys(KeyringChange::Install(key.clone()))
                     .await?;
             }
         }
-        let missing = |id: &KeyId| given.keys().all(|key| key.id() != *id);
-        for id in ring.keys().map(|key| key.id()).filter(missing) {
-            tracing::warn!(
-                key = %id,
-                "an installed key is not in the key file; remove it with `rumord keys remove \
-                 {id}`"
-            );
-        }
         let first = given.primary().0;
         if self.first != Some(first) {
-            node.change_keys(KeyringChange::Use(first)).await?;
+            ring = node.change_keys(KeyringChange::Use(first)).await?.ring;
             self.first = Some(first);
+        }
+        let primary = ring.primary().0;
+        if let Some(advice) = outdated(path, given, primary) {
+            report.warn(advice);
+        }
+        let is_spare = |id: &KeyId| *id != primary && given.key(*id).is_none();
+        for id in ring.keys().map(|key| key.id()).filter(is_spare) {
+            report.warn(format!(
+                "installed key {id} is not in the key file; add it there if it is new, or run \
+                 `rumord keys remove {id}` if it is retired"
+            ));
         }
         Ok(())
     }

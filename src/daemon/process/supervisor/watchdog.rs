@@ -31,7 +31,7 @@ pub(in crate::daemon) async fn report(supervisor: Arc<Supervisor>, node: Node) {
     let mut told = String::new();
     loop {
         supervisor.flush();
-        let line = status(&node.snapshot());
+        let line = supervisor.with_problem(status(&node.snapshot()));
         if line != told && supervisor.status(&line) {
             told = line;
         }
@@ -101,6 +101,7 @@ mod tests {
             ping_interval: Some(PAUSE),
             unsent: Mutex::default(),
             failed: false.into(),
+            problem: Mutex::default(),
         };
         (manager, Arc::new(supervisor))
     }

@@ -6,8 +6,8 @@ use super::{
     AGREEMENT_RATIO, BUILD_INFO, BUSY, BYTES, CLOCK_SKEW, CONVERGENCE, DETECTION, DROPPED, EVENTS,
     EVENTS_LOST, EVICTIONS, EXCHANGED, EXCHANGES, FAILED, FALSE_DEATHS, IDEMPOTENCY_KEYS, LATENESS,
     LOCAL_HEALTH, MEMBERS, MESSAGES, MISTAKE, NEEDLESS, PLAIN_ACCEPTED, PROBE_RTT, PROBES,
-    QUEUE_LENGTH, REFUTATIONS, REJECTED, STORE_COMMIT, STORE_FAILING, STORE_FAILURES, STORE_WORK,
-    STREAM_ANSWERED, STREAMS_FAILED, SUSPICIONS, UNREACHED,
+    QUEUE_LENGTH, REFUTATIONS, REJECTED, RELOAD_FAILING, STORE_COMMIT, STORE_FAILING,
+    STORE_FAILURES, STORE_WORK, STREAM_ANSWERED, STREAMS_FAILED, SUSPICIONS, UNREACHED,
 };
 
 fn describe_mistakes() {
@@ -60,6 +60,7 @@ pub(super) fn all() {
     use metrics::{describe_counter, describe_gauge, describe_histogram};
     describe_mistakes();
     describe_store();
+    describe_gauge!(RELOAD_FAILING, "1 if the last reload failed.");
     describe_exchanges();
     describe_gauge!(MEMBERS, "Listed members by status, this node included.");
     describe_counter!(PROBES, "Completed probes by kind and outcome.");

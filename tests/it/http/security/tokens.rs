@@ -213,7 +213,7 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
     }
     let text = fs::read_to_string(&log).unwrap();
     assert!(
-        text.contains("SIGHUP") && !text.contains("secret-0123"),
+        text.contains("reload failed") && !text.contains("secret-0123"),
         "{text}"
     );
     let settings = format!(

@@ -1,0 +1,73 @@
+//! Checks configuration files in the environment in which the agent will read them.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use super::unit::Unit;
+use crate::daemon::keyring::key_file::foreign_start_problem;
+use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
+
+/// Validates `paths` and returns the warnings.
+///
+/// The service's own files get all of its flags and variables. Other files, such as a draft of the
+/// next version, get only the locations of secrets and data, from this process or from the service.
+pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> {
+    let unit = Unit::installed().unwrap_or_default();
+    let of_unit = |name: &str| unit.variable(name).map(OsString::from);
+    let mut warnings = if unit.reads(paths) {
+        let config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
+        let problems = start_problems(&unit, &config, paths);
+        [config.warnings, problems].concat()
+    } else {
+        let location = |name: &str| {
+            is_location_variable(name).then(|| std::env::var_os(name).or_else(|| of_unit(name)))?
+        };
+        AgentConfig::check(paths, &Flags::default(), location)?.warnings
+    };
+    // These copies exist only while the service runs. Their sources have been checked instead.
+    warnings.retain(|warning| !unit.credentials().any(|(copy, _)| warning.contains(&copy)));
+    Ok(warnings)
+}
+
+/// The files that would stop the service from starting with a valid `config`.
+fn start_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (_, source) in unit.credentials() {
+        if source.is_absolute() && source.try_exists().is_ok_and(|exists| !exists) {
+            problems.push(format!(
+                "{}: no such file; create it, or remove its LoadCredential= from the unit",
+                source.display()
+            ));
+        }
+    }
+    let http = &config.http_security;
+    let secrets = [
+        &config.key_file,
+        &http.tokens,
+        &http.certificate,
+        &http.key,
+        &http.client_ca,
+    ];
+    for file in secrets.into_iter().flatten().chain(paths) {
+        if source_of(unit, file).is_none()
+            && let Some(user) = unit.user_who_cannot_read(file)
+        {
+            problems.push(format!(
+                "{0}: the service's user {user} cannot read it; run: chgrp {user} {0} && chmod \
+                 g+r {0}",
+                file.display()
+            ));
+        }
+    }
+    if let Some(file) = &config.key_file {
+        let source = source_of(unit, file).unwrap_or(file);
+        problems.extend(foreign_start_problem(source, config.data_dir.as_deref()));
+    }
+    problems
+}
+
+/// The file that systemd copies to `file`, if that is a credential.
+fn source_of<'a>(unit: &'a Unit, file: &Path) -> Option<&'a Path> {
+    let found = unit.credentials().find(|(copy, _)| file == Path::new(copy));
+    found.map(|(_, source)| source)
+}

@@ -1,0 +1,85 @@
+//! `rumord reload`: reloads the agent's configuration and reports the result.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, ValueHint};
+use serde_json::{Value, json};
+
+use super::api::read;
+use super::client::Target;
+use super::output::{Format, escape, print_stderr, show};
+use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
+use crate::api::Reload;
+use crate::daemon::RELOAD_REQUEST;
+
+/// Maximum wait for the result. A changed key file makes the agent query all members.
+const RESULT_WAIT: Duration = Duration::from_secs(60);
+
+const AFTER_HELP: &str = "\
+This has the effect of SIGHUP, but exits with 1 if a file is invalid or a setting cannot be \
+applied. Settings that need a restart are listed as a warning.";
+
+/// Arguments of `rumord reload`.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Use the socket at the agent's RUMORD_RELOAD_SOCKET instead of HTTP. It needs no token, and
+    /// accepts only root and the agent's user
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::FilePath, conflicts_with = "http")]
+    socket: Option<PathBuf>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// Reloads the agent and waits for the result.
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let body = match &arguments.socket {
+        Some(path) => over_socket(path).map_err(|error| {
+            let message = format!(
+                "no result from {} ({error}); check that the agent runs with this \
+                 RUMORD_RELOAD_SOCKET, and that you are root or its user",
+                path.display()
+            );
+            Failure::new(EXIT_UNREACHABLE, escape(&message))
+        })?,
+        None => over_http(&arguments.target)?,
+    };
+    let result: Reload = read(&body)?;
+    if let Some(failure) = result.failure() {
+        return Err(Failure::new(EXIT_FAILED, escape(&failure)));
+    }
+    for warning in &result.warnings {
+        print_stderr(&format!("warning: {}", escape(warning)));
+    }
+    if !result.needs_restart.is_empty() {
+        let settings = escape(&result.needs_restart.join(", "));
+        print_stderr(&format!("warning: restart the agent to apply {settings}"));
+    }
+    show(arguments.format, &body, |_| "reloaded\n".to_owned())
+}
+
+fn over_http(target: &Target) -> Result<Value, Failure> {
+    let answer = target
+        .client()?
+        .post("/v1/reload", &json!({}), RESULT_WAIT)?;
+    if answer.status == 404 {
+        let message = "this agent is too old for this command; send it SIGHUP and check its log";
+        return Err(Failure::new(EXIT_FAILED, message));
+    }
+    Ok(answer.done()?.body)
+}
+
+fn over_socket(path: &Path) -> io::Result<Value> {
+    let mut stream = UnixStream::connect(path)?;
+    stream.set_read_timeout(Some(RESULT_WAIT))?;
+    stream.write_all(RELOAD_REQUEST)?;
+    let mut reply = Vec::new();
+    stream.read_to_end(&mut reply)?;
+    Ok(serde_json::from_slice(&reply)?)
+}

@@ -1,0 +1,149 @@
+//! The conditions under which a service starts or is retried, and `config check`'s view of them.
+
+use std::process::Output;
+
+use support::tools::{clean, repository};
+use support::{Agent, Dir, binary, key_file, keygen};
+
+/// Runs an agent that does not start, and returns its exit code.
+fn exit_code(flags: &[&str], variables: &[(&str, &str)]) -> i32 {
+    let mut arguments = [&["agent", "--name", "n1"], flags].concat();
+    for flag in ["--bind", "--http"] {
+        if !flags.contains(&flag) {
+            arguments.extend([flag, "127.0.0.1:0"]);
+        }
+    }
+    binary::run(&arguments, variables).status.code().unwrap()
+}
+
+#[test]
+fn an_address_that_the_host_lacks_is_not_a_configuration_error() {
+    for flag in ["--bind", "--advertise", "--http", "--dns"] {
+        for address in ["255.255.255.0/24", "[fe80::1%absent0]:7490"] {
+            assert_eq!(exit_code(&[flag, address], &[]), 1, "{flag} {address}");
+        }
+    }
+}
+
+#[test]
+fn a_service_manager_retries_missing_files_but_not_invalid_ones() {
+    let dir = Dir::new();
+    let (missing, invalid) = (dir.path("missing"), dir.secret("invalid", "a b c"));
+    let (busy, socket) = (dir.path("busy"), dir.path("notify"));
+    let _owner = Agent::start("owner", &["--data-dir", &busy]);
+    for (flag, path, expected) in [
+        ("--config", &missing, 75),
+        ("--key-file", &missing, 75),
+        ("--http-token-file", &missing, 75),
+        ("--data-dir", &busy, 75),
+        ("--config", &invalid, 78),
+        ("--key-file", &invalid, 78),
+        ("--http-token-file", &invalid, 78),
+        ("--data-dir", &invalid, 78),
+    ] {
+        let supervised = exit_code(&[flag, path], &[("NOTIFY_SOCKET", &socket)]);
+        assert_eq!(supervised, expected, "{flag} {path}");
+        let by_hand = exit_code(&[flag, path], &[("NOTIFY_SOCKET", "")]);
+        assert_eq!(by_hand, 78, "{flag} {path}");
+    }
+}
+
+#[cfg(feature = "locks")]
+#[test]
+fn a_voter_uses_the_default_data_directory_and_retries_its_database() {
+    let dir = Dir::new();
+    let obstacle = dir.path("data/locks.db");
+    std::fs::create_dir_all(&obstacle).unwrap();
+    let variable = format!("RUMORD_DEFAULT_DATA_DIR={}", dir.path("data"));
+    let agent = support::Starting::spawn_by(&["env", &variable], "n1", &["--voter"]).ready();
+    std::fs::remove_dir(&obstacle).unwrap();
+    let _others = ["n2", "n3"].map(|name| {
+        Agent::start(
+            name,
+            &[
+                "--voter",
+                "--data-dir",
+                &dir.path(name),
+                "--join",
+                &agent.gossip,
+            ],
+        )
+    });
+    support::locks::voters(&agent, &["init", "n1", "n2", "n3"]);
+    clean(&binary::run(
+        &["lock", "job", "--http", &agent.http, "--", "true"],
+        &[],
+    ));
+}
+
+/// Runs `config check` on a host whose unit is the shipped one with `drop_in`.
+fn check(dir: &Dir, drop_in: &str, file: &str, variables: &[(&str, &str)]) -> Output {
+    let unit = std::fs::read_to_string(repository("config/systemd/rumord.service")).unwrap();
+    let unit = unit
+        .replace("/etc/rumord/", &dir.path(""))
+        .replace("User=rumord", "");
+    let unit = unit
+        .replace("/etc/default/", &dir.path(""))
+        .replace("%S", &dir.path("state"));
+    let unit = dir.write("unit", &format!("{unit}\n[Service]\n{drop_in}"));
+    // A script that this process wrote could still be open in a child of another test.
+    let _ = std::os::unix::fs::symlink("/bin/sh", dir.path("systemctl"));
+    dir.write("cat", &format!("/bin/cat {unit}"));
+    let mut command = binary::command();
+    command
+        .args(["config", "check", file])
+        .current_dir(dir.path(""));
+    command
+        .env("PATH", dir.path(""))
+        .envs(variables.iter().copied());
+    command.output().unwrap()
+}
+
+#[track_caller]
+fn assert_result(output: &Output, code: i32, message: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert!(stderr.contains(message), "{stderr}");
+    assert_eq!(stderr.is_empty(), message.is_empty(), "{stderr}");
+}
+
+#[cfg(feature = "locks")]
+#[test]
+fn config_check_agrees_with_the_service() {
+    let dir = Dir::new();
+    let [own, draft] = ["rumord.toml", "draft.toml"].map(|name| dir.write(name, "voter = 'on'"));
+    assert_result(&check(&dir, "", &own, &[]), 78, "requires key_file");
+    let keys = dir.path("keys");
+    let credential = format!("LoadCredential=keys:{keys}\nEnvironment=RUMORD_KEY_FILE=%d/keys\n");
+    assert_result(&check(&dir, &credential, &own, &[]), 0, "no such file");
+    key_file(&dir, "keys", &[&keygen()]);
+    for file in [&own, &draft] {
+        assert_result(&check(&dir, &credential, file, &[]), 0, "");
+    }
+    // The service does not inherit the shell's variables, and a draft does not get the service's.
+    let shell = [("RUMORD_KEY_FILE", keys.as_str())];
+    assert_result(&check(&dir, "", &own, &shell), 78, "requires key_file");
+    assert_result(&check(&dir, "", &draft, &shell), 0, "");
+    dir.write("rumord", "RUMORD_PROFILE=fast\n");
+    assert_result(&check(&dir, &credential, &own, &[]), 78, "RUMORD_PROFILE");
+    assert_result(&check(&dir, &credential, &draft, &[]), 0, "");
+}
+
+#[test]
+fn config_check_warns_about_a_key_file_from_before_a_rotation() {
+    let dir = Dir::new();
+    let (old, new) = (keygen(), keygen());
+    let (keys, data) = (key_file(&dir, "keys", &[&old]), dir.path("state/rumord"));
+    let agent = Agent::start("n1", &["--key-file", &keys, "--data-dir", &data]);
+    clean(&agent.command(&["keys", "install", &new]));
+    clean(&agent.command(&["keys", "use", &new]));
+    let own = dir.write("rumord.toml", &format!("key_file = '{keys}'"));
+    support::poll("a warning about the key file", || {
+        let stderr = check(&dir, "", &own, &[]).stderr;
+        String::from_utf8_lossy(&stderr)
+            .contains("would stop the next start")
+            .then_some(())
+    });
+    support::write_keys(&keys, &[&new]);
+    assert_result(&check(&dir, "", &own, &[]), 0, "");
+}
