@@ -86,7 +86,9 @@ fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
         ("systemd/rumord.service", "Environment=", "%S"),
     ] {
         let dir = Dir::new();
-        let text = shipped(file).replace(state, &dir.path("state"));
+        let text = shipped(file)
+            .replace(state, &dir.path("state"))
+            .replace("%t/rumord", &dir.path(""));
         let mut wrapper = vec!["env"];
         wrapper.extend(text.lines().filter_map(|line| line.strip_prefix(keyword)));
         let config = dir.path("rumord.toml");
@@ -104,6 +106,20 @@ fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
                 "{file}: {expected}"
             );
         }
+    }
+}
+
+/// Podman's default format has no `HEALTHCHECK`.
+#[test]
+fn documented_image_builds_keep_the_health_check() {
+    for file in ["config/container/Containerfile", "docs/installing.md"] {
+        let text = fs::read_to_string(repository(file)).unwrap();
+        let builds = text.matches("podman build").count();
+        assert_eq!(
+            text.matches("podman build --format docker").count(),
+            builds,
+            "{file}"
+        );
     }
 }
 
