@@ -41,11 +41,17 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = match &arguments.socket {
         Some(path) => over_socket(path).map_err(|error| {
-            let message = format!(
-                "no result from {} ({error}); check that the agent runs with this \
-                 RUMORD_RELOAD_SOCKET, and that you are root or its user",
-                path.display()
-            );
+            let cause = match error.kind() {
+                io::ErrorKind::WouldBlock => "in time; check the agent's log".to_owned(),
+                io::ErrorKind::UnexpectedEof => {
+                    "before the agent closed the connection; it may be stopping".to_owned()
+                }
+                _ => format!(
+                    "({error}); check that the agent runs with this RUMORD_RELOAD_SOCKET, and that \
+                     you are root or its user"
+                ),
+            };
+            let message = format!("no result from {} {cause}", path.display());
             Failure::new(EXIT_UNREACHABLE, escape(&message))
         })?,
         None => over_http(&arguments.target)?,

@@ -2,7 +2,7 @@
 //!
 //! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
-pub(super) mod file;
+pub(crate) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;
 #[cfg(feature = "daemon")]

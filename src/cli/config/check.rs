@@ -4,13 +4,15 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use super::unit::Unit;
+use crate::daemon::credentials::file::exposure;
 use crate::daemon::keyring::key_file::foreign_start_problem;
 use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
 
 /// Validates `paths` and returns the warnings.
 ///
 /// The service's own files get all of its flags and variables. Other files, such as a draft of the
-/// next version, get only the locations of secrets and data, from this process or from the service.
+/// next version, are checked by themselves. If that fails, they get the locations of secrets and
+/// data, from this process or from the service.
 pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> {
     let unit = Unit::installed().unwrap_or_default();
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
@@ -22,11 +24,19 @@ pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> 
         let location = |name: &str| {
             is_location_variable(name).then(|| std::env::var_os(name).or_else(|| of_unit(name)))?
         };
-        AgentConfig::check(paths, &Flags::default(), location)?.warnings
+        let flags = Flags::default();
+        let alone = AgentConfig::check(paths, &flags, |_| None);
+        let config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
+        config.warnings
     };
     // These copies exist only while the service runs. Their sources have been checked instead.
-    warnings.retain(|warning| !unit.credentials().any(|(copy, _)| warning.contains(&copy)));
+    warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
     Ok(warnings)
+}
+
+/// Whether `warning` is about `path`, and not about a longer path that starts with it.
+fn mentions(warning: &str, path: &str) -> bool {
+    warning.contains(&format!("{path}\"")) || warning.contains(&format!("{path}:"))
 }
 
 /// The files that would stop the service from starting with a valid `config`.
@@ -53,10 +63,15 @@ fn start_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<S
             && let Some(user) = unit.user_who_cannot_read(file)
         {
             problems.push(format!(
-                "{0}: the service's user {user} cannot read it; run: chgrp {user} {0} && chmod \
-                 g+r {0}",
+                "{0}: the service's user {user} cannot read it; run: chown root:{user} {0} && \
+                 chmod g+rX {0}",
                 file.display()
             ));
+        }
+    }
+    for file in [&config.key_file, &http.tokens].into_iter().flatten() {
+        if source_of(unit, file).is_none() {
+            problems.extend(exposure(file).map(|error| error.to_string()));
         }
     }
     if let Some(file) = &config.key_file {

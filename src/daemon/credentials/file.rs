@@ -17,6 +17,8 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const OTHERS_BUT_GROUP_READS: u32 = 0o037;
 /// The length from which a name without an extension is taken for a secret.
 const SECRET_BYTES_MIN: usize = 32;
+/// The problem with a file that cannot be read a second time.
+pub(super) const NOT_REGULAR: &str = "not a regular file; pipes and devices cannot be reloaded";
 
 /// The permissions and file type required of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,7 +55,7 @@ pub(crate) fn read(
     let file = options.read(true).open(path);
     let file = file.map_err(|error| misplaced_secret(path).unwrap_or_else(|| unread(error)))?;
     // Check the open file, because the path may have been replaced since.
-    check(path, access, &file.metadata().map_err(unread)?)?;
+    check(path, access, &file.metadata().map_err(unread)?, own_user())?;
     // Allocate once: a growing buffer would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     let limit = bytes_max as u64 + 1;
@@ -91,11 +93,25 @@ fn forbidden(owner: u32, user: u32) -> u32 {
     }
 }
 
-fn check(path: &Path, access: Access, metadata: &Metadata) -> Result<(), CredentialError> {
+/// The error with which an unprivileged agent would refuse a secret that others can access.
+#[cfg(feature = "daemon")]
+pub(crate) fn exposure(path: &Path) -> Option<CredentialError> {
+    /// The rules are the same for every user but root.
+    const UNPRIVILEGED: u32 = 1;
+    let metadata = path.metadata().ok().filter(Metadata::is_file)?;
+    check(path, Access::OwnerOnce, &metadata, UNPRIVILEGED).err()
+}
+
+fn check(
+    path: &Path,
+    access: Access,
+    metadata: &Metadata,
+    user: u32,
+) -> Result<(), CredentialError> {
     let mode = metadata.mode() & 0o777;
     let problem = if access == Access::Owner && !metadata.is_file() {
-        "not a regular file; pipes and devices cannot be reloaded".to_owned()
-    } else if access != Access::Any && mode & forbidden(metadata.uid(), own_user()) != 0 {
+        NOT_REGULAR.to_owned()
+    } else if access != Access::Any && mode & forbidden(metadata.uid(), user) != 0 {
         let shown = path.display();
         format!("has mode {mode:03o}, which gives other users access; run: chmod 600 {shown}")
     } else {

@@ -7,9 +7,16 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
 
+use super::file::NOT_REGULAR;
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
 use super::{CredentialError, tls};
+
+/// The result of reading the files again.
+pub(crate) struct Contents {
+    tokens: Result<Option<Arc<Tokens>>, CredentialError>,
+    tls: Result<Option<Arc<ServerConfig>>, CredentialError>,
+}
 
 /// The current tokens and TLS configuration. The default has neither.
 #[derive(Default)]
@@ -57,20 +64,37 @@ impl Credentials {
 
     /// Reloads the files. An unusable file is logged and its previous contents are kept.
     pub fn reload(&self) {
-        for error in self.try_reload() {
+        for error in self.replace(self.read_again()) {
             tracing::error!("{error}");
         }
     }
 
-    /// Like [`Self::reload`], but returns a message for each unusable file.
-    pub(crate) fn try_reload(&self) -> Vec<String> {
+    /// Reads the files without using them yet.
+    pub(crate) fn read_again(&self) -> Contents {
+        let files = &self.files;
+        // Opening a pipe would block until it has a writer.
+        let pipe = [&files.certificate, &files.key, &files.client_ca]
+            .into_iter()
+            .flatten()
+            .find(|path| path.metadata().is_ok_and(|file| !file.is_file()));
+        Contents {
+            tokens: read_tokens(files),
+            tls: match pipe {
+                Some(path) => Err(CredentialError::new(path.as_path(), NOT_REGULAR)),
+                None => tls::server(files),
+            },
+        }
+    }
+
+    /// Starts using `contents`, and returns a message for each unusable file.
+    pub(crate) fn replace(&self, contents: Contents) -> Vec<String> {
         let mut errors = Vec::new();
         let mut keep = |what, error: CredentialError| {
             errors.push(format!(
                 "cannot reload the {what}, keeping the previous ones: {error}"
             ));
         };
-        match read_tokens(&self.files) {
+        match contents.tokens {
             Ok(Some(tokens)) => {
                 tracing::info!(count = tokens.len(), "reloaded the HTTP tokens");
                 self.tokens.store(Some(tokens));
@@ -78,7 +102,7 @@ impl Credentials {
             Ok(None) => {}
             Err(error) => keep("HTTP tokens", error),
         }
-        match tls::server(&self.files) {
+        match contents.tls {
             Ok(Some(config)) => {
                 tracing::info!("reloaded the TLS certificates for new connections");
                 self.tls.store(Some(config));

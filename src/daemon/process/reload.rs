@@ -8,7 +8,7 @@ mod metadata;
 pub(crate) mod socket;
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -37,6 +37,9 @@ const RELOADABLE: [&str; 6] = [
     "sealing",
     "log_level",
 ];
+
+/// Maximum time to read one kind of file, so that a hung file system does not block later reloads.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The reloader's end of [`Reloads`].
 pub(in crate::daemon) struct Inbox {
@@ -99,9 +102,10 @@ impl Reloader {
             self.supervisor.reloading();
             let result = self.reload(&mut settings, &mut keys).await;
             self.metrics.reloaded(result.errors.is_empty());
-            self.supervisor.set_problem(result.failure());
+            let public = without_values(&result);
+            self.supervisor.set_problem(public.failure());
             self.supervisor.ready();
-            inbox.last.send_replace(Some(result.clone()));
+            inbox.last.send_replace(Some(public));
             if let Some(reply) = reply {
                 // The client may have stopped waiting.
                 let _ = reply.send(result);
@@ -128,8 +132,8 @@ impl Reloader {
 
     async fn read(&self) -> Result<AgentConfig, String> {
         let reread = Arc::clone(&self.reread);
-        let task = tokio::task::spawn_blocking(move || reread().map_err(|error| error.to_string()));
-        task.await.map_err(|error| error.to_string())?
+        let read = move || reread().map_err(|error| error.to_string());
+        read_files("the configuration", read).await?
     }
 
     /// Applies the reloadable settings and logs the changed ones that need a restart.
@@ -204,10 +208,38 @@ impl Reloader {
 
     async fn reread_credentials(&self, report: &mut Report) {
         let credentials = Arc::clone(&self.credentials);
-        // File reads can block. An error means that the runtime is shutting down.
-        let errors = tokio::task::spawn_blocking(move || credentials.try_reload()).await;
-        for error in errors.unwrap_or_default() {
+        let read = move || credentials.read_again();
+        let errors = match read_files("the tokens and certificates", read).await {
+            Ok(contents) => self.credentials.replace(contents),
+            Err(error) => vec![error],
+        };
+        for error in errors {
             report.fail(error);
         }
+    }
+}
+
+/// Runs `read` on a thread that may block. A result that comes too late is discarded.
+async fn read_files<T: Send + 'static>(
+    what: &str,
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    match tokio::time::timeout(READ_TIMEOUT, tokio::task::spawn_blocking(read)).await {
+        Ok(result) => result.map_err(|error| format!("cannot read {what}: {error}")),
+        Err(_) => Err(format!("reading {what} timed out; check the file system")),
+    }
+}
+
+/// The result as every reader of the API may see it. A message ends before the first text that it
+/// quotes from the configuration, which may be a secret.
+fn without_values(result: &api::Reload) -> api::Reload {
+    let shorten = |message: &String| match message.split_once('"') {
+        Some((start, _)) => format!("{start}... (see the log)"),
+        None => message.clone(),
+    };
+    api::Reload {
+        errors: result.errors.iter().map(shorten).collect(),
+        warnings: result.warnings.iter().map(shorten).collect(),
+        ..result.clone()
     }
 }

@@ -166,6 +166,18 @@ fn a_failed_reload_is_reported_until_one_succeeds() {
 }
 
 #[test]
+fn readers_do_not_see_the_values_in_a_reload_error() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "# valid");
+    fs::write(&node.settings, "sealing = 'misplaced-secret'").unwrap();
+    let (code, text) = node.run(&["reload"]);
+    assert!(code == 1 && text.contains("misplaced-secret"), "{text}");
+    let shown = node.own()["reload"].to_string();
+    assert!(shown.contains("n1.toml:1: sealing"), "{shown}");
+    assert!(!shown.contains("misplaced-secret"), "{shown}");
+}
+
+#[test]
 fn the_reload_socket_needs_no_token_and_outlives_a_crash() {
     let dir = Dir::new();
     let (socket, tokens) = (dir.path("socket"), dir.path("tokens"));

@@ -1,5 +1,6 @@
 //! The conditions under which a service starts or is retried, and `config check`'s view of them.
 
+use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use support::tools::{clean, repository};
@@ -127,6 +128,27 @@ fn config_check_agrees_with_the_service() {
     dir.write("rumord", "RUMORD_PROFILE=fast\n");
     assert_result(&check(&dir, &credential, &own, &[]), 78, "RUMORD_PROFILE");
     assert_result(&check(&dir, &credential, &draft, &[]), 0, "");
+}
+
+#[test]
+fn config_check_judges_a_complete_file_of_another_agent_by_itself() {
+    let dir = Dir::new();
+    let missing = dir.path("missing");
+    let other = dir.write("other.toml", &format!("key_file = '{missing}'"));
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    let drop_in = format!("Environment=RUMORD_TLS_KEY=%d/key RUMORD_KEY_FILE={keys}\n");
+    assert_result(&check(&dir, &drop_in, &other, &[]), 0, &missing);
+}
+
+#[test]
+fn config_check_warns_about_a_key_file_that_the_service_would_refuse() {
+    let dir = Dir::new();
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    std::fs::set_permissions(&keys, std::fs::Permissions::from_mode(0o644)).unwrap();
+    let own = dir.write("rumord.toml", &format!("key_file = '{keys}'"));
+    assert_result(&check(&dir, "", &own, &[]), 0, "has mode 644");
+    let misspelt = format!("LoadCredential=key:{keys}\nEnvironment=RUMORD_KEY_FILE=%d/key2\n");
+    assert_result(&check(&dir, &misspelt, &own, &[]), 0, "key2");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `/v1/keys`: lists and changes the keyring. Responses never contain key material.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -59,14 +61,18 @@ schemas! {
     KeyOperation = one_of(["install", "use", "remove"]);
 }
 
+/// Maximum time for which a listing waits for the key file.
+const KEY_FILE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Reports which members have each key.
 pub(crate) async fn list(State(app): State<Agent>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
     let (path, primary) = (app.key_file.clone(), report.ring.primary().0);
     let check = tokio::task::spawn_blocking(move || key_file::start_problem(&path?, primary));
+    let checked = tokio::time::timeout(KEY_FILE_TIMEOUT, check).await;
     let keys = api::Keys {
-        key_file_problem: check.await.ok().flatten(),
+        key_file_problem: checked.ok().and_then(|joined| joined.ok().flatten()),
         ..json(&app, &report)
     };
     Ok(Json(keys).into_response())

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::Report;
+use super::{Report, read_files};
 use crate::daemon::keyring::key_file::{outdated, read_keys};
 use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
@@ -34,22 +34,23 @@ impl KeyFile {
             return;
         };
         let file = path.display().to_string();
-        // Reading a pipe could block forever.
-        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-            return report.warn(format!(
-                "{file}: cannot reload the key file: not a regular file"
-            ));
-        }
         let source = path.clone();
-        match tokio::task::spawn_blocking(move || read_keys(&source)).await {
-            Ok(Ok(given)) => {
+        let read = move || {
+            // Reading a pipe could block forever.
+            let is_pipe = source.metadata().is_ok_and(|metadata| !metadata.is_file());
+            (!is_pipe).then(|| read_keys(&source))
+        };
+        match read_files("the key file", read).await {
+            Ok(Some(Ok(given))) => {
                 if let Err(error) = self.apply(node, &path, &given, report).await {
                     report.fail(format!("cannot apply {file} to the keyring: {error}"));
                 }
             }
-            Ok(Err(error)) => report.fail(format!("{error} (keeping the current keys)")),
-            // The runtime is shutting down.
-            Err(_) => {}
+            Ok(Some(Err(error))) => report.fail(format!("{error} (keeping the current keys)")),
+            Ok(None) => report.warn(format!(
+                "{file}: cannot reload the key file: not a regular file"
+            )),
+            Err(error) => report.fail(error),
         }
     }
 

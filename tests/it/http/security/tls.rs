@@ -223,6 +223,25 @@ fn sighup_reloads_certificates() {
     assert!(!live(&old));
 }
 
+#[test]
+fn a_pipe_in_place_of_a_certificate_does_not_block_reloads() {
+    let dir = Dir::new();
+    let [certificate, key] = Authority::new("servers").server(&dir, "server");
+    let socket = dir.path("socket");
+    let wrapper = ["env", &format!("RUMORD_RELOAD_SOCKET={socket}")];
+    let flags = ["--tls-cert", &certificate, "--tls-key", &key];
+    let _agent = Starting::spawn_by(&wrapper, "n1", &flags).ready();
+    let reload = || support::binary::run(&["reload", "--socket", &socket], &[]);
+    let saved = dir.path("saved");
+    std::fs::rename(&certificate, &saved).unwrap();
+    let mode = rustix::fs::Mode::RUSR;
+    rustix::fs::mkfifoat(rustix::fs::CWD, certificate.as_str(), mode).unwrap();
+    let stderr = String::from_utf8(reload().stderr).unwrap();
+    assert!(stderr.contains("not a regular file"), "{stderr}");
+    std::fs::rename(&saved, &certificate).unwrap();
+    assert_eq!(reload().stdout, b"reloaded\n");
+}
+
 /// Nothing is delivered to a webhook whose certificate cannot be verified.
 #[test]
 fn webhooks_use_the_system_trust_store() {
