@@ -11,7 +11,6 @@ use serde_json::json;
 
 use super::health::not_ready;
 use super::members::INDEX_HEADER;
-use super::queries::{PATTERNS_MAX, matching};
 use crate::api;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -20,10 +19,9 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
-use crate::daemon::http::work::{Cause, Meter};
 use crate::daemon::services::View;
 use crate::member::ring::{Ring, ZONE_TAG};
-use crate::member::{NameHash, NodeName, Tags};
+use crate::member::{NameHash, NodeName};
 use crate::node::{Readiness, Selection, Snapshot};
 
 /// The default for `n`.
@@ -52,16 +50,10 @@ pub(crate) async fn show(
         _ => return Err(Problem::parameter("n", "expected a number from 1 to 1000")),
     };
     let filter = Filter::from_query(&query)?;
-    let patterns = patterns(&query)?;
     let view = app.view();
     let snapshot = &view.snapshot;
     check(snapshot)?;
-    let mut matched = None;
-    if !patterns.is_empty() {
-        let snapshot = snapshot.clone();
-        let job = move |meter: &Meter| matching(&snapshot.members, &patterns, meter);
-        matched = Some(app.renderer.workers.run(Cause::Request, job).await?);
-    }
+    let matched = match_patterns(&app, &query, &view).await?;
     let ring = ring(&view, &filter, matched.as_ref());
     let owners = ring.owners(&key, wanted).into_iter();
     let body = api::Owners {
@@ -124,8 +116,17 @@ pub(crate) fn show_doc() -> Operation {
         .header(&[503], headers::RETRY_AFTER)
 }
 
-/// The regular expressions by tag key.
-fn patterns(query: &Parameters) -> Result<Tags, Problem> {
+/// The members that match every `tag_pattern`, if the query has any.
+#[cfg(feature = "daemon")]
+async fn match_patterns(
+    app: &App,
+    query: &Parameters,
+    view: &View,
+) -> Result<Option<BTreeSet<NameHash>>, Problem> {
+    use super::queries::{PATTERNS_MAX, matching};
+    use crate::daemon::http::work::{Cause, Meter};
+    use crate::member::Tags;
+
     let invalid = || {
         let remedy = format!("expected KEY=REGEX, once for each of up to {PATTERNS_MAX} keys");
         Problem::parameter("tag_pattern", &remedy)
@@ -138,7 +139,26 @@ fn patterns(query: &Parameters) -> Result<Tags, Problem> {
             return Err(invalid());
         }
     }
-    Ok(patterns)
+    if patterns.is_empty() {
+        return Ok(None);
+    }
+    let snapshot = view.snapshot.clone();
+    let job = move |meter: &Meter| matching(&snapshot.members, &patterns, meter);
+    Ok(Some(app.renderer.workers.run(Cause::Request, job).await?))
+}
+
+/// Refuses `tag_pattern`, because the feature `status` has no regular expressions.
+#[cfg(not(feature = "daemon"))]
+async fn match_patterns(
+    _: &App,
+    query: &Parameters,
+    _: &View,
+) -> Result<Option<BTreeSet<NameHash>>, Problem> {
+    let remedy = "this node was built without the feature `daemon`; use `tag`, or ask an agent";
+    match query.all("tag_pattern").next() {
+        Some(_) => Err(Problem::parameter("tag_pattern", remedy)),
+        None => Ok(None),
+    }
 }
 
 /// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value, and the members
