@@ -1,6 +1,6 @@
 //! What the dissemination results show, in sentences.
 
-use super::summary::{Group, Metric, Row};
+use super::summary::{Group, Metric, NARROW_MAX, Row};
 use crate::experiments::converge::Spreader;
 use crate::report::fit::{Line, Sample};
 use crate::report::number::significant;
@@ -8,7 +8,9 @@ use crate::report::svg::short;
 
 /// The R² from which a fit against log2 N counts as logarithmic growth.
 const GOOD_FIT: f64 = 0.9;
-/// A change that takes this many times the median has waited for a retransmission.
+/// The factor by which a size may exceed the trend of the smaller ones.
+const TREND_FACTOR: f64 = 1.1;
+/// A change that takes this many times the usual time has waited for a retransmission.
 const LATE_FACTOR: f64 = 10.0;
 /// The factor by which a mean must exceed its median to need an explanation.
 const SKEWED_FACTOR: f64 = 1.25;
@@ -55,13 +57,14 @@ fn conclusion(groups: &[Group]) -> String {
         .map(|(group, fit)| format!("{} (R² {:.2})", at_loss(group), fit.line.r_squared))
         .collect();
     if poor.is_empty() {
-        let slopes = fits.map(|(group, fit)| {
+        let slopes = fits.clone().map(|(group, fit)| {
             format!("{} {unit} {}", significant(fit.line.slope), at_loss(group))
         });
         return format!(
             "{subject}, convergence takes O(log N) time: {reach}, and each doubling of the cluster \
-             adds {}.",
-            list(slopes.collect())
+             adds {}.{}",
+            list(slopes.collect()),
+            larger_sizes(fits)
         );
     }
     let remedy = match (first.spreader, first.together()) {
@@ -74,22 +77,79 @@ fn conclusion(groups: &[Group]) -> String {
     )
 }
 
+/// Describes the sizes that were left out of the fits, if any.
+fn larger_sizes<'a>(fits: impl Iterator<Item = (&'a Group, &'a Growth)> + Clone) -> String {
+    if fits.clone().all(|(_, fit)| fit.is_complete) {
+        return String::new();
+    }
+    let late: Vec<String> = fits
+        .flat_map(|(group, fit)| fit.late.iter().map(move |late| (group, late)))
+        .map(|(group, &(size, time))| {
+            let (nodes, time) = (libm::exp2(size).round(), significant(time));
+            format!("{nodes} members {} ({time} ms)", at_loss(group))
+        })
+        .collect();
+    let exceptions = match late.is_empty() {
+        true => String::new(),
+        false => format!(
+            ", except that most changes wait for a retransmission with {}",
+            list(late)
+        ),
+    };
+    format!(
+        " The trend is fitted up to {NARROW_MAX} members, and larger clusters keep to it or are \
+         faster{exceptions}."
+    )
+}
+
 /// Fits of the median time against the cluster size.
 struct Growth {
     /// The fit against log2 N.
     line: Line,
     /// The R² of the fit against N.
     linear: f64,
+    /// Whether the fits include the sizes above [`NARROW_MAX`].
+    is_complete: bool,
+    /// The points outside the fits at which most changes wait for a retransmission.
+    late: Vec<(f64, f64)>,
 }
 
 impl Growth {
     fn of(group: &Group) -> Option<Self> {
         let points = group.points(Metric::Time, median);
+        let narrow = match group.spreader {
+            Spreader::Product => Self::of_narrow(&points, group.loss > 0.0),
+            Spreader::Infection => None,
+        };
+        narrow.or_else(|| Self::through(&points))
+    }
+
+    fn through(points: &[(f64, f64)]) -> Option<Self> {
         let by_size: Vec<_> = points.iter().map(|&(x, y)| (libm::exp2(x), y)).collect();
         Some(Growth {
-            line: Line::through(&points)?,
+            line: Line::through(points)?,
             linear: Line::through(&by_size)?.r_squared,
+            is_complete: true,
+            late: Vec::new(),
         })
+    }
+
+    /// Fits the sizes up to [`NARROW_MAX`], because the larger fanout above it lowers the time by a
+    /// step. Returns `None` if a larger size is slower than the trend for another reason than loss.
+    fn of_narrow(points: &[(f64, f64)], is_lossy: bool) -> Option<Self> {
+        let count = points.partition_point(|&(x, _)| x <= libm::log2(NARROW_MAX as f64));
+        let (narrow, wide) = points.split_at(count);
+        let mut growth = Self::through(narrow)?;
+        growth.is_complete = wide.is_empty();
+        for &(x, time) in wide {
+            let trend = growth.line.start + growth.line.slope * x;
+            if is_lossy && time > LATE_FACTOR * trend {
+                growth.late.push((x, time));
+            } else if time > TREND_FACTOR * trend {
+                return None;
+            }
+        }
+        Some(growth)
     }
 
     fn is_logarithmic(&self) -> bool {
@@ -134,7 +194,7 @@ fn wider_pushes(base: &Group, group: &Group) -> Option<String> {
 fn retransmissions(group: &Group) -> Option<String> {
     let samples = || group.rows.iter().map(|row| row.sample(Metric::Time));
     let late = |sample: &Sample| {
-        let limit = LATE_FACTOR * median(sample);
+        let limit = LATE_FACTOR * sample.quantile(0.0);
         sample.sorted().iter().filter(|&&time| time > limit).count()
     };
     let (late, all): (usize, usize) = (samples().map(late).sum(), samples().map(Sample::len).sum());
@@ -142,7 +202,8 @@ fn retransmissions(group: &Group) -> Option<String> {
     (group.loss > 0.0 && late > 0 && is_skewed).then(|| {
         format!(
             "At {} % loss, {late} of {all} changes missed a member in the first push and waited \
-             for a retransmission. They raise the mean and the rounds, but hardly the median.",
+             for a retransmission. They raise the mean and the rounds, and the median only where \
+             they are the majority.",
             short(group.loss * 100.0)
         )
     })
@@ -161,5 +222,32 @@ fn list(mut items: Vec<String>) -> String {
     match items.is_empty() {
         true => last,
         false => format!("{} and {last}", items.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Medians from 16 members upwards, doubling each time.
+    fn points(medians: &[f64]) -> Vec<(f64, f64)> {
+        (4..).map(f64::from).zip(medians.iter().copied()).collect()
+    }
+
+    #[test]
+    fn the_step_of_the_larger_fanout_does_not_hide_logarithmic_growth() {
+        let points = points(&[1.22, 1.6, 1.94, 2.29, 2.57, 2.94, 3.17, 2.77, 2.96]);
+        assert!(!Growth::through(&points).unwrap().is_logarithmic());
+        let growth = Growth::of_narrow(&points, false).unwrap();
+        assert!(growth.is_logarithmic() && !growth.is_complete && growth.late.is_empty());
+    }
+
+    #[test]
+    fn only_retransmissions_excuse_a_size_that_is_slower_than_the_trend() {
+        let up_to = |last| points(&[1.16, 1.47, 1.8, 2.12, 2.4, 2.8, 3.08, 3.31, last]);
+        let growth = Growth::of_narrow(&up_to(122.0), true).unwrap();
+        assert_eq!(growth.late, [(12.0, 122.0)]);
+        assert!(Growth::of_narrow(&up_to(122.0), false).is_none());
+        assert!(Growth::of_narrow(&up_to(7.0), true).is_none());
     }
 }

@@ -11,7 +11,7 @@ use crate::report::fit::{Line, Sample};
 use crate::report::svg::short;
 
 /// Above this size, the first push round has a larger fanout.
-const NARROW_MAX: usize = 2000;
+pub const NARROW_MAX: usize = 2000;
 
 type Run = (Trial, Dissemination);
 
