@@ -61,6 +61,12 @@ pub(super) fn own_user() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 
+/// Whether `path` exists but is not a regular file. Opening a pipe blocks until it has a writer.
+#[cfg(feature = "daemon")]
+pub(super) fn is_special(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| !metadata.is_file())
+}
+
 /// Whether opening a file may succeed later without an operator, for example once its volume is
 /// mounted or another service has written it.
 pub(super) fn may_pass(error: &io::Error) -> bool {

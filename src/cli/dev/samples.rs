@@ -6,12 +6,14 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::oneshot;
 
 use super::listener;
+use crate::api::ServiceInstances;
 use crate::cli::client::Client;
+use crate::cli::service::groups::Group;
+use crate::cli::service::list;
 use crate::cli::table::align;
 use crate::cli::{EXIT_FAILED, Failure};
 
@@ -112,26 +114,14 @@ fn node_of(number: usize, count: usize, nodes: usize) -> usize {
 
 /// One line with the healthy and total instances of each service, as `client`'s node sees them.
 pub(super) fn summary(client: &Client) -> Result<String, Failure> {
-    #[derive(Deserialize)]
-    struct Listing {
-        instances: Vec<Listed>,
-    }
-    #[derive(Deserialize)]
-    struct Listed {
-        service: String,
-        routable: bool,
-    }
-
-    let mut counts = BTreeMap::<String, (usize, usize)>::new();
-    for listed in client.get::<Listing>("/v1/services")?.instances {
-        let (healthy, total) = counts.entry(listed.service.to_lowercase()).or_default();
-        *healthy += usize::from(listed.routable);
-        *total += 1;
-    }
-    let parts = counts
-        .iter()
-        .map(|(service, (healthy, total))| format!("{} {healthy}/{total}", service.escape_debug()));
-    let parts: Vec<String> = parts.collect();
+    let mut groups = Group::all(client.get::<ServiceInstances<'_>>(list::PATH)?.instances);
+    // Sorted by name, so that a service keeps its place when its health changes.
+    groups.sort_by_cached_key(|group| group.name.to_lowercase());
+    let part = |group: &Group| {
+        let name = group.name.to_lowercase();
+        format!("{} {}/{}", name.escape_debug(), group.healthy, group.total)
+    };
+    let parts: Vec<String> = groups.iter().map(part).collect();
     Ok(match parts.is_empty() {
         true => "healthy instances: none\n".to_owned(),
         false => format!("healthy instances: {}\n", parts.join(", ")),

@@ -11,6 +11,7 @@ use super::file::NOT_REGULAR;
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
 use super::{CredentialError, tls};
+use crate::daemon::files::is_special;
 
 /// The result of reading the files again.
 pub(crate) struct Contents {
@@ -72,11 +73,10 @@ impl Credentials {
     /// Reads the files without using them yet.
     pub(crate) fn read_again(&self) -> Contents {
         let files = &self.files;
-        // Opening a pipe would block until it has a writer.
         let pipe = [&files.certificate, &files.key, &files.client_ca]
             .into_iter()
             .flatten()
-            .find(|path| path.metadata().is_ok_and(|file| !file.is_file()));
+            .find(|path| is_special(path));
         Contents {
             tokens: read_tokens(files),
             tls: match pipe {

@@ -6,6 +6,8 @@ use std::path::Path;
 use super::{KeyringError, read_key};
 use crate::daemon::credentials::file::{Access, read};
 #[cfg(feature = "daemon")]
+use crate::daemon::files::is_special;
+#[cfg(feature = "daemon")]
 use crate::member::KeyId;
 use crate::member::{Key, Keyring};
 
@@ -21,7 +23,7 @@ pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError>
 #[cfg(feature = "daemon")]
 pub(in crate::daemon) fn start_problem(path: &Path, primary: KeyId) -> Option<String> {
     // Reading a pipe could block, and says nothing about the next start.
-    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+    if is_special(path) {
         return None;
     }
     match read_keys(path) {

@@ -13,6 +13,7 @@ use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
 use super::{Phase, Profile, consul, services, suggest, syntax, targets, validate};
+use crate::daemon::files::is_special;
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -142,7 +143,7 @@ pub(super) fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>
 /// Neither should reset every setting to its default.
 pub(super) fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
     let reject = |problem| Err(SettingsError::file(path.into(), problem));
-    if phase == Phase::Reload && fs::metadata(path).is_ok_and(|file| !file.is_file()) {
+    if phase == Phase::Reload && is_special(path) {
         return reject("only regular files can be reloaded; restart the agent");
     }
     let mut bytes = Vec::new();

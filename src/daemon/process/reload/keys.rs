@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Report, read_files};
+use crate::daemon::files::is_special;
 use crate::daemon::keyring::key_file::{outdated, read_keys};
 use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
@@ -35,11 +36,7 @@ impl KeyFile {
         };
         let file = path.display().to_string();
         let source = path.clone();
-        let read = move || {
-            // Reading a pipe could block forever.
-            let is_pipe = source.metadata().is_ok_and(|metadata| !metadata.is_file());
-            (!is_pipe).then(|| read_keys(&source))
-        };
+        let read = move || (!is_special(&source)).then(|| read_keys(&source));
         match read_files("the key file", read).await {
             Ok(Some(Ok(given))) => {
                 if let Err(error) = self.apply(node, &path, &given, report).await {
