@@ -20,7 +20,7 @@ pub(crate) struct Keys {
     /// Members that did not report their keys.
     pub(crate) silent: Vec<String>,
     pub(crate) keys: Vec<Key>,
-    /// Why this node's key file would stop its next start. Only a listing checks the file.
+    /// The key file's problem that would stop the next start. Only a listing checks the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) key_file_problem: Option<String>,

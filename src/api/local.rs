@@ -85,7 +85,7 @@ pub(crate) struct AgentInfo<'a> {
 pub(crate) struct Reload {
     #[schema(format = DateTime)]
     pub(crate) time: String,
-    /// What could not be applied, and why. Empty if the reload succeeded.
+    /// One message per rejected file or setting. Empty if the reload succeeded.
     pub(crate) errors: Vec<String>,
     /// Likely mistakes that did not stop the reload.
     pub(crate) warnings: Vec<String>,

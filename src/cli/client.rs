@@ -55,7 +55,7 @@ pub(super) struct Client {
     patience: Patience,
 }
 
-/// How long reads are repeated, beyond [`BUSY_RETRIES`], while the agent is busy.
+/// The retry policy for reads that a busy agent refuses, beyond [`BUSY_RETRIES`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Patience {
     /// No longer, for commands that print one answer.

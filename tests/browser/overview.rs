@@ -1,4 +1,4 @@
-//! What the overview reports, and where it leads.
+//! The overview's list of problems, and their links.
 
 use serde_json::{Value, json};
 

@@ -37,7 +37,7 @@ pub struct DetectArguments {
     /// Members that crash each time, all within one second
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     together: u32,
-    /// What fails in a crash
+    /// Kind of failure to inject
     #[arg(long, value_enum, default_value_t)]
     #[serde(default)]
     failure: Failure,

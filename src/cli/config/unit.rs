@@ -9,7 +9,7 @@ use clap::{Args, FromArgMatches};
 
 use crate::daemon::settings::Flags;
 
-/// Where systemd places the service's credentials.
+/// The directory in which systemd places the service's credentials.
 const CREDENTIALS: &str = "/run/credentials/rumord.service";
 /// The directory specifiers of `systemd.unit(5)`, with their values for a system service.
 const SPECIFIERS: [(&str, &str); 4] = [

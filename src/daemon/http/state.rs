@@ -249,7 +249,7 @@ pub enum Writes {
     Off,
 }
 
-/// What the routes report about an agent's process. An embedded node has the default.
+/// The agent's DNS address and last reload result. An embedded node has the default.
 #[derive(Default)]
 pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,

@@ -19,7 +19,7 @@ pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError>
     with_text(path, |text| parse(path, text))
 }
 
-/// Why an agent whose keyring has the key `primary` could not start from the file at `path`.
+/// The problem with the file at `path` that would stop a start with the primary key `primary`.
 #[cfg(feature = "daemon")]
 pub(in crate::daemon) fn start_problem(path: &Path, primary: KeyId) -> Option<String> {
     // Reading a pipe could block, and says nothing about the next start.

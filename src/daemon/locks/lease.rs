@@ -38,7 +38,7 @@ pub(crate) struct Lease {
     pub(crate) ttl: Duration,
 }
 
-/// What the holder of a lock needs to use and renew it.
+/// A held lock's fencing token and lease.
 #[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Grant {
     pub(crate) token: u64,

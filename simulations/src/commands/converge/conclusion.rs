@@ -1,4 +1,4 @@
-//! What the dissemination results show, in sentences.
+//! Writes the conclusion and notes of the dissemination experiment.
 
 use super::summary::{Group, Metric, NARROW_MAX, Row};
 use crate::experiments::converge::Spreader;

@@ -1,4 +1,4 @@
-// What surrounds the views: the title, header, tabs, banner, footer and announcements.
+// The frame around the views: the title, header, tabs, banner, footer and announcements.
 
 import { byId, el, patch, setText } from "./dom.js";
 import { counted, number, visible } from "./format.js";

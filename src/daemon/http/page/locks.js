@@ -41,7 +41,7 @@ export class Locks {
   }
 }
 
-/** Why no lock is listed. */
+/** The message for an empty list of locks. */
 function absence(group, locks, known, failed) {
   if (locks?.length) {
     return "No locks match. Press Esc to clear the filter.";

@@ -107,7 +107,7 @@ function ofServices({ catalog, table }) {
   ];
 }
 
-/** What is wrong with a voter, or null. */
+/** A voter's problem, or null. */
 export function voterProblem(voter) {
   return voter.problem ?? VOTER_ROLES[voter.role] ?? null;
 }

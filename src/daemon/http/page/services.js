@@ -66,7 +66,7 @@ export class Services {
   }
 }
 
-/** Why no instance is listed. */
+/** The message for an empty list of instances. */
 function absence(instances, name) {
   if (instances.length) {
     return "No instances match. Press Esc to clear the filter.";

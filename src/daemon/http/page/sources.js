@@ -21,7 +21,7 @@ const SOURCES = {
 /** The sources that an embedded node lacks. */
 const OPTIONAL = ["voters", "outbox"];
 
-/** What the page knows. Values are replaced, never modified, so views may compare identities. */
+/** The page's data. Values are replaced, never modified, so views may compare identities. */
 export function emptyData() {
   return {
     live: false, lost: false, table: null, node: null, pairs: [], suspicions: [], catalog: null,
