@@ -96,7 +96,7 @@ pub enum Command<'a> {
         unix_ms: u64,
         /// The time that has passed since.
         age: Duration,
-        /// The members that the last run knew.
+        /// Members that need no introduction. The marks of an earlier run add those that it knew.
         peers: &'a [NodeName],
     },
     /// Answers a [`Notification::ReadEvents`].

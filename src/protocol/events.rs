@@ -60,7 +60,7 @@ use super::config::Config;
 use super::context::{Context, Life, Timer};
 use super::outbox::{ExchangeId, StreamId};
 use super::stats::EventCount;
-use crate::member::{Capability, EventRef, NameHash, NodeName};
+use crate::member::{Capability, EventRef, Generation, NameHash, NodeName};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{EventHead, EventSpan, HEADER_BYTES};
@@ -132,6 +132,8 @@ pub struct UserEvents {
     /// Whether a seed or the store has supplied the heads at which this node starts.
     has_start: bool,
     first_start: Option<FirstStart>,
+    /// For each known origin, the generation after which no event precedes the first start.
+    owed_after: BTreeMap<NameHash, Generation>,
     origins: Origins,
     stalls: Stalls,
     /// Present if the caller has attached a store.
@@ -238,6 +240,7 @@ impl UserEvents {
             has_joined: false,
             has_start: false,
             first_start: None,
+            owed_after: BTreeMap::new(),
             origins: Origins::default(),
             stalls: Stalls::default(),
         }

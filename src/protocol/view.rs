@@ -484,7 +484,9 @@ impl Node {
     }
 
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up
-    /// to a mark are not needed any more, including those sent before this node joined.
+    /// to a mark are not needed any more, including those sent before this node joined. After
+    /// [`Command::SetFirstStart`](super::Command::SetFirstStart), a mark with sequence number 0 says
+    /// that the events of the origin's later generations are owed.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> + '_ {
         self.subsystems.piggyback.events.event_marks()
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
 use rumord::protocol::{Event, EventMark};
@@ -39,8 +40,8 @@ pub struct EventStore {
     attached: bool,
     /// The time at which the first of its processes started, in milliseconds.
     pub(crate) first_start_ms: Option<u64>,
-    /// The members that the last process knew.
-    pub(crate) peers: Vec<NodeName>,
+    /// The longest time for which one of the earlier processes knew each member.
+    pub(crate) acquaintance: BTreeMap<NodeName, Duration>,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
 }

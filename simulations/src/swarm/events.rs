@@ -178,13 +178,15 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
     };
     for process in world.processes() {
         let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
-        let mut met = BTreeMap::new();
+        let (earlier, mut met) = (&process.store.acquaintance, BTreeMap::new());
         for (at, event) in &process.events {
             match event {
                 Event::Member(change) => _ = met.entry(&change.member).or_insert(*at),
                 Event::User(event)
                     if broadcast_end(Duration::from_millis(event.unix_ms)) < first_start
-                        && !process.store.peers.contains(&event.origin)
+                        && earlier
+                            .get(&event.origin)
+                            .is_none_or(|&it| it < INTRODUCTION)
                         && met
                             .get(&event.origin)
                             .is_none_or(|&met| at.since(met) < INTRODUCTION) =>

@@ -251,12 +251,14 @@ fn core(
 }
 
 /// A node counts as starting now until it has known another member. After that, its oldest log entry
-/// stands in for its first start.
+/// stands in for its first start. A trimmed log makes it seem younger than it is, so the members that
+/// it remembers then need no introduction.
 fn set_first_start(core: &mut protocol::Node, now: Instant, restored: &Restored, is_new: bool) {
     let wall = SystemTime::now();
     let oldest = restored.events.iter().map(|entry| entry.time).min();
     let time = if is_new { Some(wall) } else { oldest };
-    let peers: Vec<_> = restored.members.iter().map(|it| it.name.clone()).collect();
+    let peers = restored.members.iter().filter(|_| restored.is_trimmed());
+    let peers: Vec<_> = peers.map(|it| it.name.clone()).collect();
     let command = time.and_then(|time| {
         let since_epoch = time.duration_since(UNIX_EPOCH).ok()?;
         Some(Command::SetFirstStart {

@@ -237,6 +237,12 @@ impl Restored {
             || self.marks.iter().any(|it| it.upto.origin != local.hash())
             || self.events.iter().any(is_about_other)
     }
+
+    /// Whether the log has lost its first entry, whose id begins the range of a generation.
+    pub(in crate::node) fn is_trimmed(&self) -> bool {
+        let oldest = self.events.first();
+        oldest.is_some_and(|entry| entry.id % super::log::IDS_PER_GENERATION != 1)
+    }
 }
 
 /// Converts stored members for the core, given the wall-clock time `now`.

@@ -290,6 +290,7 @@ impl UserEvents {
             return;
         }
         (self.has_joined, self.has_start) = (true, true);
+        self.note_seed(cx, member);
         for head in heads {
             let series = Series::of_head(&head);
             if may_exist(cx, series) && head.upto < SEQUENCE_MAX {

@@ -5,15 +5,16 @@
 //! that is not broadcast live is therefore skipped if its timestamp precedes the first start.
 //!
 //! Clocks can be wrong, so they decide nothing once the node knows the origin: it has delivered one
-//! of its events, has seen it alive for a while, or remembers it from an earlier run.
+//! of its events, has seen it alive for a while, or has its heads from the origin itself. A mark with
+//! sequence number 0 carries this knowledge to the next run, so a restart does not shorten the
+//! introduction.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::UserEvents;
 use super::sequencer::SERIES_MAX;
 use super::series::Series;
-use crate::member::{EventRef, NameHash, NodeName, UserEvent};
+use crate::member::{EventRef, Generation, NameHash, NodeName, UserEvent};
 use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::time::Instant;
@@ -23,7 +24,7 @@ const LAG_MIN: Duration = Duration::from_secs(2);
 /// The time in which an alive origin makes its earlier events known.
 const INTRODUCTION: Duration = Duration::from_secs(10);
 
-/// The time at which this member came into existence, and the origins that it has met since.
+/// The time at which this member came into existence.
 #[derive(Clone, Debug)]
 pub struct FirstStart {
     unix_ms: u64,
@@ -32,7 +33,6 @@ pub struct FirstStart {
     noted: Instant,
     /// The most by which a member's clock was seen to be behind the local one.
     lag: Duration,
-    known: BTreeSet<NameHash>,
     /// The members that were active, but not yet known, at `reviewed`.
     introduced: Vec<NameHash>,
     reviewed: Instant,
@@ -53,7 +53,7 @@ impl FirstStart {
 }
 
 impl UserEvents {
-    /// Sets the first start, which was `age` ago. `peers` are the members that the last run knew.
+    /// Sets the first start, which was `age` ago. `peers` need no introduction.
     pub fn set_first_start(
         &mut self,
         cx: &Context,
@@ -66,10 +66,32 @@ impl UserEvents {
             age,
             noted: cx.now,
             lag: Duration::ZERO,
-            known: peers.iter().map(NodeName::hash).collect(),
             introduced: Vec::new(),
             reviewed: cx.now,
         });
+        for peer in peers {
+            self.owe_after(peer.hash(), Generation(0));
+        }
+    }
+
+    /// Records that the events of `origin` after `generation` are owed, whatever their timestamps.
+    pub(super) fn owe_after(&mut self, origin: NameHash, generation: Generation) {
+        let known = self.owed_after.entry(origin).or_insert(generation);
+        *known = generation.min(*known);
+    }
+
+    /// Records that the node starts after the heads of `seed`, which are complete for the events of
+    /// its current generation.
+    pub(super) fn note_seed(&mut self, cx: &Context, seed: NameHash) {
+        if let Some(seed) = cx.target(seed).filter(|_| self.first_start.is_some()) {
+            self.owe_after(seed.member, Generation(seed.generation.0.saturating_sub(1)));
+        }
+    }
+
+    /// The marks from which a later run learns the known origins.
+    pub(super) fn known_origin_marks(&self) -> impl Iterator<Item = EventRef> {
+        let known = self.owed_after.iter();
+        known.map(|(&origin, &generation)| Series::new(origin, generation).event(0))
     }
 
     /// Records that a member's clock is `ahead` of the local one by this many seconds.
@@ -83,32 +105,36 @@ impl UserEvents {
     /// Ends the introduction of origins, and forgets the first start once no earlier event is retained.
     pub(super) fn review_first_start(&mut self, cx: &Context) {
         self.first_start.take_if(|start| {
-            start.age(cx.now) > 2 * cx.config.event_retention || start.known.len() > SERIES_MAX
+            start.age(cx.now) > 2 * cx.config.event_retention || self.owed_after.len() > SERIES_MAX
         });
         let Some(start) = &mut self.first_start else {
-            return;
+            return self.owed_after.clear();
         };
         if cx.now.since(start.reviewed) >= INTRODUCTION {
             let introduced = start.introduced.drain(..);
             let done = introduced.filter(|&origin| !self.fetches.wants_from(origin));
-            start.known.extend(done);
-            let active = cx.table.active().iter().copied();
-            start.introduced = active.filter(|it| !start.known.contains(it)).collect();
+            self.owed_after.extend(done.map(|it| (it, Generation(0))));
+            let is_new = |origin: &NameHash| {
+                *origin != cx.local.hash && self.owed_after.get(origin) != Some(&Generation(0))
+            };
+            start.introduced = cx.table.active().iter().copied().filter(is_new).collect();
             start.reviewed = cx.now;
         }
     }
 
-    /// The first start, if the events of `origin` may precede it.
-    fn first_start_for(&self, origin: NameHash) -> Option<&FirstStart> {
+    /// The first start, if the events of `series` may precede it.
+    fn first_start_for(&self, series: Series) -> Option<&FirstStart> {
+        let owed_after = self.owed_after.get(&series.origin);
+        let is_owed = owed_after.is_some_and(|&it| it < series.generation);
         let start = self.first_start.as_ref();
-        start.filter(|start| !start.known.contains(&origin) && !self.cache.has_origin(origin))
+        start.filter(|_| !is_owed && !self.cache.has_origin(series.origin))
     }
 
     /// Skips `event` and all earlier ones of its origin if it precedes the first start. Returns
     /// whether it did.
     pub(super) fn skip_if_before_start(&mut self, cx: &mut Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
-        let start = self.first_start_for(reference.origin);
+        let start = self.first_start_for(Series::of(&reference));
         if !start.is_some_and(|it| it.follows(cx, event.unix_ms)) || self.sequencer.has(&reference)
         {
             return false;
@@ -133,7 +159,7 @@ impl UserEvents {
         let is_young = |start: &FirstStart| start.age(cx.now) < retention;
         let expiry = series.generation.0.saturating_add(retention.as_secs());
         let has_expired = !self.has_start && Some(expiry) < cx.wall.seconds(cx.now);
-        self.first_start_for(series.origin).is_some_and(is_young)
+        self.first_start_for(series).is_some_and(is_young)
             && self.sequencer.head(series) == 0
             && !self.gaps.has_local(series.origin)
             && (has_expired || self.sequencer.started_after(series).next().is_some())
@@ -188,6 +214,22 @@ mod tests {
                 expected,
                 "{before} s"
             );
+        }
+    }
+
+    #[test]
+    fn a_restart_keeps_the_known_origins_and_adds_none() {
+        for reviews in 0..3 {
+            let (mut state, mut cx) = newcomer();
+            for _ in 0..reviews {
+                cx.now = cx.now + INTRODUCTION;
+                state.review_first_start(&cx);
+            }
+            let marks: Vec<_> = state.event_marks().collect();
+            let (mut state, mut cx) = newcomer();
+            state.on_restore_events(&mut cx, &[], &marks);
+            let delivered = is_delivered((state, cx), 120, Freshness::Unknown);
+            assert_eq!(delivered, reviews == 2, "{reviews} reviews");
         }
     }
 

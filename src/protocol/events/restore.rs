@@ -19,6 +19,10 @@ impl UserEvents {
     ) {
         (self.has_joined, self.has_start) = (true, true);
         for EventMark { upto } in marks {
+            if upto.sequence == 0 && upto.delivery == Delivery::AtLeastOnce {
+                self.owe_after(upto.origin, upto.generation);
+                continue;
+            }
             self.restore_head(cx, upto);
             self.retire(cx, upto.origin);
         }
@@ -91,6 +95,7 @@ impl UserEvents {
     /// The high-water mark of every known series, to be restored in a later run.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> {
         let marks = self.sequencer.marks().chain(self.at_most_once.marks());
+        let marks = marks.chain(self.known_origin_marks());
         marks.map(|upto| EventMark { upto })
     }
 }

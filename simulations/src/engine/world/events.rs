@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Delivery, EventName, EventRange, EventRef, UserEvent};
-use rumord::protocol::{Command, Input, StreamId};
+use rumord::protocol::{Command, Event, Input, StreamId};
 
 use super::World;
 use crate::engine::process::{Process, ProcessId};
@@ -63,8 +63,13 @@ impl World {
         let left = &self.processes[last.0];
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
         let mut own = store::EventStore::of(id, Some(&left.store));
-        let others = left.node.records().map(|record| &record.name);
-        own.peers = others.filter(|&it| *it != left.name).cloned().collect();
+        let end = left.ended_at.unwrap_or(self.now);
+        for (at, event) in &left.events {
+            if let Event::Member(change) = event {
+                let longest = own.acquaintance.entry(change.member.clone()).or_default();
+                *longest = end.since(*at).max(*longest);
+            }
+        }
         self.processes[id.0].store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
@@ -79,7 +84,7 @@ impl World {
         let process = &mut self.processes[id.0];
         let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
         let age = Duration::from_millis(now_ms - unix_ms);
-        let (local, peers) = (process.clock.local(self.now), &process.store.peers);
+        let local = process.clock.local(self.now);
         let origins = process.store.origins(cutoff);
         let mut commands = vec![
             Command::AttachEventStore { gaps: &gaps },
@@ -90,7 +95,7 @@ impl World {
             commands.push(Command::SetFirstStart {
                 unix_ms,
                 age,
-                peers,
+                peers: &[],
             });
         }
         for command in commands {

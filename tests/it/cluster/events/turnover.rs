@@ -73,6 +73,18 @@ fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
 }
 
 #[test]
+fn a_restart_just_after_meeting_an_origin_brings_none_of_its_old_events() {
+    let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
+    publish(&origin, "old");
+    let member = Member::new("n2", &dir, &[]);
+    let mut first = member.start();
+    assert!(origin.command(&["join", &first.gossip]).status.success());
+    terminate(&mut first);
+    terminate(&mut member.start());
+    assert_eq!(payloads_up_to_now(&member.start(), &origin), ["new"]);
+}
+
+#[test]
 fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
     for restarts in [false, true] {
         let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
