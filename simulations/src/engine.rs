@@ -5,6 +5,7 @@ pub mod deadlines;
 pub mod digest;
 pub(crate) mod instances;
 pub mod invariants;
+pub mod odometer;
 pub mod process;
 mod process_id;
 pub mod queue;

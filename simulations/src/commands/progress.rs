@@ -1,13 +1,16 @@
 //! Progress on stderr: a temporary bar on terminals, and occasional lines elsewhere.
 
+use std::fmt;
 use std::io::Write;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
 
-const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {elapsed} elapsed, {eta} left";
+use crate::engine::odometer;
+
+const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {elapsed} elapsed, {eta} left{simulated}";
 /// The bar's refresh interval.
 const TICK: Duration = Duration::from_secs(1);
 /// The interval between lines. Shorter commands print none.
@@ -24,6 +27,12 @@ impl Progress {
     /// Starts showing the progress of `command` through `total` units of work.
     pub fn of(command: &'static str, total: u64) -> Self {
         let style = ProgressStyle::with_template(TEMPLATE).expect("a test reads the template");
+        let style = style.with_key(
+            "simulated",
+            |_: &ProgressState, out: &mut dyn fmt::Write| {
+                _ = out.write_str(&simulated());
+            },
+        );
         let bar = ProgressBar::new(total)
             .with_style(style.progress_chars("=> "))
             .with_prefix(command)
@@ -48,6 +57,14 @@ impl Progress {
     }
 }
 
+/// The simulated time, which also advances within a single long run. Model checks have none.
+fn simulated() -> String {
+    match odometer::seconds() {
+        0 => String::new(),
+        seconds => format!(", {seconds} s simulated"),
+    }
+}
+
 /// Writes the state of `bar` once per `interval`, until the returned sender is dropped.
 fn print_lines(
     bar: ProgressBar,
@@ -59,10 +76,11 @@ fn print_lines(
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let percent = 100 * bar.position() / bar.length().unwrap_or(0).max(1);
             let line = format!(
-                "progress: {} is {} % done after {} s\n",
+                "progress: {} is {} % done after {} s{}\n",
                 bar.prefix(),
                 percent.min(100),
-                bar.elapsed().as_secs()
+                bar.elapsed().as_secs(),
+                simulated()
             );
             if out.write_all(line.as_bytes()).is_err() {
                 return;

@@ -43,6 +43,7 @@ pub use watch::WatchId;
 use crate::engine::deadlines::Deadlines;
 use crate::engine::digest::Digest;
 use crate::engine::invariants::{Checker, Violation};
+use crate::engine::odometer;
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::queue::Queue;
 use crate::engine::store::Published;
@@ -253,6 +254,7 @@ impl World {
         let deadline = self.deadlines.first_at();
         let next = self.queue.pop_until(end.min(deadline));
         let at = next.as_ref().map_or(deadline, |(at, _)| *at);
+        odometer::advance(self.now, at.min(end));
         if at > end {
             self.now = end;
             self.handled = 0;
