@@ -103,10 +103,12 @@ impl Subsystems {
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
                 let member = name.hash();
-                if cx.life == Life::Ready && cx.table.active().contains(&member) {
+                let stored = self.lifecycle.stored_record(cx, member);
+                let is_known = cx.table.active().contains(&member) || stored.is_some();
+                if cx.life == Life::Ready && is_known {
                     let gossip = &mut self.piggyback.gossip;
                     self.membership
-                        .declare_forgotten(cx, gossip, &mut self.prober, member);
+                        .declare_forgotten(cx, gossip, &mut self.prober, member, stored);
                 }
                 self.on_input(cx, Input::Forget { name });
             }

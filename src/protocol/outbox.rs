@@ -174,7 +174,7 @@ pub struct KeyringReport {
     pub ring: Arc<Keyring>,
     /// The keys of each alive member including this node, sorted by name.
     pub held: Vec<(NodeName, KeysHeld)>,
-    /// Alive members that did not answer, sorted.
+    /// Members that are presumed alive but did not answer, sorted.
     pub silent: Vec<NodeName>,
 }
 

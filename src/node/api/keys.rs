@@ -65,15 +65,24 @@ fn names(members: &[NodeName]) -> String {
 
 impl Node {
     /// Lists the keys of all alive members. Takes one round trip, or up to five seconds if a member
-    /// does not respond.
+    /// does not respond. While a restarted node looks for its former peers, they count as silent.
     ///
     /// # Errors
     /// The node has stopped, or has no keys.
     pub async fn keys(&self) -> Result<KeyringReport, KeysError> {
-        if self.snapshot().node.sealing.mode.is_none() {
+        let before = self.snapshot();
+        if before.node.sealing.mode.is_none() {
             return Err(KeysError::Unsealed);
         }
-        Ok(self.request(Driver::poll_keyrings).await?)
+        let mut report = self.request(Driver::poll_keyrings).await?;
+        if before.node.returning {
+            let former = before.members.iter().filter(|member| member.stored);
+            let unasked = former.filter(|it| report.held.iter().all(|(name, _)| *name != it.name));
+            report.silent.extend(unasked.map(|it| it.name.clone()));
+            report.silent.sort();
+            report.silent.dedup();
+        }
+        Ok(report)
     }
 
     /// Changes the keyring on all alive members and lists their keys afterwards. Idempotent. A key

@@ -1,7 +1,8 @@
 //! Removes a member from the whole cluster for good.
 //!
-//! A dead or left member is forgotten at once. An active one is probed first and removed only if it
-//! stays silent. The tombstone outranks every incarnation of its generation; a later generation is
+//! A dead or left member is forgotten at once, and so is one known only from an earlier run, once this
+//! node has stopped looking for its former peers. An active one is probed first and removed only if
+//! it stays silent. The tombstone outranks every incarnation of its generation; a later generation is
 //! a new member.
 
 use std::time::Duration;
@@ -99,6 +100,9 @@ impl Lifecycle {
         if member == cx.local.hash {
             return Forgetting::Itself;
         }
+        if self.is_returning(cx) && self.stored_record(cx, member).is_some() {
+            return Forgetting::Isolated;
+        }
         let held = cx.table.get(member);
         let Some(entry) = held.filter(|entry| entry.listed || entry.is_forgotten()) else {
             return Forgetting::Unknown;
@@ -138,6 +142,9 @@ impl Lifecycle {
         let member = name.hash();
         if cx.life != Life::Ready || member == cx.local.hash {
             return;
+        }
+        if !self.is_returning(cx) && self.stored_record(cx, member).is_some() {
+            return self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         }
         let Some(entry) = cx.table.get(member) else {
             return;
@@ -301,7 +308,8 @@ impl Lifecycle {
         membership: &mut Membership,
         member: NameHash,
     ) {
-        membership.declare_forgotten(cx, gossip, prober, member);
+        let stored = self.stored_record(cx, member);
+        membership.declare_forgotten(cx, gossip, prober, member, stored);
         self.start_confirming(cx, member);
     }
 

@@ -1,10 +1,9 @@
 //! The addresses of former members that the table no longer lists.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::member::{Generation, NameHash, Remembered};
+use crate::member::{NameHash, Remembered};
 use crate::time::Instant;
 
 /// The maximum number of peers kept only for their address. The most recently seen stay.
@@ -47,15 +46,15 @@ impl PeerCache {
         self.held.insert(held.member.name.hash(), held);
     }
 
-    /// Drops peers that the table lists, and hides those silent for `retention`. Returns the number
+    /// Drops peers that the table replaces, and hides those silent for `retention`. Returns the number
     /// of hidden peers dropped because of the limit.
     pub fn tidy(
         &mut self,
         now: Instant,
         retention: Duration,
-        is_listed: impl Fn(NameHash) -> bool,
+        is_replaced: impl Fn(NameHash) -> bool,
     ) -> usize {
-        self.held.retain(|&member, _| !is_listed(member));
+        self.held.retain(|&member, _| !is_replaced(member));
         let mut hidden = Vec::new();
         for (&member, held) in &mut self.held {
             let silence = held.silence(now);
@@ -105,11 +104,10 @@ impl PeerCache {
         due.map(|(&member, _)| member).collect()
     }
 
-    /// The last known address and generation of `member`.
+    /// The last known state of `member`.
     #[must_use]
-    pub fn reached(&self, member: NameHash) -> Option<(SocketAddr, Generation)> {
-        let member = &self.held.get(&member)?.member;
-        Some((member.address, member.generation))
+    pub fn get(&self, member: NameHash) -> Option<&Remembered> {
+        self.held.get(&member).map(|held| &held.member)
     }
 
     /// Records a probe of `member`.
@@ -145,7 +143,7 @@ impl Held {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::NodeId;
+    use crate::member::{Generation, NodeId};
 
     const HOUR: Duration = Duration::from_secs(3600);
 
@@ -209,6 +207,6 @@ mod tests {
         let hash = member(1, HOUR, true).name.hash();
         cache.tidy(Instant::ORIGIN, 24 * HOUR, |member| member == hash);
         assert!(cache.is_empty());
-        assert_eq!(cache.reached(hash), None);
+        assert_eq!(cache.get(hash), None);
     }
 }

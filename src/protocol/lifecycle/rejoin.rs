@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use super::Lifecycle;
 use super::join::send_join;
 use super::seeds::Origin;
-use crate::member::{NameHash, Remembered, Status};
+use crate::member::{NameHash, Record, Remembered, Standing, Status};
 use crate::protocol::context::{Context, Exchange, Life};
 use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
@@ -59,11 +59,21 @@ impl Lifecycle {
 
     /// The cached former members that the table does not list, ordered by name hash.
     pub fn remembered(&self, cx: &Context, now: Instant) -> impl Iterator<Item = Remembered> {
-        let unlisted = |member: NameHash| cx.table.get(member).is_none_or(|held| !held.listed);
         self.peer_cache
             .iter(now)
-            .filter(move |&(member, _)| unlisted(member))
+            .filter(move |&(member, _)| is_missing(cx, member))
             .map(|(_, remembered)| remembered)
+    }
+
+    /// The record of `member`, if it is shown as dead only because an earlier run knew it.
+    pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
+        let former = self.peer_cache.get(member);
+        let former = former.filter(|it| it.stored && is_missing(cx, member))?;
+        Some(Record {
+            name: former.name.clone(),
+            standing: Standing::alive(former.generation, former.node_id).with_status(Status::Dead),
+            metadata: None,
+        })
     }
 
     /// A counter that grows when the peer cache changes.
@@ -124,21 +134,22 @@ impl Lifecycle {
             return;
         }
         let (table, retention, now) = (&cx.table, cx.config.dead_retention, cx.now);
-        let is_listed = |member| {
+        let is_replaced = |member| {
             let about_to_go = |since| now.since(since) >= retention;
             table.get(member).is_some_and(|entry| {
                 let active = entry.record.standing.status.is_active();
-                entry.listed && (active || !about_to_go(entry.since))
+                entry.is_forgotten() || (entry.listed && (active || !about_to_go(entry.since)))
             })
         };
-        let dropped = self.peer_cache.tidy(now, retention, is_listed);
+        let dropped = self.peer_cache.tidy(now, retention, is_replaced);
         (0..dropped).for_each(|_| cx.count_dropped(Queue::Remembered));
     }
 
     fn ping_cached_peer(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
-        let Some((address, generation)) = self.peer_cache.reached(member) else {
+        let Some(former) = self.peer_cache.get(member) else {
             return;
         };
+        let (address, generation) = (former.address, former.generation);
         if cx.has_active_at(address, member) {
             return;
         }
@@ -176,6 +187,12 @@ impl Lifecycle {
             send_join(cx, address, address);
         }
     }
+}
+
+/// Whether the table neither lists `member` nor has its tombstone.
+fn is_missing(cx: &Context, member: NameHash) -> bool {
+    let held = cx.table.get(member);
+    held.is_none_or(|held| !held.listed && !held.is_forgotten())
 }
 
 /// The addresses of some active members, to rejoin through after a reset.

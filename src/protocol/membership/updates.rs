@@ -1,5 +1,6 @@
 //! Applies status changes, whether decided here or received, and refutes claims about this node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Membership, origins, restarts};
@@ -11,7 +12,7 @@ use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
 use crate::protocol::table::Change;
-use crate::wire::{RecordUpdate, StatusUpdate, Update};
+use crate::wire::{Age, RecordUpdate, StatusUpdate, Update};
 
 /// The minimum interval between replies with a tombstone.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_millis(20);
@@ -183,18 +184,29 @@ impl Membership {
         }
     }
 
-    /// Replaces the record of `member` with a tombstone and gossips it.
+    /// Gossips a tombstone for `member`, which is in the table or is the `stored` record.
     pub fn declare_forgotten(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
         member: NameHash,
+        stored: Option<Record>,
     ) {
-        let Some(entry) = cx.table.get(member) else {
+        let held = cx.table.get(member);
+        let Some(record) = held.map(|it| &*it.record).or(stored.as_ref()) else {
             return;
         };
-        let update = restated(entry, entry.record.standing.forgotten());
+        let update = RecordUpdate {
+            record: Arc::new(Record {
+                name: record.name.clone(),
+                standing: record.standing.forgotten(),
+                metadata: None,
+            }),
+            version: held.map_or(Version(0), |it| it.version),
+            age: Age(0),
+            lease_left: Duration::ZERO,
+        };
         if let Some(change) = cx.merge(&update) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }

@@ -12,18 +12,71 @@ fn node_id(agent: &Agent) -> Value {
     agent.json("/v1/self")["node_id"].clone()
 }
 
+/// Starts `size` members, kills all once they have stored each other, and returns their addresses.
+fn power_cut(cluster: &Cluster, size: usize) -> Vec<String> {
+    let mut agents = cluster.start_many(size);
+    for agent in &agents {
+        poll("the members are stored", || {
+            let stored = stored(agent, &cluster.dir, "count(*) from member");
+            stored.filter(|&stored| usize::try_from(stored) == Ok(size - 1))
+        });
+    }
+    agents.iter_mut().for_each(Agent::kill);
+    agents.iter().map(|agent| agent.gossip.clone()).collect()
+}
+
+/// The error message of a command that must fail.
+fn refusal(agent: &Agent, command: &[&str]) -> String {
+    let output = agent.command(command);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn stored_members_can_be_forgotten() {
+    let cluster = Cluster::new(&[]).persistent();
+    let gossip = power_cut(&cluster, 4);
+    let restart = |index: usize| cluster.launch(index, &["--bind", &gossip[index]]);
+
+    // A node that has found no former peer cannot tell whether they are running.
+    let first = restart(0);
+    assert!(refusal(&first, &["forget", "n4"]).contains("--force"));
+    assert!(first.command(&["forget", "n4", "--force"]).status.success());
+    first.wait_for("n4 gone", |table| count(table, "dead") == 2);
+
+    let second = restart(1);
+    all_alive([&first, &second]);
+    assert!(second.command(&["forget", "n3", "--wait"]).status.success());
+    for agent in [&first, &second] {
+        poll("one stored member", || {
+            stored(agent, &cluster.dir, "count(*) from member").filter(|&stored| stored == 1)
+        });
+        assert_eq!(count(&agent.members(0).unwrap(), "dead"), 0);
+    }
+}
+
+#[test]
+fn a_restarted_agent_changes_no_primary_key_before_it_has_found_its_peers() {
+    let cluster = Cluster::new(&[]).persistent().encrypted();
+    let gossip = power_cut(&cluster, 2);
+    let restart = |index: usize| cluster.launch(index, &["--bind", &gossip[index]]);
+    let (first, key) = (restart(0), support::keygen());
+    assert!(first.command(&["keys", "install", &key]).status.success());
+    assert!(refusal(&first, &["keys", "use", &key]).contains("n2 did not answer"));
+
+    let second = restart(1);
+    all_alive([&first, &second]);
+    poll("the change of the primary key", || {
+        let output = first.command(&["keys", "use", &key]);
+        output.status.success().then_some(())
+    });
+}
+
 /// See hashicorp/consul#924 and hashicorp/serf#333.
 #[test]
 fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
     let cluster = Cluster::new(&["--profile", "local"]).persistent();
-    let mut agents = cluster.start::<3>();
-    let gossip: Vec<String> = agents.iter().map(|agent| agent.gossip.clone()).collect();
-    for agent in &agents {
-        poll("the members are stored", || {
-            stored(agent, &cluster.dir, "count(*) from member").filter(|&stored| stored == 2)
-        });
-    }
-    agents.iter_mut().for_each(Agent::kill);
+    let gossip = power_cut(&cluster, 3);
     // Without a join address, only the stored members lead back to the cluster.
     let restart = |index: usize| cluster.launch(index, &["--bind", &gossip[index]]);
     let first = restart(0);
