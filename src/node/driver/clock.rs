@@ -3,16 +3,8 @@
 use std::io;
 use std::time::{Duration, SystemTime};
 
-use rustix::time::{ClockId, Timespec, clock_gettime};
-
 use crate::node::error::StartError;
 use crate::time::Instant;
-
-/// Includes time spent suspended, so that the node notices a long sleep.
-#[cfg(target_os = "linux")]
-const CLOCK: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const CLOCK: ClockId = ClockId::Monotonic;
 
 /// Reads both clocks.
 #[derive(Debug)]
@@ -82,11 +74,31 @@ impl Clock {
     }
 }
 
+#[cfg(unix)]
 fn read() -> Instant {
+    use rustix::time::{ClockId, Timespec, clock_gettime};
+
+    /// Includes time spent suspended, so that the node notices a long sleep.
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+
     let Timespec { tv_sec, tv_nsec } = clock_gettime(CLOCK);
     let seconds = u64::try_from(tv_sec).unwrap_or(0);
     let nanos = u64::try_from(tv_nsec).unwrap_or(0);
     Instant::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+}
+
+#[cfg(not(unix))]
+fn read() -> Instant {
+    use std::sync::LazyLock;
+
+    static FIRST_READ: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    /// The first reading. It leaves room for earlier instants, as a system's uptime does.
+    const UPTIME: Duration = Duration::from_secs(24 * 3600);
+
+    Instant::ORIGIN + UPTIME + FIRST_READ.elapsed()
 }
 
 fn origin_at(now: Instant) -> SystemTime {

@@ -152,8 +152,15 @@ impl AddressSpec {
     }
 }
 
+#[cfg(unix)]
 fn interface_index(name: &str) -> Option<u32> {
     nix::net::if_::if_nametoindex(name).ok()
+}
+
+#[cfg(not(unix))]
+fn interface_index(name: &str) -> Option<u32> {
+    let all = if_addrs::get_if_addrs().ok()?;
+    all.into_iter().find(|it| it.name == name)?.index
 }
 
 fn look_up(name: &str, usable: impl Fn(IpAddr) -> bool) -> Result<IpAddr, AddressError> {
