@@ -63,9 +63,9 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::output::print;
-use crate::daemon::RunError;
 use crate::daemon::credentials::redact::redact;
 use crate::daemon::settings::SettingsError;
+use crate::daemon::{RunError, build};
 
 /// The command failed or timed out.
 pub const EXIT_FAILED: u8 = 1;
@@ -92,7 +92,8 @@ configuration.";
 #[derive(Parser, Debug)]
 #[command(
     name = "rumord",
-    version,
+    version = env!("CARGO_PKG_VERSION"),
+    long_version = long_version(),
     propagate_version = true,
     max_term_width = 100, after_help = AFTER_HELP
 )]
@@ -217,6 +218,19 @@ impl From<RunError> for Failure {
     }
 }
 
+/// Like [`run`], for a build of `commit`, which `--version` and the agent then report.
+#[must_use]
+pub fn run_build(commit: &'static str) -> ExitCode {
+    build::set_commit(commit);
+    run()
+}
+
+/// The version, followed by the commit if it is known.
+fn long_version() -> String {
+    let commit = build::commit().map(|commit| format!(" ({commit})"));
+    env!("CARGO_PKG_VERSION").to_owned() + &commit.unwrap_or_default()
+}
+
 /// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
@@ -329,7 +343,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Config(command) => config::run(&command),
         Command::Completions { shell } => completions::run(shell),
         Command::Man(arguments) => man::run(&arguments),
-        Command::Version => print(&Cli::command().render_version()),
+        Command::Version => print(&Cli::command().render_long_version()),
     }
 }
 

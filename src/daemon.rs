@@ -5,6 +5,8 @@
 
 #[cfg(feature = "daemon")]
 mod agent;
+#[cfg(feature = "status")]
+pub(crate) mod build;
 #[cfg(feature = "daemon")]
 mod checks;
 #[cfg(feature = "daemon")]

@@ -2,6 +2,12 @@
 
 use std::process::ExitCode;
 
+/// The commit, followed by `-dirty` if the checkout has changes. It is empty without git history.
+const COMMIT: &str = git_version::git_version!(
+    args = ["--always", "--abbrev=8", "--exclude=*", "--dirty"],
+    fallback = ""
+);
+
 fn main() -> ExitCode {
-    rumord::cli::run()
+    rumord::cli::run_build(COMMIT)
 }

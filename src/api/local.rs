@@ -59,6 +59,10 @@ pub(crate) struct AgentInfo<'a> {
     pub(crate) uptime_ms: u64,
     /// The rumord version.
     pub(crate) version: String,
+    /// The commit that the agent was built from. Absent if the build had no git history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) commit: Option<String>,
     pub(crate) index: u64,
     #[schema(pattern = "^[0-9a-f]{16}$")]
     pub(crate) fingerprint: String,

@@ -14,11 +14,12 @@ use super::{Failure, print};
 use crate::api::ServiceInstances;
 
 /// Fields printed first. The others follow in alphabetical order, with the counters last.
-const LEADING: [&str; 11] = [
+const LEADING: [&str; 12] = [
     "name",
     "full_name",
     "cluster",
     "version",
+    "commit",
     "readiness",
     "advertised",
     "bound",

@@ -527,7 +527,8 @@ fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
         tracing::warn!(%error, "cannot print the ready line");
     }
     tracing::info!(
-        version = env!("CARGO_PKG_VERSION"), name = %ready.name, cluster = %snapshot.cluster,
+        version = env!("CARGO_PKG_VERSION"), commit = super::build::commit(),
+        name = %ready.name, cluster = %snapshot.cluster,
         gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
         dns = ready.dns.map(tracing::field::display), "agent started"
     );

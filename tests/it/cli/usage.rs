@@ -151,8 +151,32 @@ fn a_taken_gossip_port_is_named_with_the_remedy() {
 }
 
 #[test]
+fn the_version_and_info_name_the_commit() {
+    let git = |arguments: &[&str]| {
+        let output = std::process::Command::new("git").args(arguments).output();
+        output.is_ok_and(|it| it.status.success())
+    };
+    let info = support::Agent::start("n1", &[]).command(&["info", "--format", "json"]);
+    let info: serde_json::Value = serde_json::from_slice(&info.stdout).unwrap();
+    let commit = info["commit"].as_str();
+    assert_eq!(commit.is_some(), git(&["rev-parse", "HEAD"]));
+    if let Some(commit) = commit {
+        assert!(git(&[
+            "cat-file",
+            "commit",
+            commit.trim_end_matches("-dirty")
+        ]));
+    }
+    let suffix = commit.map(|it| format!(" ({it})")).unwrap_or_default();
+    assert_eq!(
+        String::from_utf8_lossy(&binary::run(&["--version"], &[]).stdout),
+        format!("rumord {}{suffix}\n", env!("CARGO_PKG_VERSION"))
+    );
+}
+
+#[test]
 fn version_and_help_are_available() {
-    let version = binary::run(&["--version"], &[]);
+    let version = binary::run(&["-V"], &[]);
     assert_eq!(
         String::from_utf8_lossy(&version.stdout),
         concat!("rumord ", env!("CARGO_PKG_VERSION"), "\n")

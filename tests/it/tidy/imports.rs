@@ -24,9 +24,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon",
-        "choice descriptors digest files mutex subprocess json credentials telemetry keyring \
-         checks handlers store services consul_format dns settings locks election http process \
-         embedded agent",
+        "build choice descriptors digest files mutex subprocess json credentials telemetry \
+         keyring checks handlers store services consul_format dns settings locks election http \
+         process embedded agent",
     ),
     (
         "crate::daemon::locks",

@@ -10,6 +10,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api::{self, Numbers};
+use crate::daemon::build;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
@@ -143,6 +144,7 @@ impl<'a> api::AgentInfo<'a> {
             started: timestamp(node.started),
             uptime_ms: millis(uptime),
             version: env!("CARGO_PKG_VERSION").into(),
+            commit: build::commit().map(String::from),
             index: snapshot.index,
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
