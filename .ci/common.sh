@@ -10,6 +10,8 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # The commits that the compatibility promises refer to, by version.
 declare -A releases=([0.1]=5803108 [0.2]=c86b679)
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+# The feature `runtime` must compile for these targets. No test runs on them.
+other_systems=(x86_64-apple-darwin x86_64-pc-windows-msvc)
 
 # Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
 # Dependencies never have debug information. Turning it off for the copy as well keeps Cargo from

@@ -88,7 +88,7 @@ spec:
               mountPath: /var/lib/rumord
       containers:
         - name: rumord
-          image: rumord:0.3.0
+          image: rumord:local
           args:
             - agent
             - --name=$(NODE_NAME)

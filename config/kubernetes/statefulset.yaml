@@ -95,7 +95,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: rumord}
       containers:
         - name: rumord
-          image: rumord:0.3.0
+          image: rumord:local
           args:
             - agent
             - --name=$(POD_NAME)

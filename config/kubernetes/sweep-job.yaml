@@ -75,7 +75,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: sweep
-          image: rumord-sim:0.3.0
+          image: rumord-sim:local
           command: [rumord-sim]
           args:
             - sweep

@@ -60,6 +60,14 @@ install_package() {
     dpkg --force-confold --install "/input/$1.deb" &>/tmp/dpkg.log || fail "$(</tmp/dpkg.log)"
 }
 
+# Removes the Debian package, and everything that packages leave behind.
+remove_all() {
+    dpkg --purge rumord &>/dev/null
+    refused systemctl is-active rumord
+    rm -rf /etc/rumord /etc/default/rumord /var/lib/rumord "$drop_ins"
+    userdel rumord
+}
+
 start_peers() {
     for n in 2 3; do
         systemd-run --quiet --collect --unit "n$n" /input/next/usr/bin/rumord agent --name "n$n" \

@@ -5,10 +5,12 @@ use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
 /// The path of the binary that Cargo built together with the running test or benchmark.
+/// `RUMORD_TEST_BIN` selects another one, such as that of a package.
 pub fn path() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         // Older versions of Cargo set the variable only at compile time.
-        env::var("CARGO_BIN_EXE_rumord").unwrap_or_else(|_| {
+        let named = env::var("RUMORD_TEST_BIN").or_else(|_| env::var("CARGO_BIN_EXE_rumord"));
+        named.unwrap_or_else(|_| {
             let test = env::current_exe().expect("find the test executable");
             let profile = test.ancestors().nth(2).expect("tests run from `deps`");
             format!("{}/rumord", profile.display())
