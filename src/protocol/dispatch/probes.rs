@@ -39,7 +39,7 @@ impl Subsystems {
             .gossip
             .on_fingerprint(cx, &ping.sender, &ping.gossip);
         if let Some(ahead) = self.prober.sample_clock(cx, ping) {
-            self.piggyback.events.note_clock(ahead);
+            self.piggyback.events.note_clock(ping.sender.member, ahead);
         }
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);

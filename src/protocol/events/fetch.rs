@@ -199,14 +199,14 @@ impl UserEvents {
         }
         cx.close_exchange(exchange);
         for key in running {
-            let outcome = self.outcome_of(&key, &values.kept);
+            let outcome = self.outcome_of(cx, &key, &values.kept);
             self.finish_fetch(cx, &key, member, outcome);
         }
         self.start_fetches(cx);
     }
 
     /// Classifies a complete reply, given the ranges that the peer retains.
-    fn outcome_of(&self, key: &FetchKey, retained: &[EventSpan]) -> FetchOutcome {
+    fn outcome_of(&self, cx: &Context, key: &FetchKey, retained: &[EventSpan]) -> FetchOutcome {
         if let Some(event) = key.single_event() {
             return if self.has(&event) {
                 FetchOutcome::Complete
@@ -233,6 +233,7 @@ impl UserEvents {
             Some(span) if span.first > head + 1 => {
                 FetchOutcome::Denied(Some(span.first.min(SEQUENCE_MAX)))
             }
+            Some(_) if self.awaits_clock(cx, key.series.origin) => FetchOutcome::Busy,
             Some(_) => FetchOutcome::Failed,
         }
     }

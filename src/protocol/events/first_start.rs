@@ -4,11 +4,12 @@
 //! or behind, and a node that others contact gets none. When the node first meets an origin, an event
 //! that is not broadcast live is therefore skipped if its timestamp precedes the first start.
 //!
-//! Clocks can be wrong, so they decide nothing once the node knows the origin: it has delivered one
-//! of its events, has seen it alive for a while, or has its heads from the origin itself. A mark with
-//! sequence number 0 carries this knowledge to the next run, so a restart does not shorten the
-//! introduction.
+//! Clocks can be wrong, so the node first asks an alive origin for its clock and allows for the
+//! offset. Timestamps decide nothing once the node knows the origin: it has delivered one of its
+//! events, has seen it alive for a while, or has its heads from the origin itself. A mark with sequence
+//! number 0 carries this knowledge to the next run, so a restart does not shorten the introduction.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::UserEvents;
@@ -23,6 +24,16 @@ use crate::time::Instant;
 const LAG_MIN: Duration = Duration::from_secs(2);
 /// The time in which an alive origin makes its earlier events known.
 const INTRODUCTION: Duration = Duration::from_secs(10);
+/// How long an event waits for its origin's clock, and the interval between requests for it.
+const CLOCK_PATIENCE: Duration = Duration::from_secs(5);
+const CLOCK_RETRY: Duration = Duration::from_millis(500);
+
+/// The state of the request for an origin's clock.
+#[derive(Clone, Copy, Debug)]
+enum OriginClock {
+    Asked { first: Instant, last: Instant },
+    Behind(Duration),
+}
 
 /// The time at which this member came into existence.
 #[derive(Clone, Debug)]
@@ -33,6 +44,10 @@ pub struct FirstStart {
     noted: Instant,
     /// The most by which a member's clock was seen to be behind the local one.
     lag: Duration,
+    /// The origins whose events appeared to precede the first start.
+    clocks: BTreeMap<NameHash, OriginClock>,
+    /// Those that are to be asked now.
+    requests: Vec<NameHash>,
     /// The members that were active, but not yet known, at `reviewed`.
     introduced: Vec<NameHash>,
     reviewed: Instant,
@@ -43,12 +58,36 @@ impl FirstStart {
         self.age.saturating_add(now.since(self.noted))
     }
 
-    /// Whether a timestamp precedes the first start. One that is too old for its event to be
-    /// retained comes from a wrong clock.
-    fn follows(&self, cx: &Context, unix_ms: u64) -> bool {
+    /// Whether a timestamp from a clock with this `lag` precedes the first start. One that is too old
+    /// for its event to be retained comes from a wrong clock.
+    fn follows(&self, cx: &Context, unix_ms: u64, lag: Duration) -> bool {
         let before = Duration::from_millis(self.unix_ms.saturating_sub(unix_ms));
         let apparent_age = before.saturating_add(self.age(cx.now));
-        before > self.lag && apparent_age <= 2 * cx.config.event_retention
+        before > lag && apparent_age <= 2 * cx.config.event_retention
+    }
+
+    /// The lag of the origin's clock. The slowest clock stands in for an unknown one.
+    fn lag_of(&self, origin: NameHash) -> Duration {
+        match self.clocks.get(&origin) {
+            Some(&OriginClock::Behind(lag)) => lag,
+            _ => self.lag,
+        }
+    }
+
+    /// Asks for the clock of `origin`, unless that is done or has failed.
+    fn ask_for_clock(&mut self, now: Instant, origin: NameHash) {
+        let first = match self.clocks.get(&origin) {
+            None => now,
+            Some(&OriginClock::Asked { first, last })
+                if now.since(first) < CLOCK_PATIENCE && now.since(last) >= CLOCK_RETRY =>
+            {
+                first
+            }
+            Some(_) => return,
+        };
+        let asked = OriginClock::Asked { first, last: now };
+        self.clocks.insert(origin, asked);
+        self.requests.push(origin);
     }
 }
 
@@ -66,6 +105,8 @@ impl UserEvents {
             age,
             noted: cx.now,
             lag: Duration::ZERO,
+            clocks: BTreeMap::new(),
+            requests: Vec::new(),
             introduced: Vec::new(),
             reviewed: cx.now,
         });
@@ -94,11 +135,19 @@ impl UserEvents {
         known.map(|(&origin, &generation)| Series::new(origin, generation).event(0))
     }
 
-    /// Records that a member's clock is `ahead` of the local one by this many seconds.
-    pub fn note_clock(&mut self, ahead: i32) {
-        let lag = Duration::from_secs(ahead.min(0).unsigned_abs().into());
-        if let Some(start) = self.first_start.as_mut().filter(|_| lag >= LAG_MIN) {
-            start.lag = start.lag.max(lag + Duration::from_secs(1));
+    /// Records that the clock of `member` is `ahead` of the local one by this many seconds.
+    pub fn note_clock(&mut self, member: NameHash, ahead: i32) {
+        let Some(start) = &mut self.first_start else {
+            return;
+        };
+        let lag = Some(Duration::from_secs(ahead.min(0).unsigned_abs().into()))
+            .filter(|&lag| lag >= LAG_MIN)
+            .map_or(Duration::ZERO, |lag| lag + Duration::from_secs(1));
+        start.lag = start.lag.max(lag);
+        match start.clocks.get_mut(&member) {
+            Some(OriginClock::Behind(known)) => *known = lag.max(*known),
+            Some(clock) => *clock = OriginClock::Behind(lag),
+            None => {}
         }
     }
 
@@ -111,6 +160,7 @@ impl UserEvents {
             return self.owed_after.clear();
         };
         if cx.now.since(start.reviewed) >= INTRODUCTION {
+            start.clocks.retain(|&it, _| cx.table.is_active(it));
             let introduced = start.introduced.drain(..);
             let done = introduced.filter(|&origin| !self.fetches.wants_from(origin));
             self.owed_after.extend(done.map(|it| (it, Generation(0))));
@@ -130,13 +180,42 @@ impl UserEvents {
         start.filter(|_| !is_owed && !self.cache.has_origin(series.origin))
     }
 
+    /// Whether `event` must wait, because its origin's clock decides whether it precedes the first
+    /// start. Asks for that clock.
+    pub(super) fn needs_clock(&mut self, cx: &Context, event: &UserEvent) -> bool {
+        let reference = event.event_ref();
+        let start = self.first_start_for(Series::of(&reference));
+        let is_in_doubt = start.is_some_and(|it| it.follows(cx, event.unix_ms, Duration::ZERO))
+            && cx.table.is_active(reference.origin)
+            && !self.sequencer.has(&reference);
+        if let Some(start) = self.first_start.as_mut().filter(|_| is_in_doubt) {
+            start.ask_for_clock(cx.now, reference.origin);
+        }
+        is_in_doubt && self.awaits_clock(cx, reference.origin)
+    }
+
+    /// Whether the clock of `origin` was requested and may still arrive.
+    pub(super) fn awaits_clock(&self, cx: &Context, origin: NameHash) -> bool {
+        let clock = self
+            .first_start
+            .as_ref()
+            .and_then(|it| it.clocks.get(&origin));
+        matches!(clock, Some(&OriginClock::Asked { first, .. }) if cx.now.since(first) < CLOCK_PATIENCE)
+    }
+
+    /// Takes the members that are to be asked for their clock.
+    pub fn take_clock_requests(&mut self) -> Vec<NameHash> {
+        let start = self.first_start.as_mut();
+        start.map_or_else(Vec::new, |it| std::mem::take(&mut it.requests))
+    }
+
     /// Skips `event` and all earlier ones of its origin if it precedes the first start. Returns
     /// whether it did.
     pub(super) fn skip_if_before_start(&mut self, cx: &mut Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
         let start = self.first_start_for(Series::of(&reference));
-        if !start.is_some_and(|it| it.follows(cx, event.unix_ms)) || self.sequencer.has(&reference)
-        {
+        let follows = |it: &FirstStart| it.follows(cx, event.unix_ms, it.lag_of(reference.origin));
+        if !start.is_some_and(follows) || self.sequencer.has(&reference) {
             return false;
         }
         if self.sequencer.head(Series::of(&reference)) == 0 {
@@ -193,6 +272,11 @@ mod tests {
         let mut event = event(9, 1);
         Arc::make_mut(&mut event).unix_ms = START_MS - 1000 * before;
         state.accept(&mut cx, &event, member(1), freshness);
+        if !state.take_clock_requests().is_empty() {
+            assert!(!state.has(&event.event_ref()));
+            cx.now = cx.now + CLOCK_PATIENCE;
+            state.accept(&mut cx, &event, member(1), freshness);
+        }
         assert!(state.has(&event.event_ref()));
         !cx.take_events().is_empty()
     }
@@ -208,12 +292,26 @@ mod tests {
             (START_MS / 1000, 0, Freshness::Unknown, true),
         ] {
             let mut node = newcomer();
-            node.0.note_clock(ahead);
+            node.0.note_clock(member(2), ahead);
             assert_eq!(
                 is_delivered(node, before, freshness),
                 expected,
                 "{before} s"
             );
+        }
+    }
+
+    #[test]
+    fn the_measured_clock_of_the_origin_decides() {
+        for (ahead, expected) in [(0, false), (-120, true)] {
+            let (mut state, mut cx) = newcomer();
+            let mut old = event(9, 1);
+            Arc::make_mut(&mut old).unix_ms = START_MS - 60_000;
+            state.accept(&mut cx, &old, member(1), Freshness::Unknown);
+            assert_eq!(state.take_clock_requests(), [old.origin.hash()]);
+            state.note_clock(NameHash::from_wire([7; 8]), -3600);
+            state.note_clock(old.origin.hash(), ahead);
+            assert_eq!(is_delivered((state, cx), 60, Freshness::Unknown), expected);
         }
     }
 

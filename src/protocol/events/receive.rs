@@ -192,6 +192,10 @@ impl UserEvents {
         let reference = event.event_ref();
         let reliable = event.delivery == Delivery::AtLeastOnce;
         let is_live = freshness == Freshness::Live || self.announced.get(&reference).is_some();
+        if reliable && !is_live && self.needs_clock(cx, event) {
+            self.want(cx, &reference, sender, cx.config.event_link * REORDER_LINKS);
+            return false;
+        }
         if reliable && !is_live && self.skip_if_before_start(cx, event) {
             return false;
         }

@@ -111,14 +111,19 @@ fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() 
         return;
     }
     let behind = tools::with_fake_clock("FAKETIME=-1h");
-    let (dir, mut origin) = (Dir::new(), Starting::spawn_by(&behind, "n1", &[]).ready());
-    let member = Member::new("n2", &dir, &["--join", &origin.gossip]);
-    terminate(&mut member.start());
-    publish(&origin, "missed");
-    assert_eq!(
-        payloads_up_to_now(&member.start(), &origin),
-        ["missed", "new"]
-    );
-    // SIGKILL would leak the shared memory of libfaketime.
-    terminate(&mut origin);
+    for is_seed in [true, false] {
+        let (dir, mut origin) = (Dir::new(), Starting::spawn_by(&behind, "n1", &[]).ready());
+        let other = Agent::start("n3", &["--join", &origin.gossip]);
+        all_alive([&origin, &other]);
+        let seed = if is_seed { &origin } else { &other };
+        let member = Member::new("n2", &dir, &["--join", &seed.gossip]);
+        terminate(&mut member.start());
+        publish(&origin, "missed");
+        let member = member.start();
+        all_alive([&origin, &other, &member]);
+        publish(&origin, "new");
+        assert_eq!(wait_for_payloads(&member, 2), ["missed", "new"]);
+        // SIGKILL would leak the shared memory of libfaketime.
+        terminate(&mut origin);
+    }
 }
