@@ -6,7 +6,8 @@ use super::handle::Node;
 use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
-use crate::protocol::KeyringReport;
+use crate::node::snapshot::Readiness;
+use crate::protocol::{KeyringReport, RETURN_PATIENCE};
 use crate::wire::SealingMode;
 
 /// The reason a keyring operation failed.
@@ -37,13 +38,10 @@ pub enum KeysError {
         /// The members that encrypt with the key, sorted.
         members: Vec<NodeName>,
     },
-    /// Some alive members did not report their keys.
-    #[error(
-        "{} did not answer; nothing was changed; try again, or forget members that are gone",
-        names(.members)
-    )]
+    /// Some members did not report their keys.
+    #[error("{}", silence(.members))]
     Silent {
-        /// Those members, sorted.
+        /// Those members, sorted. It is empty if this node is not part of its cluster.
         members: Vec<NodeName>,
     },
 }
@@ -63,9 +61,20 @@ fn names(members: &[NodeName]) -> String {
     }
 }
 
+fn silence(members: &[NodeName]) -> String {
+    if members.is_empty() {
+        return "this node is not part of its cluster; try again when it has joined".into();
+    }
+    let names = names(members);
+    format!(
+        "{names} did not answer, so the step was not taken; try again, or forget members that are gone"
+    )
+}
+
 impl Node {
     /// Lists the keys of all alive members. Takes one round trip, or up to five seconds if a member
-    /// does not respond. While a restarted node looks for its former peers, they count as silent.
+    /// does not respond. Members known only from an earlier run count as silent if this node has
+    /// just restarted or is alone.
     ///
     /// # Errors
     /// The node has stopped, or has no keys.
@@ -75,7 +84,8 @@ impl Node {
             return Err(KeysError::Unsealed);
         }
         let mut report = self.request(Driver::poll_keyrings).await?;
-        if before.node.returning {
+        let uptime = before.node.started.elapsed().unwrap_or_default();
+        if uptime < RETURN_PATIENCE || report.held.len() == 1 {
             let former = before.members.iter().filter(|member| member.stored);
             let unasked = former.filter(|it| report.held.iter().all(|(name, _)| *name != it.name));
             report.silent.extend(unasked.map(|it| it.name.clone()));
@@ -92,8 +102,9 @@ impl Node {
     /// # Errors
     /// The keyring is unchanged.
     pub async fn change_keys(&self, change: KeyringChange) -> Result<KeyringReport, KeysError> {
+        let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
-        check(&change, &before)?;
+        check(&change, &before, has_joined)?;
         let changed = self.call(move |driver| driver.change_keyring(&change));
         if changed.await?? {
             self.keys().await
@@ -112,7 +123,11 @@ impl Node {
 }
 
 /// Checks that all members in `report` can still communicate after `change`.
-fn check(change: &KeyringChange, report: &KeyringReport) -> Result<(), KeysError> {
+fn check(
+    change: &KeyringChange,
+    report: &KeyringReport,
+    has_joined: bool,
+) -> Result<(), KeysError> {
     let who = |fits: &dyn Fn(&crate::protocol::KeysHeld) -> bool| -> Vec<NodeName> {
         let fitting = report.held.iter().filter(|(_, held)| fits(held));
         fitting.map(|(name, _)| name.clone()).collect()
@@ -128,7 +143,7 @@ fn check(change: &KeyringChange, report: &KeyringReport) -> Result<(), KeysError
         Some(_) if is_use && ring.primary().0 == key => return Ok(()),
         Some(_) => {}
     }
-    if !report.silent.is_empty() {
+    if !has_joined || !report.silent.is_empty() {
         let members = report.silent.clone();
         return Err(KeysError::Silent { members });
     }
@@ -185,28 +200,30 @@ mod tests {
     #[test]
     fn key_changes_that_would_cut_a_member_off_are_refused() {
         let all = report(&[("n1", &[1, 2], 1), ("n2", &[1, 2], 1)], &[]);
-        assert_eq!(check(&KeyringChange::Use(id(2)), &all), Ok(()));
-        assert_eq!(check(&KeyringChange::Remove(id(2)), &all), Ok(()));
-        assert_eq!(check(&KeyringChange::Remove(id(3)), &all), Ok(()));
+        assert_eq!(check(&KeyringChange::Use(id(2)), &all, true), Ok(()));
+        assert_eq!(check(&KeyringChange::Remove(id(2)), &all, true), Ok(()));
+        assert_eq!(check(&KeyringChange::Remove(id(3)), &all, true), Ok(()));
+        let error = check(&KeyringChange::Use(id(2)), &all, false).expect_err("still joining");
+        assert!(error.to_string().contains("when it has joined"), "{error}");
         let unknown = KeysError::Ring(KeyringError::Unknown(id(3)));
-        assert_eq!(check(&KeyringChange::Use(id(3)), &all), Err(unknown));
+        assert_eq!(check(&KeyringChange::Use(id(3)), &all, true), Err(unknown));
 
         let part = report(&[("n1", &[1, 2], 1), ("n2", &[1], 1), ("n3", &[2], 2)], &[]);
-        let error = check(&KeyringChange::Use(id(2)), &part).expect_err("n2 lacks it");
+        let error = check(&KeyringChange::Use(id(2)), &part, true).expect_err("n2 lacks it");
         assert!(error.to_string().contains("not held by n2;"), "{error}");
-        let error = check(&KeyringChange::Remove(id(2)), &part).expect_err("n3 uses it");
+        let error = check(&KeyringChange::Remove(id(2)), &part, true).expect_err("n3 uses it");
         assert!(error.to_string().contains("primary key on n3;"), "{error}");
 
         let quiet = report(&[("n1", &[1, 2], 1)], &["n2"]);
         for change in [KeyringChange::Use(id(2)), KeyringChange::Remove(id(2))] {
-            let error = check(&change, &quiet).expect_err("n2 is silent");
+            let error = check(&change, &quiet, true).expect_err("n2 is silent");
             assert!(
                 error.to_string().starts_with("n2 did not answer"),
                 "{error}"
             );
         }
-        assert_eq!(check(&KeyringChange::Install(key(4)), &quiet), Ok(()));
-        assert_eq!(check(&KeyringChange::Use(id(1)), &quiet), Ok(()));
+        assert_eq!(check(&KeyringChange::Install(key(4)), &quiet, true), Ok(()));
+        assert_eq!(check(&KeyringChange::Use(id(1)), &quiet, true), Ok(()));
     }
 
     #[test]

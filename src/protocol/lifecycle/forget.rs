@@ -1,9 +1,8 @@
 //! Removes a member from the whole cluster for good.
 //!
-//! A dead or left member is forgotten at once, and so is one known only from an earlier run, once this
-//! node has stopped looking for its former peers. An active one is probed first and removed only if
-//! it stays silent. The tombstone outranks every incarnation of its generation; a later generation is
-//! a new member.
+//! A dead or left member is forgotten at once. One that is active, or known only from an earlier run,
+//! is probed first and removed only if it stays silent. The tombstone outranks every incarnation of
+//! its generation; a later generation is a new member.
 
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
 use super::join::report_join;
-use crate::member::{Generation, NameHash, NodeName, Status};
+use crate::member::{Generation, NameHash, NodeName, Standing, Status};
 use crate::protocol::context::{Context, Life, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
@@ -100,13 +99,12 @@ impl Lifecycle {
         if member == cx.local.hash {
             return Forgetting::Itself;
         }
-        if self.is_returning(cx) && self.stored_record(cx, member).is_some() {
-            return Forgetting::Isolated;
-        }
         let held = cx.table.get(member);
-        let Some(entry) = held.filter(|entry| entry.listed || entry.is_forgotten()) else {
+        let is_forgotten = held.is_some_and(|entry| entry.is_forgotten());
+        let is_listed = held.is_some_and(|entry| entry.listed);
+        if !is_forgotten && !is_listed && self.stored_record(cx, member).is_none() {
             return Forgetting::Unknown;
-        };
+        }
         let alive = cx.table.size();
         match self.removals.get(&member) {
             Some(Stage::Confirmed(_)) => Forgetting::Spreading {
@@ -118,8 +116,10 @@ impl Lifecycle {
                 let known = 1 + confirmed.iter().filter(knows).count();
                 Forgetting::Spreading { known, alive }
             }
-            _ if entry.is_forgotten() => Forgetting::Spreading { known: 1, alive },
-            Some(Stage::Asking { .. }) | None if is_cut_off(cx, membership) => Forgetting::Isolated,
+            _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
+            Some(Stage::Asking { .. }) | None if self.is_cut_off(cx, membership) => {
+                Forgetting::Isolated
+            }
             Some(Stage::Asking { until, .. }) => Forgetting::Asking {
                 left: until.since(cx.now),
             },
@@ -143,23 +143,32 @@ impl Lifecycle {
         if cx.life != Life::Ready || member == cx.local.hash {
             return;
         }
-        if !self.is_returning(cx) && self.stored_record(cx, member).is_some() {
-            return self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
-        }
-        let Some(entry) = cx.table.get(member) else {
+        let Some(standing) = self.presumed_standing(cx, member) else {
             return;
         };
-        let standing = entry.record.standing;
-        if entry.is_forgotten() {
+        let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
+        if standing.forgotten {
             self.start_confirming(cx, member);
-        } else if !standing.status.is_active() && entry.listed {
+        } else if !standing.status.is_active() && is_listed {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else if standing.status.is_active()
             && !self.is_decided(cx, member, standing.generation)
-            && !is_cut_off(cx, membership)
+            && !self.is_cut_off(cx, membership)
         {
             self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
         }
+    }
+
+    /// The standing of `member`. One that is known only from an earlier run may still be alive.
+    fn presumed_standing(&self, cx: &Context, member: NameHash) -> Option<Standing> {
+        let stored = self.stored_record(cx, member).map(|it| it.standing);
+        stored.or_else(|| Some(cx.table.get(member)?.record.standing))
+    }
+
+    /// Whether silence proves nothing, because this node is isolated from several members or has
+    /// not found them again after a restart.
+    fn is_cut_off(&self, cx: &Context, membership: &Membership) -> bool {
+        (membership.is_isolated() && cx.table.active().len() > 1) || self.is_returning(cx)
     }
 
     /// Whether this generation is being probed or has answered recently. An answer expires sooner
@@ -204,7 +213,24 @@ impl Lifecycle {
             },
         );
         prober.ping_over_tcp(cx, piggyback, member, Priority::Exempt);
-        probe_liveness(cx, piggyback, prober, member, patience);
+        self.probe_liveness(cx, piggyback, prober, member, patience);
+    }
+
+    fn probe_liveness(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        left: Duration,
+    ) {
+        if cx.table.is_active(member) {
+            probe_directly_and_indirectly(cx, piggyback, prober, member);
+        } else {
+            self.ping_cached_peer(cx, prober, member);
+        }
+        cx.timers
+            .set(Timer::Forget(member), cx.now, left.min(ASK_PAUSE));
     }
 
     /// Makes room to track `member` by dropping a finished removal. Returns whether there is room.
@@ -280,11 +306,10 @@ impl Lifecycle {
         Target { member, generation }: Target,
         left: Duration,
     ) {
-        let Some(entry) = cx.table.get(member) else {
+        let Some(held) = self.presumed_standing(cx, member) else {
             self.removals.remove(&member);
             return;
         };
-        let held = entry.record.standing;
         if held.generation != generation {
             // A new generation shows that the member is running.
             let refused = Stage::Refused {
@@ -295,7 +320,7 @@ impl Lifecycle {
         } else if !held.status.is_active() || left == Duration::ZERO {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else {
-            probe_liveness(cx, piggyback, prober, member, left);
+            self.probe_liveness(cx, piggyback, prober, member, left);
         }
     }
 
@@ -437,17 +462,11 @@ impl Lifecycle {
     }
 }
 
-/// Whether silence proves nothing, because this node is isolated from several members.
-fn is_cut_off(cx: &Context, membership: &Membership) -> bool {
-    membership.is_isolated() && cx.table.active().len() > 1
-}
-
-fn probe_liveness(
+fn probe_directly_and_indirectly(
     cx: &mut Context,
     piggyback: &mut Piggyback,
     prober: &mut Prober,
     member: NameHash,
-    left: Duration,
 ) {
     prober.ping_at_priority(cx, piggyback, member, Purpose::Contact, Priority::Exempt);
     let others = cx.table.active().iter().filter(|&&other| other != member);
@@ -457,8 +476,6 @@ fn probe_liveness(
     for relay in relays {
         prober.ping_through(cx, piggyback, relay, member, Priority::Exempt);
     }
-    cx.timers
-        .set(Timer::Forget(member), cx.now, left.min(ASK_PAUSE));
 }
 
 fn send_tombstone(cx: &mut Context, prober: &mut Prober, peer: NameHash, member: NameHash) {

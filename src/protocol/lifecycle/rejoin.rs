@@ -24,7 +24,7 @@ use crate::wire::{Fingerprint, Flags, Gossip, Target};
 const CONTACTS_PER_PERIOD: f64 = 6.0;
 /// The time for which a restarted node looks for its former peers before it assumes that it is
 /// alone.
-const RETURN_PATIENCE: Duration = Duration::from_secs(30);
+pub const RETURN_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of members to rejoin through after a reset, in addition to the seeds.
 const KNOWN_MAX: usize = 16;
 /// The time for which input is discarded after a long suspension, to drain stale queues.
@@ -65,13 +65,13 @@ impl Lifecycle {
             .map(|(_, remembered)| remembered)
     }
 
-    /// The record of `member`, if it is shown as dead only because an earlier run knew it.
+    /// The last record of `member`, if it is shown only because an earlier run knew it.
     pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
         let former = self.peer_cache.get(member);
         let former = former.filter(|it| it.stored && is_missing(cx, member))?;
         Some(Record {
             name: former.name.clone(),
-            standing: Standing::alive(former.generation, former.node_id).with_status(Status::Dead),
+            standing: Standing::alive(former.generation, former.node_id),
             metadata: None,
         })
     }
@@ -145,7 +145,12 @@ impl Lifecycle {
         (0..dropped).for_each(|_| cx.count_dropped(Queue::Remembered));
     }
 
-    fn ping_cached_peer(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
+    pub(super) fn ping_cached_peer(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
         let Some(former) = self.peer_cache.get(member) else {
             return;
         };

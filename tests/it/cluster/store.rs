@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use serde_json::Value;
 use support::event_log::{events, kinds};
 use support::{Agent, Cluster, Dir, Starting, all_alive, count, member, poll, unstartable};
@@ -46,13 +46,34 @@ fn stored_members_can_be_forgotten() {
 
     let second = restart(1);
     all_alive([&first, &second]);
-    assert!(second.command(&["forget", "n3", "--wait"]).status.success());
+    let output = second.command(&["forget", "n3", "--wait"]);
+    assert!(output.status.success(), "{output:?}");
     for agent in [&first, &second] {
         poll("one stored member", || {
             stored(agent, &cluster.dir, "count(*) from member").filter(|&stored| stored == 1)
         });
         assert_eq!(count(&agent.members(0).unwrap(), "dead"), 0);
     }
+}
+
+#[test]
+fn a_stored_member_that_answers_is_not_forgotten() {
+    let cluster = Cluster::new(&[]).persistent();
+    let [mut first, paused] = cluster.start();
+    poll("the stored member", || {
+        stored(&first, &cluster.dir, "count(*) from member").filter(|&stored| stored == 1)
+    });
+    paused.signal(Signal::STOP);
+    first.kill();
+    let first = cluster.launch(0, &["--bind", &first.gossip]);
+    let newcomer = cluster.launch(2, &["--join", &first.gossip]);
+    all_alive([&first, &newcomer]);
+
+    let answer = first.client().send("DELETE", "/v1/members/n2", &[], None);
+    assert_eq!(answer.unwrap().json()["state"], "asking");
+    paused.signal(Signal::CONT);
+    assert!(refusal(&first, &["forget", "n2"]).contains("still running"));
+    all_alive([&first, &paused, &newcomer]);
 }
 
 #[test]
@@ -64,8 +85,13 @@ fn a_restarted_agent_changes_no_primary_key_before_it_has_found_its_peers() {
     assert!(first.command(&["keys", "install", &key]).status.success());
     assert!(refusal(&first, &["keys", "use", &key]).contains("n2 did not answer"));
 
+    // A new member is no proof that the former ones are gone.
+    let newcomer = cluster.launch(2, &["--join", &first.gossip]);
+    all_alive([&first, &newcomer]);
+    assert!(refusal(&first, &["keys", "use", &key]).contains("n2 did not answer"));
+
     let second = restart(1);
-    all_alive([&first, &second]);
+    all_alive([&first, &second, &newcomer]);
     poll("the change of the primary key", || {
         let output = first.command(&["keys", "use", &key]);
         output.status.success().then_some(())
