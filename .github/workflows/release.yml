@@ -17,7 +17,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && sudo apt-get install -y jq lintian qemu-user rpm
+      - run: sudo apt-get update && sudo apt-get install -y lintian qemu-user rpm
       - run: config/release/build
       - run: config/release/check
       - name: Check that the tag names the version

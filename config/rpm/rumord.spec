@@ -19,7 +19,7 @@ Each host runs one agent. The agents discover each other by gossip, detect
 failures in seconds, and serve the member list over HTTP and DNS.
 
 %install
-cp -a %{rumord_root}/. %{buildroot}
+cp -a "%{rumord_root}/." "%{buildroot}"
 
 # The service is not started, because it needs its settings first.
 %post
@@ -50,3 +50,4 @@ fi
 %doc /usr/share/doc/rumord/*.md*
 %doc /usr/share/doc/rumord/config
 %doc /usr/share/doc/rumord/docs
+%doc /usr/share/doc/rumord/src
