@@ -40,6 +40,9 @@ pub fn api_address(index: usize) -> String {
     format!("127.0.0.1:{}", 20_000 + index)
 }
 
+/// Tag changes are logged at the debug level.
+const LOG_LEVEL: &str = "info,rumord::daemon::telemetry::journal=debug";
+
 fn index(name: &str) -> Option<usize> {
     name.strip_prefix('n')?.parse().ok()
 }
@@ -49,7 +52,9 @@ impl Program {
     pub fn command(self, index: usize, profile: &str, settings: &Path) -> Command {
         let mut command = self.agent(index, profile, "--join");
         match self {
-            Program::Rumord => command.args(["--log-format", "json", "--config"]),
+            Program::Rumord => {
+                command.args(["--log-level", LOG_LEVEL, "--log-format=json", "--config"])
+            }
             Program::Serf => command.arg("--config-file"),
         };
         command.arg(settings);
