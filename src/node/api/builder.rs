@@ -310,8 +310,15 @@ fn this_second() -> Generation {
     Generation(now.unwrap_or_default().as_secs())
 }
 
+#[cfg(unix)]
 fn host_name() -> String {
-    gethostname::gethostname().to_string_lossy().into_owned()
+    let system = rustix::system::uname();
+    system.nodename().to_string_lossy().into_owned()
+}
+
+#[cfg(not(unix))]
+fn host_name() -> String {
+    std::env::var("COMPUTERNAME").unwrap_or_default()
 }
 
 #[cfg(test)]
