@@ -10,8 +10,7 @@ use support::{Agent, Dir, binary};
 
 /// Asserts that `output` is a failure with `code`, and returns what was written to stderr.
 fn failure(output: &Output, code: i32) -> String {
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    let stderr = support::tools::failed(output, code);
     assert!(output.stdout.is_empty(), "errors belong on stderr");
     stderr
 }

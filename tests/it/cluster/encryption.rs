@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Output;
 
 use serde_json::Value;
 use support::event_log::kinds;
+use support::tools::{clean, failed};
 use support::{
     Agent, Cluster, Dir, all_alive, count, key_file, keygen, member, own_address, poll, unstartable,
 };
@@ -36,17 +36,6 @@ fn no_strangers(agent: &Agent) {
         let strangers = info["sealing"]["strangers"].as_array().unwrap();
         strangers.is_empty().then_some(())
     });
-}
-
-fn done(output: &Output) -> String {
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{error}");
-    String::from_utf8(output.stdout.clone()).unwrap()
-}
-
-fn refused(output: &Output) -> String {
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    String::from_utf8(output.stderr.clone()).unwrap()
 }
 
 /// The id of the agent's primary key.
@@ -88,7 +77,7 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
     }
     assert_eq!(n2.get("/readyz").unwrap().status, 503);
     let output = n2.command(&["join", &n1.gossip]);
-    refused(&output);
+    failed(&output, 1);
     let reasons = String::from_utf8_lossy(&output.stdout);
     assert!(reasons.contains("--key-file"), "{reasons}");
     assert!(n1.metric("rumord_rejected_total", &["reason=\"sealing\""]) > 0.0);
@@ -121,7 +110,7 @@ fn plaintext_and_encrypted_agents_report_each_other() {
     for agent in [&n1, &n2] {
         agent.wait_for("one alive", |table| count(table, "alive") == 1);
     }
-    let error = refused(&n2.command(&["keys", "list"]));
+    let error = failed(&n2.command(&["keys", "list"]), 1);
     assert!(
         error.contains("start the agents with --key-file"),
         "{error}"
@@ -138,7 +127,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
     let old_id = primary(&agents[0]);
     assert_eq!(info(&agents[0])["sealing"]["source"], "key-file");
 
-    done(&agents[0].command(&["keys", "install", &new]));
+    clean(&agents[0].command(&["keys", "install", &new]));
     let ring = keys(&agents[1]);
     assert_eq!(ring["keys"].as_array().map(Vec::len), Some(2));
     let all_hold = |key: &Value| key["held_by"] == 3;
@@ -148,15 +137,15 @@ fn the_keys_of_a_running_cluster_are_rotated() {
             .is_some_and(|keys| keys.iter().all(all_hold)),
         "{ring}"
     );
-    let error = refused(&agents[2].command(&["keys", "remove", &old_id]));
+    let error = failed(&agents[2].command(&["keys", "remove", &old_id]), 1);
     assert!(error.contains("is the primary key"), "{error}");
 
-    let shown = done(&agents[1].command(&["keys", "use", &new]));
+    let shown = clean(&agents[1].command(&["keys", "use", &new]));
     assert!(shown.contains("3 of 3"), "{shown}");
     // Each step is idempotent, through any member.
-    done(&agents[2].command(&["keys", "use", &new]));
-    done(&agents[2].command(&["keys", "remove", &old_id]));
-    done(&agents[0].command(&["keys", "remove", &old_id]));
+    clean(&agents[2].command(&["keys", "use", &new]));
+    clean(&agents[2].command(&["keys", "remove", &old_id]));
+    clean(&agents[0].command(&["keys", "remove", &old_id]));
     for agent in &agents {
         assert_ne!(primary(agent), old_id);
         assert_eq!(info(agent)["sealing"]["keys"], 1);
@@ -206,8 +195,8 @@ fn a_member_that_was_away_gets_the_new_key() {
     n1.wait_for("n2 is dead", |table| {
         member(table, "n2")["status"] == "dead"
     });
-    done(&n1.command(&["keys", "install", &second]));
-    done(&n1.command(&["keys", "use", &second]));
+    clean(&n1.command(&["keys", "install", &second]));
+    clean(&n1.command(&["keys", "use", &second]));
 
     let at = [&with_file[..], &["--bind", &address]].concat();
     let mut n2 = Agent::start("n2", &at);
@@ -230,10 +219,10 @@ fn a_member_that_was_away_gets_the_new_key() {
         .iter()
         .map(|key| key["id"].as_str().unwrap().to_owned())
         .collect();
-    done(&n1.command(&["keys", "install", &third]));
-    done(&n1.command(&["keys", "use", &third]));
+    clean(&n1.command(&["keys", "install", &third]));
+    clean(&n1.command(&["keys", "use", &third]));
     for id in ids {
-        done(&n1.command(&["keys", "remove", &id]));
+        clean(&n1.command(&["keys", "remove", &id]));
     }
     let at = [&flags[..], &["--bind", &address]].concat();
     let n2 = Agent::start("n2", &at);

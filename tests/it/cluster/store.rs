@@ -6,6 +6,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use serde_json::Value;
 use support::event_log::{events, kinds};
+use support::tools::failed;
 use support::{Agent, Cluster, Dir, Starting, all_alive, count, member, poll, unstartable};
 
 fn node_id(agent: &Agent) -> Value {
@@ -27,9 +28,7 @@ fn power_cut(cluster: &Cluster, size: usize) -> Vec<String> {
 
 /// The error message of a command that must fail.
 fn refusal(agent: &Agent, command: &[&str]) -> String {
-    let output = agent.command(command);
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    String::from_utf8(output.stderr).unwrap()
+    failed(&agent.command(command), 1)
 }
 
 #[test]

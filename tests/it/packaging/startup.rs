@@ -102,8 +102,7 @@ fn check(dir: &Dir, drop_in: &str, file: &str, variables: &[(&str, &str)]) -> Ou
 
 #[track_caller]
 fn assert_result(output: &Output, code: i32, message: &str) {
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    let stderr = support::tools::failed(output, code);
     assert!(stderr.contains(message), "{stderr}");
     assert_eq!(stderr.is_empty(), message.is_empty(), "{stderr}");
 }

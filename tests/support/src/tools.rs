@@ -110,3 +110,10 @@ pub fn clean(output: &Output) -> String {
     assert!(output.status.success(), "{stdout}\n{errors}");
     stdout
 }
+
+/// Asserts that the program exited with `code` and returns its stderr.
+#[track_caller]
+pub fn failed(output: &Output, code: i32) -> String {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}

@@ -6,8 +6,7 @@ use std::process::Output;
 use support::binary;
 
 fn fails(output: &Output, code: i32, words: &[&str]) {
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    let stderr = support::tools::failed(output, code);
     for word in words {
         assert!(stderr.contains(word), "{word:?} in {stderr}");
     }

@@ -94,15 +94,12 @@ pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output 
 pub(super) fn refused(arguments: &[&str]) -> String {
     let common = ["agent", "--name", "n1", "--bind", "127.0.0.1:0"];
     let output = program(&[&common[..], arguments].concat(), &[]);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(78), "{said}");
-    said
+    support::tools::failed(&output, 78)
 }
 
 /// Standard error of a command that ended with `code`.
 pub(super) fn failed(output: &Output, code: i32) -> String {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{said}");
+    let said = support::tools::failed(output, code);
     assert_eq!(said.lines().count(), 1, "{said}");
     said
 }

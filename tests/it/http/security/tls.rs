@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::tools::clean;
 use support::{Agent, Dir, Starting, poll};
 
 use super::files::{Authority, EVENT, failed, program, refused};
@@ -155,11 +156,6 @@ impl Mutual {
     }
 }
 
-fn printed(output: &std::process::Output) -> String {
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// Client certificates enable writes on a wildcard address.
 #[test]
 fn a_client_certificate_is_required_and_identifies_the_principal() {
@@ -176,9 +172,9 @@ fn a_client_certificate_is_required_and_identifies_the_principal() {
         !foreign.status.success(),
         "a certificate of the server CA was accepted: {foreign:?}"
     );
-    let first = printed(&mutual.charge(&agent, "alice", &mutual.clients));
-    let again = printed(&mutual.charge(&agent, "alice", &mutual.clients));
-    let other = printed(&mutual.charge(&agent, "bob", &mutual.clients));
+    let first = clean(&mutual.charge(&agent, "alice", &mutual.clients));
+    let again = clean(&mutual.charge(&agent, "alice", &mutual.clients));
+    let other = clean(&mutual.charge(&agent, "bob", &mutual.clients));
     // Alice keeps her identity with a new certificate, and Bob's keys are separate.
     assert_eq!(again, format!("already {first}"));
     assert!(!other.contains("already"), "{other}");
@@ -190,10 +186,10 @@ fn certificates_may_be_for_changes_only() {
     let agent = mutual.start(&["--tls-client-auth", "optional"]);
     let url = url(&agent);
     let ca = ["--ca-file", mutual.ca.as_str()];
-    printed(&program(&at(&["members"], &url, &ca), &[]));
+    clean(&program(&at(&["members"], &url, &ca), &[]));
     let said = failed(&program(&at(&["event", "deploy"], &url, &ca), &[]), 1);
     assert!(said.contains("--client-cert"), "{said}");
-    printed(&mutual.charge(&agent, "alice", &mutual.clients));
+    clean(&mutual.charge(&agent, "alice", &mutual.clients));
     // An invalid certificate is rejected even though none is required.
     let foreign = mutual.charge(&agent, "alice", &mutual.authority);
     assert!(!foreign.status.success(), "{foreign:?}");
@@ -298,7 +294,7 @@ fn the_token_file_gives_scopes_to_certificates() {
     let text = "certificate alice events\ncertificate viewer-* read\napp:secret read\n";
     let file = mutual.dir.secret("tokens", text);
     let agent = mutual.start(&["--http-token-file", &file, "--http-reads", "authenticated"]);
-    printed(&mutual.charge(&agent, "alice", &mutual.clients));
+    clean(&mutual.charge(&agent, "alice", &mutual.clients));
     for name in ["viewer-1", "unlisted"] {
         let said = failed(&mutual.charge(&agent, name, &mutual.clients), 1);
         assert!(said.contains("missing scope events"), "{said}");
