@@ -4,6 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::{await_kinds, head, kinds};
 use support::flood::AgentSnapshot;
+use support::tools::failed;
 use support::{Agent, Cluster, all_alive, count, member, poll, three};
 
 fn status(table: &Value, name: &str) -> String {
@@ -103,13 +104,18 @@ fn agreement_is_waited_for_and_laggards_are_named() {
     third.signal(Signal::STOP);
     // The paused member cannot receive the table change that a join causes.
     let fourth = Agent::start("n4", &flags);
-    for agent in [&first, &fourth] {
-        agent.wait_for("four alive", |table| count(table, "alive") == 4);
-    }
-    let waited = fourth.command(&["wait", "--converged", "--timeout", "1s"]);
-    let said = String::from_utf8_lossy(&waited.stderr);
-    assert_eq!(waited.status.code(), Some(1), "{waited:?}");
-    assert!(said.contains("n3"), "{said}");
+    fourth.wait_for("four members", |table| {
+        count(table, "alive") + count(table, "suspect") == 4
+    });
+    let assert_named = || {
+        let waited = fourth.command(&["wait", "--converged", "--timeout", "1s"]);
+        let said = failed(&waited, 1);
+        assert!(said.contains("n3"), "{said}");
+    };
+    // The member may be alive or suspect the first time. A suspicion does not excuse it.
+    assert_named();
+    fourth.wait_for("n3 suspect", |table| status(table, "n3") == "suspect");
+    assert_named();
     third.signal(Signal::CONT);
     let waited = fourth.command(&["wait", "--converged", "--timeout", "60s"]);
     assert!(waited.status.success(), "{waited:?}");

@@ -146,7 +146,9 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
     };
     let full_name = "gke-production-europe-west1-default-pool-4f9c2a1b-x7kq.c.example.internal";
     let short_name = rumord::member::NodeName::shorten(full_name).unwrap();
-    let forwarder = Starting::spawn_program(&[&released], "old", &[]).ready();
+    // The origin must not be declared dead while it is stopped.
+    let patient = ["--pause-tolerance", "5m"];
+    let forwarder = Starting::spawn_program(&[&released], "old", &patient).ready();
     let origin = Agent::start(full_name, &["--join", &forwarder.gossip]);
     let agents = [forwarder, origin];
     all_alive(&agents);
