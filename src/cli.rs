@@ -343,7 +343,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Config(command) => config::run(&command),
         Command::Completions { shell } => completions::run(shell),
         Command::Man(arguments) => man::run(&arguments),
-        Command::Version => print(&Cli::command().render_long_version()),
+        Command::Version => print(&Cli::command().render_version()),
     }
 }
 

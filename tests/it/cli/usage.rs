@@ -7,8 +7,7 @@ use support::{NOBODY, binary};
 
 /// Checks the exit code and that stderr is one line that holds `words`.
 fn assert_fails(output: &Output, code: i32, words: &[&str]) {
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    let stderr = support::tools::failed(output, code);
     assert_eq!(stderr.trim_end().lines().count(), 1, "{stderr}");
     assert!(stderr.starts_with("rumord: "), "{stderr}");
     for word in words {
@@ -176,11 +175,12 @@ fn the_version_and_info_name_the_commit() {
 
 #[test]
 fn version_and_help_are_available() {
-    let version = binary::run(&["-V"], &[]);
-    assert_eq!(
-        String::from_utf8_lossy(&version.stdout),
-        concat!("rumord ", env!("CARGO_PKG_VERSION"), "\n")
-    );
+    for word in ["-V", "version"] {
+        assert_eq!(
+            String::from_utf8_lossy(&binary::run(&[word], &[]).stdout),
+            concat!("rumord ", env!("CARGO_PKG_VERSION"), "\n")
+        );
+    }
     for command in [
         vec!["agent"],
         vec!["dev"],
