@@ -55,7 +55,7 @@ pub use contacts::{Contact, Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
 pub use loss::{LossEstimate, miss_phi};
-pub use records::restated;
+pub use records::{restated, state_update};
 pub use timers::Timer;
 pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT};
 pub use wall_clock::RELEASE_UNIX_SECONDS;

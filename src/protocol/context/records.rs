@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Context;
 use crate::member::{
-    Generation, HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing,
+    Generation, HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing, Version,
 };
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::stats::{Queue, Rejection};
@@ -271,14 +271,19 @@ impl Context {
 
 /// An update that changes only the state of `entry`.
 pub fn restated(entry: &Entry<ArrivalWindow>, standing: Standing) -> RecordUpdate {
+    state_update(&entry.record, entry.version, standing)
+}
+
+/// An update that changes only the state of `record`, which need not be in the table.
+pub fn state_update(record: &Record, version: Version, standing: Standing) -> RecordUpdate {
     let record = Record {
-        name: entry.record.name.clone(),
+        name: record.name.clone(),
         standing,
         metadata: None,
     };
     RecordUpdate {
         record: record.into(),
-        version: entry.version,
+        version,
         age: Age(0),
         lease_left: Duration::ZERO,
     }

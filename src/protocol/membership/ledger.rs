@@ -398,6 +398,15 @@ impl Ledgers {
         self.make_room();
     }
 
+    /// Drops all evidence about `member`, whose name may be reused.
+    pub fn forget(&mut self, member: NameHash) {
+        self.routine.0.retain(|held| held.member != member);
+        self.members.remove(&member);
+        self.verdicts.retain(|held| held.member != member);
+        self.remote_verdict.retain(|held| held.member != member);
+        self.traffic.forget(member);
+    }
+
     /// Counts the entries ever written.
     #[must_use]
     pub fn revision(&self) -> u64 {

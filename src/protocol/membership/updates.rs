@@ -1,18 +1,17 @@
 //! Applies status changes, whether decided here or received, and refutes claims about this node.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Membership, origins, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
-use crate::protocol::context::{Context, Life, Timer, restated};
+use crate::protocol::context::{Context, Life, Timer, restated, state_update};
 use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
 use crate::protocol::table::Change;
-use crate::wire::{Age, RecordUpdate, StatusUpdate, Update};
+use crate::wire::{RecordUpdate, StatusUpdate, Update};
 
 /// The minimum interval between replies with a tombstone.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,16 +45,9 @@ impl Membership {
             self.record_accusation(cx, incoming.member, standing);
             return None;
         }
-        let record = Record {
-            name: entry.record.name.clone(),
-            standing,
-            metadata: None,
-        };
         Some(RecordUpdate {
-            record: record.into(),
-            version: Version::default(),
             age: incoming.age,
-            lease_left: Duration::ZERO,
+            ..state_update(&entry.record, Version::default(), standing)
         })
     }
 
@@ -197,16 +189,8 @@ impl Membership {
         let Some(record) = held.map(|it| &*it.record).or(stored.as_ref()) else {
             return;
         };
-        let update = RecordUpdate {
-            record: Arc::new(Record {
-                name: record.name.clone(),
-                standing: record.standing.forgotten(),
-                metadata: None,
-            }),
-            version: held.map_or(Version(0), |it| it.version),
-            age: Age(0),
-            lease_left: Duration::ZERO,
-        };
+        let version = held.map_or(Version(0), |it| it.version);
+        let update = state_update(record, version, record.standing.forgotten());
         if let Some(change) = cx.merge(&update) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }
@@ -317,6 +301,9 @@ impl Membership {
         }
         if new_instance || !after.status.is_active() {
             self.drop_loss_test(cx, member);
+        }
+        if after.forgotten {
+            self.ledgers.forget(member);
         }
         prober.on_member_change(cx, member, change);
         cx.emit_change(member, change, evidence);

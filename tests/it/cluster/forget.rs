@@ -4,6 +4,7 @@ use std::process::Output;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::tools::{clean, failed};
 use support::{Agent, Dir, count, member, three};
 
 /// Runs `rumord forget` against `agent`.
@@ -13,17 +14,12 @@ fn forget(agent: &Agent, arguments: &[&str]) -> Output {
 
 /// Asserts success and returns stdout.
 fn done(agent: &Agent, arguments: &[&str]) -> String {
-    let output = forget(agent, arguments);
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {stderr}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    clean(&forget(agent, arguments))
 }
 
 /// Asserts exit code 1 and returns the single line of stderr.
 fn refused(agent: &Agent, arguments: &[&str]) -> String {
-    let output = forget(agent, arguments);
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    let stderr = failed(&forget(agent, arguments), 1);
     assert_eq!(stderr.trim_end().lines().count(), 1, "{stderr}");
     stderr
 }
@@ -139,6 +135,13 @@ fn a_member_forgotten_while_paused_reports_it_and_can_rejoin() {
     for agent in [&first, &second, &third] {
         let table = agent.wait_for("three alive", |table| count(table, "alive") == 3);
         assert!(life(&table) > life(&before), "{table:#}");
+    }
+    for agent in [&first, &second] {
+        let explanation = agent.json("/v1/members/n3/explain");
+        assert_ne!(explanation["verdict"]["status"], "dead", "{explanation:#}");
+        let accusers = explanation["accusers"].as_array().unwrap();
+        let has_death = accusers.iter().any(|it| it["status"] == "dead");
+        assert!(!has_death, "{explanation:#}");
     }
     let returned = life(&first.members(0).unwrap());
     third.kill();

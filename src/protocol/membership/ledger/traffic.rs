@@ -51,6 +51,10 @@ impl TrafficLog {
         self.0.get(&member)
     }
 
+    pub(super) fn forget(&mut self, member: NameHash) {
+        self.0.remove(&member);
+    }
+
     /// Each member with the ledger revision of its latest report.
     pub(super) fn revisions(&self) -> impl Iterator<Item = (NameHash, u64)> {
         self.0.iter().map(|(&member, held)| (member, held.revision))
