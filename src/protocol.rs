@@ -64,8 +64,6 @@ pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
-#[cfg(feature = "runtime")]
-pub(crate) use lifecycle::RETURN_PATIENCE;
 pub use lifecycle::{Forgetting, Rival};
 pub use outbox::{
     Accusation, CasePhase, CaseReport, Decision, Event, EventKind, Evidence, ExchangeId,

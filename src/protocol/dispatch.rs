@@ -127,6 +127,9 @@ impl Subsystems {
             }
         }
         self.piggyback.gossip.run_broadcasts(cx);
+        for member in self.piggyback.events.take_clock_requests() {
+            self.prober.request_clock(cx, &mut self.piggyback, member);
+        }
         self.arm_timers(cx);
         debug_assert!(
             !is_deadline || cx.next_deadline() > now,
@@ -174,7 +177,7 @@ impl Subsystems {
             }
             Input::Keyring { ring } => piggyback.keys.install(ring),
             Input::ChangeKeyring { change } => piggyback.keys.change(cx, change),
-            Input::PollKeyrings => piggyback.keys.start_poll(cx),
+            Input::PollKeyrings => piggyback.keys.start_poll(cx, lifecycle.awaited(cx)),
             Input::Examine => prober.start_diagnosis(cx),
             Input::WallClock { since_epoch } => prober.on_wall_clock(cx, since_epoch),
             Input::Traffic { member, tally } => {

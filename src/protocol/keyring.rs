@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::context::Context;
 use super::outbox::KeysHeld;
-use crate::member::{Keyring, NameHash};
+use crate::member::{Keyring, NameHash, NodeName};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
 use crate::wire::KeyringHeld;
@@ -51,6 +51,8 @@ pub struct KeyManager {
     /// Whether the ping being answered carried a checksum.
     echo: bool,
     poll: Option<Poll>,
+    /// The members outside the table that the running poll reports as silent.
+    awaited: Vec<NodeName>,
 }
 
 impl Default for KeyManager {
@@ -61,6 +63,7 @@ impl Default for KeyManager {
             eager: EAGER_CHECKSUMS,
             echo: false,
             poll: None,
+            awaited: Vec::new(),
         }
     }
 }

@@ -40,8 +40,6 @@ pub use conflict::Rival;
 pub use forget::Forgetting;
 pub use join::become_ready;
 pub use leave::Departure;
-#[cfg(feature = "runtime")]
-pub use rejoin::RETURN_PATIENCE;
 pub use rejoin::sample_addresses;
 
 // For the test of the table in `limits`.

@@ -174,7 +174,8 @@ pub struct KeyringReport {
     pub ring: Arc<Keyring>,
     /// The keys of each alive member including this node, sorted by name.
     pub held: Vec<(NodeName, KeysHeld)>,
-    /// Members that are presumed alive but did not answer, sorted.
+    /// Members that are presumed alive but did not answer, sorted. They include those known only
+    /// from an earlier run, if this node has just restarted or is alone.
     pub silent: Vec<NodeName>,
 }
 

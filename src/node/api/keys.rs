@@ -7,7 +7,7 @@ use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Readiness;
-use crate::protocol::{KeyringReport, RETURN_PATIENCE};
+use crate::protocol::KeyringReport;
 use crate::wire::SealingMode;
 
 /// The reason a keyring operation failed.
@@ -79,20 +79,10 @@ impl Node {
     /// # Errors
     /// The node has stopped, or has no keys.
     pub async fn keys(&self) -> Result<KeyringReport, KeysError> {
-        let before = self.snapshot();
-        if before.node.sealing.mode.is_none() {
+        if self.snapshot().node.sealing.mode.is_none() {
             return Err(KeysError::Unsealed);
         }
-        let mut report = self.request(Driver::poll_keyrings).await?;
-        let uptime = before.node.started.elapsed().unwrap_or_default();
-        if uptime < RETURN_PATIENCE || report.held.len() == 1 {
-            let former = before.members.iter().filter(|member| member.stored);
-            let unasked = former.filter(|it| report.held.iter().all(|(name, _)| *name != it.name));
-            report.silent.extend(unasked.map(|it| it.name.clone()));
-            report.silent.sort();
-            report.silent.dedup();
-        }
-        Ok(report)
+        Ok(self.request(Driver::poll_keyrings).await?)
     }
 
     /// Changes the keyring on all alive members and lists their keys afterwards. Idempotent. A key

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Generation, Key, Keyring, NodeName, Status, Tags};
+use crate::member::{Generation, Key, Keyring, NodeName, Remembered, Status, Tags};
 use crate::protocol::context::testing::identity;
 use crate::protocol::*;
 use crate::time::Instant;
@@ -286,6 +286,34 @@ fn a_reset_answers_pending_requests_and_accepts_new_ones() {
     }
     let incomplete = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == [name(1)]);
     assert_eq!(cluster.count(incomplete), 1);
+}
+
+#[test]
+fn a_keyring_poll_reports_stored_members_while_they_may_return() {
+    // A node with a peer stops waiting for them.
+    for (size, later) in [(1, vec![name(9)]), (2, vec![])] {
+        let mut cluster = Cluster::joined(size);
+        let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
+        for index in 0..size {
+            cluster.feed(index, Input::Keyring { ring });
+        }
+        let members = &[Remembered {
+            name: name(9),
+            address: address(9),
+            node_id: identity(9).node_id,
+            generation: Generation(1),
+            silence: Duration::ZERO,
+            stored: true,
+        }];
+        cluster.feed(0, Input::Remember { members });
+        for silent in [vec![name(9)], later] {
+            cluster.hosts[0].events.clear();
+            cluster.feed(0, Input::PollKeyrings);
+            cluster.run(31);
+            let fits = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == silent);
+            assert_eq!(cluster.count(fits), 1, "{size} members, silent: {silent:?}");
+        }
+    }
 }
 
 #[test]

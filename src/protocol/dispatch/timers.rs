@@ -36,9 +36,6 @@ impl Subsystems {
         self.piggyback.gossip.arm_convergence(cx);
         self.sync.arm_batch_check(cx);
         self.membership.arm_deferred(cx);
-        for member in self.piggyback.events.take_clock_requests() {
-            self.prober.request_clock(cx, &mut self.piggyback, member);
-        }
         self.piggyback.events.review_owed(cx);
         self.piggyback.events.arm_events(cx);
     }

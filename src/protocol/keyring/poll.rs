@@ -15,11 +15,13 @@ const ROUND: Duration = Duration::from_millis(200);
 
 impl KeyManager {
     /// Starts a poll, which also sends the keyring to every active member. A request during a poll
-    /// shares its result, so that frequent requests cannot starve each other.
-    pub fn start_poll(&mut self, cx: &mut Context) {
+    /// shares its result, so that frequent requests cannot starve each other. The `awaited` members
+    /// cannot be asked, and count as silent.
+    pub fn start_poll(&mut self, cx: &mut Context, awaited: Vec<NodeName>) {
         if self.ring().is_none() || self.is_polling() {
             return;
         }
+        self.awaited = awaited;
         self.restart_poll(cx);
         self.on_timer(cx);
     }
@@ -57,6 +59,9 @@ impl KeyManager {
             primary: ring.primary().0,
         };
         let named = |member: NameHash| Some(cx.table.get(member)?.record.name.clone());
+        // An awaited member may have joined before a restart of the poll.
+        let mut awaited = std::mem::take(&mut self.awaited);
+        awaited.retain(|it| !answers.contains_key(&it.hash()) && !silent.contains(&it.hash()));
         let mut held: Vec<(NodeName, KeysHeld)> = answers
             .into_iter()
             .chain([(cx.local.hash, own)])
@@ -64,6 +69,7 @@ impl KeyManager {
             .collect();
         held.sort_by(|one, other| one.0.cmp(&other.0));
         let mut silent: Vec<NodeName> = silent.into_iter().filter_map(named).collect();
+        silent.append(&mut awaited);
         silent.sort();
         cx.emit(Event::KeyringPolled(KeyringReport { ring, held, silent }));
         true

@@ -16,7 +16,7 @@ fn node(index: u8) -> (Context, KeyManager) {
 fn a_poll_delivers_a_new_key_and_reports_its_holders() {
     let ((mut cx, mut keys), (mut peer_cx, mut peer)) = (node(0), node(1));
     keys.change(&mut cx, &KeyringChange::Install(Key::from([2; 32])));
-    keys.start_poll(&mut cx);
+    keys.start_poll(&mut cx, Vec::new());
     let [Message::KeyringTold(request)] = &cx.take_messages()[..] else {
         panic!("expected one keyring")
     };
@@ -36,7 +36,7 @@ fn a_poll_delivers_a_new_key_and_reports_its_holders() {
 #[test]
 fn a_reset_reports_the_poll_as_unanswered() {
     let (mut cx, mut keys) = node(0);
-    keys.start_poll(&mut cx);
+    keys.start_poll(&mut cx, Vec::new());
     keys.reset(&mut cx);
     let [Event::KeyringPolled(report)] = &cx.take_events()[..] else {
         panic!("expected one report")

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use super::Lifecycle;
 use super::join::send_join;
 use super::seeds::Origin;
-use crate::member::{NameHash, Record, Remembered, Standing, Status};
+use crate::member::{NameHash, NodeName, Record, Remembered, Standing, Status};
 use crate::protocol::context::{Context, Exchange, Life};
 use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
@@ -24,7 +24,7 @@ use crate::wire::{Fingerprint, Flags, Gossip, Target};
 const CONTACTS_PER_PERIOD: f64 = 6.0;
 /// The time for which a restarted node looks for its former peers before it assumes that it is
 /// alone.
-pub const RETURN_PATIENCE: Duration = Duration::from_secs(30);
+const RETURN_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of members to rejoin through after a reset, in addition to the seeds.
 const KNOWN_MAX: usize = 16;
 /// The time for which input is discarded after a long suspension, to drain stale queues.
@@ -55,6 +55,17 @@ impl Lifecycle {
     /// Whether this node has restarted and not yet found any member of its earlier run.
     pub fn is_returning(&self, cx: &Context) -> bool {
         cx.table.active().is_empty() && self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE)
+    }
+
+    /// The members of an earlier run that may still be running, although the table does not list
+    /// them. A node that has peers gives up on them after [`RETURN_PATIENCE`].
+    pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
+        let is_alone = cx.table.active().is_empty();
+        if !is_alone && !self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE) {
+            return Vec::new();
+        }
+        let stored = self.remembered(cx, cx.now).filter(|it| it.stored);
+        stored.map(|it| it.name).collect()
     }
 
     /// The cached former members that the table does not list, ordered by name hash.
