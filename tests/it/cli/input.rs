@@ -32,7 +32,7 @@ fn names(table: &str) -> Vec<&str> {
 #[test]
 fn help_and_version_are_also_commands() {
     let text = |arguments: &[&str]| stdout(rumord(arguments).output().unwrap());
-    assert_eq!(text(&["version"]), text(&["--version"]));
+    assert_eq!(text(&["version"]), text(&["-V"]));
     assert_eq!(text(&["help"]), text(&["--help"]));
     assert_eq!(
         text(&["help", "keys", "use"]),
