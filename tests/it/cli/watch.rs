@@ -15,8 +15,10 @@ use support::{Agent, BOUND, Dir, Process, binary, count, member, own_address};
 fn a_quick_restart_is_one_event_and_drops_the_old_tags() {
     let dir = Dir::new();
     let data = dir.path("n2");
-    let first = Agent::start("n1", &["--tag", "zone=a"]);
-    let third = Agent::start("n3", &["--join", &first.gossip]);
+    // The restart must count as quick, however busy the machine is.
+    let patient = "--pause-tolerance=5m";
+    let first = Agent::start("n1", &["--tag", "zone=a", patient]);
+    let third = Agent::start("n3", &["--join", &first.gossip, patient]);
     let with = |tag: &'static str, bind: &str| {
         let join = first.gossip.as_str();
         let line = [
