@@ -175,7 +175,7 @@ pub struct KeyringReport {
     /// The keys of each alive member including this node, sorted by name.
     pub held: Vec<(NodeName, KeysHeld)>,
     /// Members that are presumed alive but did not answer, sorted. They include those known only
-    /// from an earlier run, if this node has just restarted or is alone.
+    /// from an earlier run, if this node has just restarted, has found none of them, or is alone.
     pub silent: Vec<NodeName>,
 }
 

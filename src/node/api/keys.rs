@@ -74,7 +74,7 @@ fn silence(members: &[NodeName]) -> String {
 impl Node {
     /// Lists the keys of all alive members. Takes one round trip, or up to five seconds if a member
     /// does not respond. Members known only from an earlier run count as silent if this node has
-    /// just restarted or is alone.
+    /// just restarted, has found none of them, or is alone.
     ///
     /// # Errors
     /// The node has stopped, or has no keys.

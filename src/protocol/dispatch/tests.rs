@@ -288,31 +288,51 @@ fn a_reset_answers_pending_requests_and_accepts_new_ones() {
     assert_eq!(cluster.count(incomplete), 1);
 }
 
+/// A cluster whose first node knew the `former` members in an earlier run.
+fn restarted(size: usize, former: &[u8]) -> Cluster {
+    let mut cluster = Cluster::joined(size);
+    let remembered = |&index: &u8| Remembered {
+        name: name(index.into()),
+        address: address(index.into()),
+        node_id: identity(index).node_id,
+        generation: Generation(1),
+        silence: Duration::ZERO,
+        stored: true,
+    };
+    let members = &Vec::from_iter(former.iter().map(remembered));
+    cluster.feed(0, Input::Remember { members });
+    cluster
+}
+
 #[test]
-fn a_keyring_poll_reports_stored_members_while_they_may_return() {
-    // A node with a peer stops waiting for them.
-    for (size, later) in [(1, vec![name(9)]), (2, vec![])] {
-        let mut cluster = Cluster::joined(size);
+fn a_keyring_poll_reports_stored_members_until_a_former_peer_is_back() {
+    for (size, former, later) in [
+        (1, &[9][..], vec![name(9)]),
+        (2, &[9], vec![name(9)]),
+        (2, &[1, 9], vec![]),
+    ] {
+        let mut cluster = restarted(size, former);
         let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
         for index in 0..size {
             cluster.feed(index, Input::Keyring { ring });
         }
-        let members = &[Remembered {
-            name: name(9),
-            address: address(9),
-            node_id: identity(9).node_id,
-            generation: Generation(1),
-            silence: Duration::ZERO,
-            stored: true,
-        }];
-        cluster.feed(0, Input::Remember { members });
         for silent in [vec![name(9)], later] {
             cluster.hosts[0].events.clear();
             cluster.feed(0, Input::PollKeyrings);
             cluster.run(31);
             let fits = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == silent);
-            assert_eq!(cluster.count(fits), 1, "{size} members, silent: {silent:?}");
+            assert_eq!(cluster.count(fits), 1, "{size}, {former:?}: {silent:?}");
         }
+    }
+}
+
+#[test]
+fn a_node_that_stays_alone_after_a_restart_forgets_nobody() {
+    let (mut cluster, name) = (restarted(1, &[8, 9]), &name(9));
+    for _ in 0..5 {
+        cluster.feed(0, Input::Forget { name });
+        cluster.run(20);
+        assert_eq!(cluster.hosts[0].node.forgetting(name), Forgetting::Isolated);
     }
 }
 

@@ -168,7 +168,11 @@ impl Lifecycle {
     /// Whether silence proves nothing, because this node is isolated from several members or has
     /// not found them again after a restart.
     fn is_cut_off(&self, cx: &Context, membership: &Membership) -> bool {
-        (membership.is_isolated() && cx.table.active().len() > 1) || self.is_returning(cx)
+        match cx.table.active().len() {
+            0 => !self.awaited(cx).is_empty(),
+            1 => false,
+            _ => membership.is_isolated(),
+        }
     }
 
     /// Whether this generation is being probed or has answered recently. An answer expires sooner

@@ -31,6 +31,7 @@ struct Held {
 pub struct PeerCache {
     held: BTreeMap<NameHash, Held>,
     revision: u64,
+    has_met_stored: bool,
 }
 
 impl PeerCache {
@@ -44,6 +45,18 @@ impl PeerCache {
             member,
         };
         self.held.insert(held.member.name.hash(), held);
+    }
+
+    /// Records whether a peer that was restored from an earlier run is active again.
+    pub fn note_active(&mut self, is_active: impl Fn(NameHash) -> bool) {
+        let mut held = self.held.iter();
+        self.has_met_stored |= held.any(|(&member, held)| held.member.stored && is_active(member));
+    }
+
+    /// Whether a peer of an earlier run has been active in this one.
+    #[must_use]
+    pub fn has_met_stored(&self) -> bool {
+        self.has_met_stored
     }
 
     /// Drops peers that the table replaces, and hides those silent for `retention`. Returns the number

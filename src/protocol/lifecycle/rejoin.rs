@@ -58,10 +58,11 @@ impl Lifecycle {
     }
 
     /// The members of an earlier run that may still be running, although the table does not list
-    /// them. A node that has peers gives up on them after [`RETURN_PATIENCE`].
+    /// them. A node gives up on them after [`RETURN_PATIENCE`], but only if it has found another
+    /// member of that run and is not alone.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
-        let is_alone = cx.table.active().is_empty();
-        if !is_alone && !self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE) {
+        let is_back = self.peer_cache.has_met_stored() && !cx.table.active().is_empty();
+        if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE) {
             return Vec::new();
         }
         let stored = self.remembered(cx, cx.now).filter(|it| it.stored);
@@ -145,6 +146,7 @@ impl Lifecycle {
             return;
         }
         let (table, retention, now) = (&cx.table, cx.config.dead_retention, cx.now);
+        self.peer_cache.note_active(|it| table.is_active(it));
         let is_replaced = |member| {
             let about_to_go = |since| now.since(since) >= retention;
             table.get(member).is_some_and(|entry| {
