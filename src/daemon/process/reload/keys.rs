@@ -40,7 +40,12 @@ impl KeyFile {
         match read_files("the key file", read).await {
             Ok(Some(Ok(given))) => {
                 if let Err(error) = self.apply(node, &path, &given, report).await {
-                    report.fail(format!("cannot apply {file} to the keyring: {error}"));
+                    let primary = node.snapshot().node.sealing.primary;
+                    let advice = primary.and_then(|primary| outdated(&path, &given, primary));
+                    let advice = advice.map_or_else(String::new, |it| format!(". Meanwhile, {it}"));
+                    report.fail(format!(
+                        "cannot apply {file} to the keyring: {error}{advice}"
+                    ));
                 }
             }
             Ok(Some(Err(error))) => report.fail(format!("{error} (keeping the current keys)")),
