@@ -22,6 +22,10 @@ use crate::time::Instant;
 
 /// Clock samples have a resolution of one second, so a smaller lag is noise.
 const LAG_MIN: Duration = Duration::from_secs(2);
+/// Clock samples wrap around after this many seconds. A clock that seems ahead by more than
+/// `AHEAD_MAX` may therefore be behind, and is taken to be, so that no event is lost.
+const CLOCK_PERIOD: i32 = 1 << 16;
+const AHEAD_MAX: i32 = 3600;
 /// The time in which an alive origin makes its earlier events known.
 const INTRODUCTION: Duration = Duration::from_secs(10);
 /// How long an event waits for its origin's clock, and the interval between requests for it.
@@ -140,7 +144,11 @@ impl UserEvents {
         let Some(start) = &mut self.first_start else {
             return;
         };
-        let lag = Some(Duration::from_secs(ahead.min(0).unsigned_abs().into()))
+        let behind = match ahead > AHEAD_MAX {
+            true => ahead - CLOCK_PERIOD,
+            false => ahead.min(0),
+        };
+        let lag = Some(Duration::from_secs(behind.unsigned_abs().into()))
             .filter(|&lag| lag >= LAG_MIN)
             .map_or(Duration::ZERO, |lag| lag + Duration::from_secs(1));
         start.lag = start.lag.max(lag);
@@ -303,7 +311,7 @@ mod tests {
 
     #[test]
     fn the_measured_clock_of_the_origin_decides() {
-        for (ahead, expected) in [(0, false), (-120, true)] {
+        for (ahead, expected) in [(0, false), (-120, true), (CLOCK_PERIOD - 36_000, true)] {
             let (mut state, mut cx) = newcomer();
             let mut old = event(9, 1);
             Arc::make_mut(&mut old).unix_ms = START_MS - 60_000;
