@@ -32,6 +32,12 @@ impl Membership {
             Purpose::Stream(_) => (ProbeWay::Stream, cx.local.hash),
             _ => (ProbeWay::Direct, cx.local.hash),
         };
+        // A probe can outlast the generation at which it was aimed.
+        let entry = cx.table.get(probe.target.member);
+        let standing = entry.map(|it| it.record.standing);
+        if standing.is_some_and(|it| it.forgotten || it.generation > probe.target.generation) {
+            return;
+        }
         let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
         let round_trip = match answered {
             true => cx.now.since(probe.sent_at).as_micros().max(1),

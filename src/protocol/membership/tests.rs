@@ -64,6 +64,24 @@ fn isolated_verdicts_stay_local_and_a_reset_lifts_them() {
 }
 
 #[test]
+fn a_probe_that_outlasts_a_forgotten_member_leaves_no_evidence() {
+    let cx = &mut context(0, 2);
+    let (mut membership, mut prober) = probe_until(cx, |cx, _| cx.is_suspect(member(1)));
+    let (piggyback, on_time) = (&mut Piggyback::new(cx), Punctuality::OnTime);
+    assert!(!membership.ledgers.probes(member(1)).is_empty());
+    prober.ping(cx, piggyback, member(1), Purpose::Scheduled);
+    membership.declare_forgotten(cx, &mut piggyback.gossip, &mut prober, member(1), None);
+    while let Some(timer) = cx.next_timer() {
+        if let Timer::Probe(seq) = timer
+            && let Some((probe, outcome)) = prober.on_timeout(cx, piggyback, seq, on_time)
+        {
+            membership.on_probe_timeout(cx, piggyback, &mut prober, &probe, outcome);
+        }
+    }
+    assert!(membership.ledgers.probes(member(1)).is_empty());
+}
+
+#[test]
 fn a_claim_against_this_node_is_refuted_once() {
     let cx = &mut context(0, 3);
     let (mut membership, mut gossip) = (Membership::new(cx), Disseminator::new(cx));
