@@ -20,8 +20,8 @@ use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::time::Instant;
 
-/// Clock samples have a resolution of one second, so a smaller lag is noise.
-const LAG_MIN: Duration = Duration::from_secs(2);
+/// Clock samples have a resolution of one second, so a smaller offset is noise.
+const OFFSET_MIN: i32 = 2;
 /// Clock samples wrap around after this many seconds. A clock that seems ahead by more than
 /// `AHEAD_MAX` may therefore be behind, and is taken to be, so that no event is lost.
 const CLOCK_PERIOD: i32 = 1 << 16;
@@ -35,8 +35,12 @@ const CLOCK_RETRY: Duration = Duration::from_millis(500);
 /// The state of the request for an origin's clock.
 #[derive(Clone, Copy, Debug)]
 enum OriginClock {
-    Asked { first: Instant, last: Instant },
-    Behind(Duration),
+    Asked {
+        first: Instant,
+        last: Instant,
+    },
+    /// The seconds by which it is at least ahead of the local clock; negative if it is behind.
+    Offset(i32),
 }
 
 /// The time at which this member came into existence.
@@ -46,9 +50,11 @@ pub struct FirstStart {
     /// The member's age at `noted`.
     age: Duration,
     noted: Instant,
-    /// The most by which a member's clock was seen to be behind the local one.
-    lag: Duration,
-    /// The origins whose events appeared to precede the first start.
+    /// The lowest offset of any member's clock, at most zero.
+    slowest: i32,
+    /// Whether a member's clock was seen to be ahead of the local one.
+    has_fast_clock: bool,
+    /// The origins whose events may precede the first start.
     clocks: BTreeMap<NameHash, OriginClock>,
     /// Those that are to be asked now.
     requests: Vec<NameHash>,
@@ -62,19 +68,32 @@ impl FirstStart {
         self.age.saturating_add(now.since(self.noted))
     }
 
-    /// Whether a timestamp from a clock with this `lag` precedes the first start. One that is too old
-    /// for its event to be retained comes from a wrong clock.
-    fn follows(&self, cx: &Context, unix_ms: u64, lag: Duration) -> bool {
+    /// Whether a timestamp from a clock that is `offset` seconds ahead precedes the first start. One
+    /// that is too old for its event to be retained comes from a wrong clock.
+    fn follows(&self, cx: &Context, unix_ms: u64, offset: i32) -> bool {
         let before = Duration::from_millis(self.unix_ms.saturating_sub(unix_ms));
         let apparent_age = before.saturating_add(self.age(cx.now));
-        before > lag && apparent_age <= 2 * cx.config.event_retention
+        unix_ms < self.unix_ms.saturating_add_signed(1000 * i64::from(offset))
+            && apparent_age <= 2 * cx.config.event_retention
     }
 
-    /// The lag of the origin's clock. The slowest clock stands in for an unknown one.
-    fn lag_of(&self, origin: NameHash) -> Duration {
+    /// Whether a timestamp may precede the first start: it seems to, or a clock is known to be
+    /// ahead, or it lies in the future.
+    fn may_follow(&self, cx: &Context, unix_ms: u64) -> bool {
+        let after = Duration::from_millis(unix_ms.saturating_sub(self.unix_ms));
+        let is_future = after.saturating_sub(self.age(cx.now)).as_secs() >= OFFSET_MIN as u64;
+        let offset = match self.has_fast_clock || is_future {
+            true => AHEAD_MAX,
+            false => 0,
+        };
+        self.follows(cx, unix_ms, offset)
+    }
+
+    /// The offset of the origin's clock. The slowest clock stands in for an unknown one.
+    fn offset_of(&self, origin: NameHash) -> i32 {
         match self.clocks.get(&origin) {
-            Some(&OriginClock::Behind(lag)) => lag,
-            _ => self.lag,
+            Some(&OriginClock::Offset(offset)) => offset,
+            _ => self.slowest,
         }
     }
 
@@ -108,7 +127,8 @@ impl UserEvents {
             unix_ms,
             age,
             noted: cx.now,
-            lag: Duration::ZERO,
+            slowest: 0,
+            has_fast_clock: false,
             clocks: BTreeMap::new(),
             requests: Vec::new(),
             introduced: Vec::new(),
@@ -144,17 +164,17 @@ impl UserEvents {
         let Some(start) = &mut self.first_start else {
             return;
         };
-        let behind = match ahead > AHEAD_MAX {
-            true => ahead - CLOCK_PERIOD,
-            false => ahead.min(0),
+        // The lowest offset that fits the sample loses no event.
+        let offset = match ahead {
+            _ if ahead.abs() < OFFSET_MIN => 0,
+            ..=AHEAD_MAX => ahead - 1,
+            _ => ahead - 1 - CLOCK_PERIOD,
         };
-        let lag = Some(Duration::from_secs(behind.unsigned_abs().into()))
-            .filter(|&lag| lag >= LAG_MIN)
-            .map_or(Duration::ZERO, |lag| lag + Duration::from_secs(1));
-        start.lag = start.lag.max(lag);
+        start.slowest = start.slowest.min(offset);
+        start.has_fast_clock |= offset > 0;
         match start.clocks.get_mut(&member) {
-            Some(OriginClock::Behind(known)) => *known = lag.max(*known),
-            Some(clock) => *clock = OriginClock::Behind(lag),
+            Some(OriginClock::Offset(known)) => *known = offset.min(*known),
+            Some(clock) => *clock = OriginClock::Offset(offset),
             None => {}
         }
     }
@@ -193,7 +213,7 @@ impl UserEvents {
     pub(super) fn needs_clock(&mut self, cx: &Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
         let start = self.first_start_for(Series::of(&reference));
-        let is_in_doubt = start.is_some_and(|it| it.follows(cx, event.unix_ms, Duration::ZERO))
+        let is_in_doubt = start.is_some_and(|it| it.may_follow(cx, event.unix_ms))
             && cx.table.is_active(reference.origin)
             && !self.sequencer.has(&reference);
         if let Some(start) = self.first_start.as_mut().filter(|_| is_in_doubt) {
@@ -222,7 +242,8 @@ impl UserEvents {
     pub(super) fn skip_if_before_start(&mut self, cx: &mut Context, event: &UserEvent) -> bool {
         let reference = event.event_ref();
         let start = self.first_start_for(Series::of(&reference));
-        let follows = |it: &FirstStart| it.follows(cx, event.unix_ms, it.lag_of(reference.origin));
+        let follows =
+            |it: &FirstStart| it.follows(cx, event.unix_ms, it.offset_of(reference.origin));
         if !start.is_some_and(follows) || self.sequencer.has(&reference) {
             return false;
         }
@@ -320,6 +341,32 @@ mod tests {
             state.note_clock(NameHash::from_wire([7; 8]), -3600);
             state.note_clock(old.origin.hash(), ahead);
             assert_eq!(is_delivered((state, cx), 60, Freshness::Unknown), expected);
+        }
+    }
+
+    #[test]
+    fn a_fast_clock_lets_no_earlier_event_through() {
+        // The origin's clock is a minute ahead.
+        for (stamp, age, is_sampled, expected) in [
+            (57, 1, false, false),
+            (60, 1, false, true),
+            (30, 45, true, false),
+            (61, 45, true, true),
+        ] {
+            let (mut state, mut cx) = newcomer();
+            state.set_first_start(&cx, START_MS, Duration::from_secs(age), &[]);
+            let mut event = event(9, 1);
+            Arc::make_mut(&mut event).unix_ms = START_MS + 1000 * stamp;
+            let origin = event.origin.hash();
+            if is_sampled {
+                state.note_clock(origin, 60);
+            }
+            state.accept(&mut cx, &event, member(1), Freshness::Unknown);
+            assert_eq!(state.take_clock_requests(), [origin]);
+            state.note_clock(origin, 60);
+            state.accept(&mut cx, &event, member(1), Freshness::Unknown);
+            assert!(state.has(&event.event_ref()));
+            assert_eq!(!cx.take_events().is_empty(), expected, "{stamp} s");
         }
     }
 
