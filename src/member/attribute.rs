@@ -4,6 +4,8 @@
 //! they forward it. They do store and forward tags unchanged, so each attribute travels as a tag
 //! with a reserved key.
 
+use std::time::Duration;
+
 use super::{Metadata, Tags};
 
 /// A tag that rumord itself maintains. Replacing a node's tags leaves its attributes unchanged.
@@ -18,14 +20,17 @@ pub enum Attribute {
     Health,
     /// The voter id and lock group of a member that runs with `--voter`.
     Voter,
+    /// The seconds after its death or leave at which an ephemeral member is forgotten.
+    Ephemeral,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 4] = [
+    const ALL: [Attribute; 5] = [
         Attribute::FullName,
         Attribute::Services,
         Attribute::Health,
         Attribute::Voter,
+        Attribute::Ephemeral,
     ];
 
     /// The tag key that carries the attribute.
@@ -36,6 +41,7 @@ impl Attribute {
             Attribute::Services => "_rumord.services",
             Attribute::Health => "_rumord.health",
             Attribute::Voter => "_rumord.voter",
+            Attribute::Ephemeral => "_rumord.ephemeral",
         }
     }
 
@@ -51,6 +57,13 @@ impl Metadata {
     #[must_use]
     pub fn attribute(&self, attribute: Attribute) -> Option<&str> {
         self.tags.get(attribute.key()).map(String::as_str)
+    }
+
+    /// The time after its death or leave at which the member is forgotten, if it is ephemeral.
+    #[must_use]
+    pub fn ephemeral_retention(&self) -> Option<Duration> {
+        let seconds = self.attribute(Attribute::Ephemeral)?.parse().ok()?;
+        Some(Duration::from_secs(seconds))
     }
 
     /// Replaces all tags except attributes. Returns whether anything changed.

@@ -62,6 +62,13 @@ impl Extension {
     /// [`EVENTS`](Self::EVENTS) while their events are retained.
     pub const DEPARTED_EVENTS: u16 = 21;
 
+    /// On a join request: the joiner already lists other active members.
+    pub const HAS_PEERS: u16 = 22;
+
+    /// On a push that precedes the table in a join reply: the sender is still looking for members
+    /// of its earlier run.
+    pub const PARTIAL_TABLE: u16 = 23;
+
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
 
