@@ -150,6 +150,8 @@ pub struct Process {
     pub condition: Condition,
     /// The core. A stopped process keeps its final state.
     pub node: Node,
+    /// The pause tolerance with which it started.
+    pub pause_tolerance: Duration,
     /// The monotonic clock.
     pub clock: Clock,
     /// The signed offset of its wall clock, in seconds.

@@ -405,9 +405,7 @@ impl World {
             self.note_unobtainable(id, first, *last);
         }
         let process = &mut self.processes[id.0];
-        let sound = self
-            .checker
-            .inspect_event(self.now, process, &event, &self.options.config);
+        let sound = self.checker.inspect_event(self.now, process, &event);
         if let Event::KeyringChanged(ring) = &event {
             process.cipher.set_ring(ring);
         }

@@ -152,7 +152,9 @@ impl World {
         } else {
             Bootstrap::Join
         };
-        let (config, seed) = (self.options.config.clone(), self.nodes_rng.next_u64());
+        let preset = self.presets.configs.get(identity.name.as_str());
+        let config = preset.unwrap_or(&self.options.config).clone();
+        let (pause_tolerance, seed) = (config.pause_tolerance, self.nodes_rng.next_u64());
         let made = Node::new(identity.clone(), config, bootstrap, seed, clock.origin);
         let mut node = match made {
             Ok(node) => node,
@@ -171,6 +173,7 @@ impl World {
             joins: join.to_vec(),
             condition: Condition::Running,
             node,
+            pause_tolerance,
             clock,
             wall_ahead: 0,
             lateness: Lateness::None,

@@ -5,6 +5,9 @@ use std::num::NonZeroU8;
 use std::sync::Arc;
 
 use rumord::member::{Metadata, NodeName, Service, Tags};
+use rumord::protocol::Config;
+
+use super::World;
 
 /// Maximum size of one padding tag.
 const TAG_BYTES: usize = 250;
@@ -17,6 +20,16 @@ pub(crate) struct Presets {
     pub metadata_bytes: BTreeMap<String, usize>,
     /// The tags and services of members, by name. They take precedence over `metadata_bytes`.
     pub metadata: BTreeMap<String, Arc<Metadata>>,
+    /// The protocol parameters of members that do not use the world's, by name.
+    pub configs: BTreeMap<String, Config>,
+}
+
+impl World {
+    /// Sets the protocol parameters with which the member `name` starts from now on. A running
+    /// process keeps its own until it restarts.
+    pub fn set_config(&mut self, name: &str, config: Config) {
+        self.presets.configs.insert(name.into(), config);
+    }
 }
 
 impl Presets {
