@@ -37,10 +37,14 @@ pub enum Opcode {
     OfferEventsOf,
     /// The number is the first start in seconds, and the length of the text is the age.
     SetFirstStart,
+    /// Keeps only the seed at the address of the member with the number.
+    RetainSeeds,
+    /// Refuses the stream with the number.
+    RefuseExchange,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 12] = [
+pub const OPCODES: [Opcode; 14] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -53,6 +57,8 @@ pub const OPCODES: [Opcode; 12] = [
     Opcode::AnnounceRestart,
     Opcode::OfferEventsOf,
     Opcode::SetFirstStart,
+    Opcode::RetainSeeds,
+    Opcode::RefuseExchange,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -97,6 +103,8 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
             age: Duration::from_secs(payload.len() as u64),
             peers: &[name(1)][..usize::from(number % 2)],
         }),
+        Opcode::RetainSeeds => execute(Command::RetainSeeds(&[address(number.into())])),
+        Opcode::RefuseExchange => execute(Command::ExchangeRefused(ExchangeId(number.into()))),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),
         }),

@@ -199,6 +199,9 @@ impl Driver {
             };
             self.joins.renew_list(now, joined);
         }
+        if let Some(seeds) = self.joins.take_changed_seeds() {
+            self.execute(Command::RetainSeeds(&seeds));
+        }
         if now >= self.core.node().next_deadline() {
             let queued = self.core.transmits().len();
             let notifications = self.core.call(now, Input::Deadline);

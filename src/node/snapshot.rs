@@ -172,8 +172,8 @@ pub struct NodeView {
     pub bound: SocketAddr,
     /// Whether the node is ready, or why not.
     pub readiness: Readiness,
-    /// Whether the node has restarted and is still looking for its cached peers, which lasts at
-    /// most 30 s.
+    /// Whether the node is still looking for the members of its cluster, as after a restart. That
+    /// lasts at most 30 s, during which `members` may be incomplete.
     pub returning: bool,
     /// Another process that is known to run under this node's name.
     pub rival: Option<Rival>,
@@ -218,7 +218,7 @@ pub enum Readiness {
     Ready,
     /// The node is leaving or has left.
     Leaving,
-    /// The node was removed from the cluster. It stays silent until an explicit join or a restart.
+    /// Never occurs: a running node that is forgotten takes a new generation and stays ready.
     Forgotten,
 }
 

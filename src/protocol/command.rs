@@ -26,6 +26,11 @@ pub enum Command<'a> {
     /// cluster. The node must already receive at the new address. The result is reported as
     /// [`Notification::AddressSet`].
     SetAddress(SocketAddr),
+    /// Drops the join addresses from [`Input::Join`] that are not among these.
+    RetainSeeds(&'a [SocketAddr]),
+    /// Like [`Input::ExchangeEnded`], for a connection that the peer's host refused. With exit
+    /// detection, this lets a node that has no witnesses left declare the member dead.
+    ExchangeRefused(ExchangeId),
     /// Changes the local service instances atomically. The result is reported as
     /// [`Notification::ServicesChanged`].
     ChangeServices(&'a [ServiceChange]),
@@ -33,7 +38,7 @@ pub enum Command<'a> {
     /// [`Event::MetadataSet`](super::Event::MetadataSet).
     SetAttribute(Attribute, &'a str),
     /// Like [`Input::Forget`], but without probing the member first, so it also works on an
-    /// isolated node. A member that is still running falls silent until it restarts or rejoins.
+    /// isolated node. A member that is still running returns with a new generation.
     ForceForget(&'a NodeName),
     /// Like [`Input::Leave`], for a process that will be started again at once. Members keep its
     /// status and services for twice their pause tolerance, at most a minute, and then resume
@@ -162,6 +167,8 @@ pub enum Notification {
     EventStalls(Vec<EventStall>),
     /// Events of this origin are skipped because their timestamps precede the first start.
     EarlierEventsSkipped(NodeName),
+    /// This node learned that it was forgotten, and has taken a new generation.
+    ForgottenWhileRunning,
 }
 
 /// A transfer of at-least-once events that makes no progress.

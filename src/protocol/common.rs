@@ -2,8 +2,10 @@
 
 mod fanout;
 mod holders;
+mod recency;
 mod sync_trigger;
 
 pub use fanout::{ROUNDS_MAX, Round, rounds};
 pub use holders::{HolderSet, Implausible};
+pub use recency::favour_latest;
 pub use sync_trigger::{Comparison, SyncTrigger};

@@ -14,7 +14,6 @@ mod timers;
 mod version_2;
 mod watches;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::command::{Command, Notification};
@@ -30,7 +29,6 @@ use super::probe::Prober;
 use super::queries::Queries;
 use super::sync::AntiEntropy;
 use super::watch::Watches;
-use crate::member::Generation;
 use crate::time::Instant;
 
 /// All subsystems of a node.
@@ -99,6 +97,11 @@ impl Subsystems {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }
             Command::AnnounceRestart { timeout } => self.depart(cx, Departure::Restart, timeout),
+            Command::RetainSeeds(addresses) => {
+                let events = &mut self.piggyback.events;
+                self.lifecycle.retain_seeds(cx, events, addresses);
+            }
+            Command::ExchangeRefused(exchange) => self.on_exchange_refused(cx, exchange),
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
@@ -163,7 +166,7 @@ impl Subsystems {
                 self.watches.incoming.on_stream_closed(stream);
             }
             Input::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
-            Input::Return => lifecycle.on_return(cx),
+            Input::Return => {}
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
@@ -226,26 +229,16 @@ impl Subsystems {
         if cx.life == Life::Leaving {
             return;
         }
-        let known = self.reset(cx);
-        self.lifecycle.rejoin(cx, known);
+        let peers = lifecycle::active_peers(cx, slept);
+        self.reset(cx);
+        self.lifecycle.rejoin(cx, &peers);
         cx.emit(Event::StartedOver { slept });
     }
 
-    /// Resets and falls silent, because the cluster has forgotten this generation.
-    fn become_forgotten(&mut self, cx: &mut Context, fence: Generation) {
-        if matches!(cx.life, Life::Leaving | Life::Forgotten) {
-            return;
-        }
-        self.reset(cx);
-        self.membership.cancel_quarantine();
-        self.lifecycle.on_forgotten(cx, fence);
-    }
-
-    /// Drops all state about other members except tombstones, and returns some of their addresses.
-    /// All timers are cancelled, so each subsystem must end whatever waits for one and answer its
-    /// callers. The table goes last, because those answers name members.
-    fn reset(&mut self, cx: &mut Context) -> Vec<SocketAddr> {
-        let known = lifecycle::sample_addresses(cx);
+    /// Drops all state about other members except tombstones. All timers are cancelled, so each
+    /// subsystem must end whatever waits for one and answer its callers. The table goes last,
+    /// because those answers name members.
+    fn reset(&mut self, cx: &mut Context) {
         cx.reset_timers();
         self.lifecycle.reset(cx);
         self.locator.reset(cx);
@@ -259,6 +252,5 @@ impl Subsystems {
         self.membership.reset(cx);
         self.sync.reset(cx);
         cx.reset_members();
-        known
     }
 }

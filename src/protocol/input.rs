@@ -140,13 +140,13 @@ pub enum Input<'a> {
         /// usually enough.
         pause: Duration,
     },
-    /// Removes a member for good. [`Node::forgetting`](super::Node::forgetting) reports the
+    /// Removes a member that has stopped. [`Node::forgetting`](super::Node::forgetting) reports the
     /// progress.
     Forget {
         /// The member's name.
         name: &'a NodeName,
     },
-    /// Rejoins with a new generation if this node was forgotten. Otherwise it is ignored.
+    /// Has no effect, because a node that is forgotten while it runs returns by itself.
     Return,
     /// Publishes local user events, which must be durable and in sequence order.
     Publish {

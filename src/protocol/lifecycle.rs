@@ -3,44 +3,48 @@
 //! A node [`join`]s over TCP and receives the full table. The other side runs [`admission`], which
 //! probes the current holder of a contested name first. If two processes still share a name, the
 //! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`] or because an
-//! operator makes the cluster [`forget`] it. A node that has lost all members tries to [`rejoin`]
-//! through cached addresses.
+//! operator makes the cluster [`forget`] it; one that is in fact running takes a new [`generation`].
+//! A node that has lost all members tries to [`rejoin`] through cached addresses, and its table is
+//! incomplete while it is [`returning`].
 //!
-//! Only this subsystem changes the node's [`Life`](super::Life) and generation. A node that is not
-//! admitted raises its generation at most once, so two processes cannot outbid each other forever.
+//! Only this subsystem changes the node's [`Life`](super::Life) and generation.
 
 mod address;
 mod admission;
 mod conflict;
 mod forget;
+mod generation;
 mod join;
 mod leave;
 mod peer_cache;
 mod rejoin;
+mod returning;
 mod seeds;
 #[cfg(test)]
 mod tests;
 
 use super::context::{Context, Life};
-use super::outbox::StreamId;
+use super::outbox::{ExchangeId, StreamId};
 use super::stats::Rejection;
-use crate::member::{Generation, NameHash};
-use crate::sorted::SortedMap;
+use crate::member::NameHash;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
 use crate::wire::RefusalCode;
 use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
+use generation::Raises;
 use leave::Leaving;
 use peer_cache::PeerCache;
+use returning::Return;
 use seeds::Seeds;
 
 pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use conflict::Rival;
 pub use forget::Forgetting;
-pub use join::become_ready;
+pub use join::{become_ready, is_for_own_name};
 pub use leave::Departure;
-pub use rejoin::sample_addresses;
+pub use rejoin::active_peers;
 
 // For the test of the table in `limits`.
 #[cfg(test)]
@@ -56,12 +60,14 @@ pub struct Lifecycle {
     peer_cache: PeerCache,
     /// Whether a member has admitted this node.
     admitted: bool,
-    /// Whether the generation has already been raised past an earlier one.
-    raised: bool,
+    returning: Option<Return>,
+    /// The open joins whose table was announced as partial.
+    partial_replies: SortedSet<ExchangeId>,
+    /// The earliest time of the next join through a member.
+    ask_at: Instant,
+    raises: Raises,
     /// Whether the latest join was refused because the generation is ahead of the peer's clock.
     clock_ahead: bool,
-    /// The highest generation of this name that is known to be forgotten.
-    forgotten_upto: Generation,
     /// The metadata version that introduced the current address; 0 if it never changed.
     address_version: u32,
     /// Whether this node has received its own join request and not yet the answer.
@@ -82,9 +88,11 @@ impl Lifecycle {
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),
             admitted: false,
-            raised: false,
+            returning: None,
+            partial_replies: SortedSet::new(),
+            ask_at: Instant::ORIGIN,
+            raises: Raises::default(),
             clock_ahead: false,
-            forgotten_upto: Generation::default(),
             address_version: 0,
             self_join: false,
             discard_until: Instant::ORIGIN,
@@ -106,13 +114,7 @@ impl Lifecycle {
 
     /// The reason to reject all incoming messages, if there is one.
     pub fn input_rejection(&self, cx: &Context) -> Option<Rejection> {
-        if cx.now < self.discard_until {
-            Some(Rejection::Stale)
-        } else if cx.life == Life::Forgotten {
-            Some(Rejection::Forgotten)
-        } else {
-            None
-        }
+        (cx.now < self.discard_until).then_some(Rejection::Stale)
     }
 
     /// Whether joining fails because the local clock is ahead.

@@ -9,12 +9,14 @@
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss
-//! are subject to [`eviction`]. The [`ledger`] records evidence to [`explain`] a status and never
+//! are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten. The
+//! [`ledger`] records evidence to [`explain`] a status and never
 //! influences one.
 
 mod confirmation;
 mod deferred;
 mod detector;
+mod ephemeral;
 mod eviction;
 mod exits;
 mod explain;

@@ -37,6 +37,7 @@ use std::time::Duration;
 use super::command::Notification;
 use super::context::{Context, Timer};
 use super::outbox::Event;
+use super::outbox::ExchangeId;
 use super::stats::{ProbeLoad, Queue};
 use crate::wire::{Extension, Ping, ProbeSeq, Target};
 use budget::Budget;
@@ -151,6 +152,12 @@ impl Prober {
     /// The pending probe with the sequence number `seq`.
     pub fn pending_probe(&self, seq: ProbeSeq) -> Option<Probe> {
         self.pending.get(seq).copied()
+    }
+
+    /// The target of the TCP ping on `exchange`, if it is still pending.
+    pub fn tcp_ping_target(&self, exchange: ExchangeId) -> Option<Target> {
+        let probe = self.pending.find(Purpose::Stream(exchange))?;
+        Some(probe.target)
     }
 
     /// Removes a pending probe and its timer.

@@ -65,11 +65,11 @@ pub struct TableCursor(u64);
 pub struct NodeState {
     /// Whether the node has joined and is not leaving.
     pub ready: bool,
-    /// Whether the node has restarted and not yet found any member of its earlier run.
+    /// Whether the node is still looking for the members of its cluster, as after a restart.
     pub returning: bool,
     /// Whether the node is leaving or has left.
     pub leaving: bool,
-    /// Whether the node was removed from the cluster.
+    /// Always false, because a node that is forgotten while it runs returns by itself.
     pub forgotten: bool,
     /// Whether join addresses refuse its generation as ahead of their clocks.
     pub clock_ahead: bool,
@@ -243,7 +243,7 @@ impl Node {
             ready: self.cx.life == Life::Ready,
             returning: self.subsystems.lifecycle.is_returning(&self.cx),
             leaving: self.cx.life == Life::Leaving,
-            forgotten: self.cx.life == Life::Forgotten,
+            forgotten: false,
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
             isolated: self.subsystems.membership.is_isolated(),
             quarantine_ends: self.subsystems.membership.quarantine_ends(),
@@ -438,8 +438,8 @@ impl Node {
             .forgetting(&self.cx, &self.subsystems.membership, name)
     }
 
-    /// Whether this node has restarted and not yet found any member of its earlier run. Until then
-    /// its table says nothing about the cluster.
+    /// Whether this node is still looking for the members of its cluster, as after a restart. Until
+    /// then its table may lack running members.
     #[must_use]
     pub fn is_returning(&self) -> bool {
         self.subsystems.lifecycle.is_returning(&self.cx)

@@ -76,7 +76,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
                 }
             }
             Event::GenerationRaised(generation) => {
-                tracing::info!(%generation, "raised the generation above that of a previous run");
+                tracing::info!(%generation, "raised the generation above one that the cluster remembers");
             }
             Event::StartedOver { slept } => {
                 tracing::warn!(

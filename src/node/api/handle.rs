@@ -191,7 +191,7 @@ impl Node {
 
     /// Joins through `addresses` and waits until each has responded or failed. Each is
     /// `host[:port]` or an SRV name, which starts with `_`. Failed addresses are retried in the
-    /// background. A forgotten node rejoins with a new generation.
+    /// background until they succeed, or until the next [`set_join`](Self::set_join).
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -210,7 +210,7 @@ impl Node {
     }
 
     /// Like [`forget`](Self::forget), but without probing the member first, so it also works on an
-    /// isolated node. A member that is still running falls silent until it restarts or rejoins.
+    /// isolated node. A member that is still running returns with a new generation.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -294,7 +294,8 @@ impl Node {
         self.converged.clone()
     }
 
-    /// Replaces the join addresses, written as for [`Node::join`]. Current members are unaffected.
+    /// Replaces the join addresses, written as for [`Node::join`]. The former ones are no longer
+    /// dialled. Current members are unaffected.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.

@@ -17,6 +17,9 @@ use crate::time::Instant;
 const RESOLVE_SOON: Duration = Duration::from_secs(5);
 const RESOLVE_LATER: Duration = Duration::from_secs(30);
 
+/// The maximum number of addresses from join commands that are retried.
+const REQUESTED_MAX: usize = 256;
+
 /// The result of joining through one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinResult {
@@ -72,6 +75,10 @@ pub(in crate::node) struct Joins {
     listed: usize,
     /// The socket addresses already passed to the core, per list entry.
     submitted: SortedMap<String, SortedSet<SocketAddr>>,
+    /// The socket addresses of join commands that have not succeeded, oldest first.
+    requested: Vec<SocketAddr>,
+    /// Whether an address may have ceased to be a seed.
+    has_changed: bool,
     unresolved: SortedMap<String, String>,
     commands: u64,
     pending: Vec<Pending>,
@@ -89,6 +96,8 @@ impl Joins {
             renew_at: Some(Instant::ORIGIN),
             listed: 0,
             submitted: SortedMap::new(),
+            requested: Vec::new(),
+            has_changed: false,
             unresolved: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
@@ -98,15 +107,34 @@ impl Joins {
         }
     }
 
-    /// Replaces the join list. Late results for removed entries are ignored.
+    /// Replaces the join list and gives up failed join commands. Late results for removed entries are ignored.
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
         self.renew_at = Some(Instant::ORIGIN);
         self.listed = 0;
+        self.requested.clear();
+        self.has_changed = true;
         self.submitted
             .retain(|address, _| self.list.contains(address));
         self.unresolved
             .retain(|address, _| self.list.contains(address));
+    }
+
+    /// All addresses that the core may still dial, if they have changed.
+    pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
+        if !std::mem::take(&mut self.has_changed) {
+            return None;
+        }
+        let open = self.pending.iter().flat_map(|pending| &pending.open);
+        let awaited = open.flat_map(|open| &open.waiting);
+        let listed = self.submitted.values().flatten();
+        Some(
+            listed
+                .chain(&self.requested)
+                .chain(awaited)
+                .copied()
+                .collect(),
+        )
     }
 
     /// The time at which [`renew_list`](Self::renew_list) is due.
@@ -227,6 +255,7 @@ impl Joins {
         let fresh = found.iter().filter(|found| !known(found));
         let fresh = fresh.copied().collect();
         self.submitted.insert(address, found.into_iter().collect());
+        self.has_changed = true;
         fresh
     }
 
@@ -248,6 +277,10 @@ impl Joins {
                     waiting: found.iter().copied().collect(),
                     best: None,
                 });
+                self.requested.retain(|held| !found.contains(held));
+                self.requested.extend(&found);
+                let surplus = self.requested.len().saturating_sub(REQUESTED_MAX);
+                self.requested.drain(..surplus);
                 found
             }
             Err(error) => {
@@ -279,6 +312,10 @@ impl Joins {
 
     /// Records the outcome of joining through `address`.
     pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+        if matches!(outcome, JoinOutcome::Joined { .. } | JoinOutcome::Itself) {
+            self.requested.retain(|&held| held != address);
+            self.has_changed = true;
+        }
         for open in self
             .pending
             .iter_mut()
@@ -431,6 +468,26 @@ mod tests {
         joins.look_up_list();
         let lookup = joins.next_lookup().await.expect("looked up");
         assert_eq!(joins.take(lookup), [address(3)]);
+    }
+
+    #[tokio::test]
+    async fn seeds_are_the_latest_answers_and_the_commands_that_have_not_succeeded() {
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4);
+        joins.take(found(Requester::List, "n1", &[1]));
+        joins.take(found(Requester::List, "n1", &[2]));
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), Some(vec![address(2)]));
+        joins.look_up(vec!["x".into()], oneshot::channel().0);
+        joins.take(found(Requester::Command(1), "x", &[3, 4]));
+        joins.settle(address(3), &JoinOutcome::Unreachable);
+        joins.settle(address(4), &JoinOutcome::Joined { members: 2 });
+        assert_eq!(
+            joins.take_changed_seeds(),
+            Some(vec![address(2), address(3)])
+        );
+        assert_eq!(joins.take_changed_seeds(), None);
+        joins.set_list(Vec::new());
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
     }
 
     #[tokio::test]

@@ -16,6 +16,10 @@ impl Driver {
                 Notification::EarlierEventsSkipped(origin) => {
                     tracing::info!(%origin, "skipping events from before this member's first start");
                 }
+                Notification::ForgottenWhileRunning => tracing::warn!(
+                    "this node was forgotten while it was running, and has rejoined; to remove \
+                     it, stop it first"
+                ),
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {
                     self.publish_coordinates();

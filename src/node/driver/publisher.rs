@@ -207,6 +207,7 @@ impl Publisher {
         let changed = core.revision() != self.revision;
         let turned = readiness(&state) != readiness(&self.shown)
             || state.isolated != self.shown.isolated
+            || state.returning != self.shown.returning
             || state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
         let turned = turned || encryption.revision() != self.encryption_revision;
@@ -408,9 +409,6 @@ fn name_at(
 fn readiness(state: &NodeState) -> Readiness {
     match state {
         NodeState { leaving: true, .. } => Readiness::Leaving,
-        NodeState {
-            forgotten: true, ..
-        } => Readiness::Forgotten,
         NodeState { ready: true, .. } => Readiness::Ready,
         NodeState {
             rival: Some(Rival { prevails: true, .. }),

@@ -29,8 +29,6 @@ impl Driver {
     }
 
     pub(in crate::node) fn join(&mut self, addresses: Vec<String>, reply: Sender<Vec<JoinResult>>) {
-        // An explicit join revives a forgotten node.
-        self.execute(Input::Return);
         self.joins.look_up(addresses, reply);
     }
 

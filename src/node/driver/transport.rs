@@ -192,6 +192,7 @@ impl Transport {
                 Input::Reply { exchange, frame }
             }
             StreamInput::Ended { exchange } => Input::ExchangeEnded { exchange },
+            StreamInput::Refused { exchange } => return Some(Command::ExchangeRefused(exchange)),
             StreamInput::WatchEnded { exchange, end } => {
                 self.streams.close_watch(exchange);
                 return Some(Command::WatchEnded { exchange, end });

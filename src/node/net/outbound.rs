@@ -28,13 +28,19 @@ pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamIn
         timeout: limit,
     } = request;
     let outcome = timeout(limit, transfer(exchange, to, &frames, &inputs)).await;
+    let end = match &outcome {
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            StreamInput::Refused { exchange }
+        }
+        _ => StreamInput::Ended { exchange },
+    };
     match outcome {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%to, %error, "outbound TCP connection failed"),
         Err(_) => tracing::debug!(%to, ?limit, "outbound TCP connection timed out"),
     }
     // An error means that the driver has stopped.
-    let _ = inputs.send(StreamInput::Ended { exchange }).await;
+    let _ = inputs.send(end).await;
 }
 
 async fn transfer(

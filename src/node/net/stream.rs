@@ -40,6 +40,8 @@ pub(in crate::node) enum StreamInput {
     },
     /// An outbound connection has ended.
     Ended { exchange: ExchangeId },
+    /// An outbound connection was refused.
+    Refused { exchange: ExchangeId },
     /// The connection of an outgoing watch has ended.
     WatchEnded { exchange: ExchangeId, end: WatchEnd },
 }

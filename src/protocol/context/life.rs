@@ -11,7 +11,7 @@ pub enum Life {
     Silent,
     /// The node is announcing a leave or a restart, or has done so.
     Leaving,
-    /// The node was removed from the cluster and stays silent until it starts a new generation.
+    /// Never occurs: a running node that is forgotten takes a new generation and stays ready.
     Forgotten,
 }
 

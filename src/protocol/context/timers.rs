@@ -25,6 +25,10 @@ pub enum Timer {
     Admission(StreamId),
     /// The next step of forgetting a member.
     Forget(NameHash),
+    /// The end of a dead or left ephemeral member's retention.
+    Retention(NameHash),
+    /// The first probes of the peers of an earlier run.
+    Return,
     /// The next retry or timeout of a query.
     Queries,
     /// The next batch of coordinate requests.

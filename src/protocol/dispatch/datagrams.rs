@@ -44,7 +44,7 @@ impl Subsystems {
                 self.locator
                     .attach(cx, ping.sender.member, &mut answer, budget);
                 cx.send(from, &answer);
-                self.lifecycle.join_through(cx, from, ping.target);
+                self.lifecycle.join_through(cx, from, ping);
             }
             Message::Ack(ack) => self.on_ack(cx, ack),
             Message::PingReq(request) => self.on_ping_req(cx, (from, bytes), request),

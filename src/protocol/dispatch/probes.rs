@@ -8,6 +8,7 @@ use crate::member::NameHash;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Fill;
+use crate::protocol::lifecycle;
 use crate::protocol::probe::{self, Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection};
 use crate::time::Instant;
@@ -16,6 +17,9 @@ use crate::wire::{Ack, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck, Sende
 impl Subsystems {
     /// Merges the gossip on a ping and returns the reply.
     pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
+        if lifecycle::is_for_own_name(cx, ping) {
+            self.lifecycle.expect_cluster(cx);
+        }
         let own = (cx.local.hash, cx.local.generation);
         if (ping.target.member, ping.target.generation) != own {
             // A ping for a former owner of this address gets no ack, and its gossip is ignored
@@ -94,6 +98,11 @@ impl Subsystems {
         self.prober
             .record_phase(cx, ack.sender.member, ack.period, under_way);
         self.on_probe_acked(cx, ack.seq, &probe);
+        if let Purpose::Remembered { address } = probe.purpose {
+            // Its gossip would let this node take part without having been admitted.
+            let member = ack.sender.member;
+            return self.lifecycle.on_cached_peer_reply(cx, member, address);
+        }
         let learnt = self.merge_gossip(cx, &ack.gossip);
         self.piggyback
             .gossip
@@ -163,7 +172,6 @@ impl Subsystems {
             Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
             Purpose::Leave => lifecycle.on_leave_ack(cx, piggyback, prober, member),
             Purpose::Recovery => membership.on_recovery_ack(),
-            Purpose::Remembered { address } => lifecycle.on_cached_peer_reply(cx, member, address),
             Purpose::Forget(forgotten) => lifecycle.on_tombstone_ack(cx, forgotten, member),
             Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),
             Purpose::Diagnosis(_) => {
@@ -226,14 +234,24 @@ impl Subsystems {
         self.prober.close_probe(cx, answer.seq);
         self.membership
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
-        self.merge_updates(cx, &answer.updates, &[]);
+        // The responder has not been admitted at this address, so it must neither displace an active
+        // member elsewhere nor bring in a foreign cluster.
+        let responder = answer.sender.member;
+        let is_acquainted = self.lifecycle.is_acquainted(cx, responder);
+        let is_cached = matches!(probe.purpose, Purpose::Remembered { .. });
+        let is_trusted = is_acquainted
+            && !is_cached
+            && (responder == probe.target.member || !cx.table.is_active(responder));
+        if is_trusted {
+            self.merge_updates(cx, &answer.updates, &[]);
+        }
         match probe.purpose {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
                 self.membership
                     .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
             }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),
-            Purpose::Remembered { address } => {
+            Purpose::Remembered { address } if is_acquainted => {
                 self.lifecycle
                     .on_cached_peer_reply(cx, probe.target.member, address);
             }
@@ -244,7 +262,9 @@ impl Subsystems {
             }
             _ => {}
         }
-        self.sync
-            .on_wrong_target(cx, &mut self.prober, &probe, &answer.sender);
+        if is_trusted {
+            self.sync
+                .on_wrong_target(cx, &mut self.prober, &probe, &answer.sender);
+        }
     }
 }

@@ -1,11 +1,7 @@
 //! Routes received records.
-//!
-//! Merging a record about this node can reset every subsystem. Messages with records are therefore
-//! handled in three steps: a subsystem validates the message, the records are merged here, and the
-//! subsystem continues from its current state.
 
 use super::Subsystems;
-use crate::member::{NameHash, Standing, Version};
+use crate::member::{NameHash, Version};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, RequestSource};
 use crate::protocol::membership::{self, Source};
@@ -120,9 +116,6 @@ impl Subsystems {
         incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
-        if cx.life == Life::Forgotten {
-            return false;
-        }
         if let Err(reason) = cx.check_record(&incoming.record) {
             cx.reject(reason);
             return false;
@@ -145,8 +138,12 @@ impl Subsystems {
     ) -> bool {
         let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            self.membership.record_accuser(cx, incoming.record.standing);
-            if self.on_own_tombstone(cx, incoming.record.standing) {
+            let (claim, gossip) = (incoming.record.standing, &mut self.piggyback.gossip);
+            self.membership.record_accuser(cx, claim);
+            if self
+                .lifecycle
+                .supersede_departure(cx, gossip, &mut self.membership, claim)
+            {
                 return false;
             }
             return !self.lifecycle.check_for_rival(
@@ -167,19 +164,6 @@ impl Subsystems {
             incoming,
             source,
         )
-    }
-
-    /// Falls silent if `claim` is a tombstone for this generation, and returns whether it is. A
-    /// joining node takes a later generation instead.
-    fn on_own_tombstone(&mut self, cx: &mut Context, claim: Standing) -> bool {
-        let removed = claim.forgotten && claim.generation >= cx.local.generation;
-        if !removed {
-            return false;
-        }
-        if matches!(cx.life, Life::Ready | Life::Silent) {
-            self.become_forgotten(cx, claim.generation);
-        }
-        true
     }
 
     /// Merges fetched metadata of `member`.

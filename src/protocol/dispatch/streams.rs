@@ -3,13 +3,16 @@
 use std::net::SocketAddr;
 
 use super::Subsystems;
-use crate::protocol::context::{Context, Exchange, Life, RequestSource};
+use crate::protocol::context::{Context, Exchange, RequestSource};
+use crate::protocol::gossip::bare_gossip;
 use crate::protocol::membership::Source;
 use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::{self, ReplySource};
 use crate::protocol::{lifecycle, metadata, probe};
-use crate::wire::{self, Carrier, DecodeError, Message, RecordUpdate, RefusalCode, Table};
+use crate::wire::{
+    self, Carrier, DecodeError, Extension, Message, News, RecordUpdate, RefusalCode, Table,
+};
 
 impl Subsystems {
     /// Handles a frame on an incoming stream.
@@ -39,6 +42,10 @@ impl Subsystems {
             }
             _ if cx.is_silent() => cx.refuse(stream, RefusalCode::UNAVAILABLE, None),
             Message::Join(join) => {
+                let mut marks = join.extensions.iter();
+                if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {
+                    self.lifecycle.expect_cluster(cx);
+                }
                 if let Some(joiner) = self.lifecycle.on_join_request(
                     cx,
                     &mut self.piggyback,
@@ -150,21 +157,20 @@ impl Subsystems {
                     cx.reject(Rejection::Unsolicited);
                 }
             }
+            Message::News(news) => self.lifecycle.on_table_mark(cx, exchange, &news.gossip),
             Message::Table(table) => {
                 self.on_join_table(cx, exchange, address, &table);
             }
             Message::Refused(refused) => {
                 cx.close_exchange(exchange);
-                if let Some(tombstone) = self.lifecycle.on_refused(
+                self.lifecycle.on_refused(
                     cx,
-                    &mut self.piggyback.events,
+                    &mut self.piggyback,
                     &mut self.prober,
                     &mut self.membership,
                     (address, asked),
                     &refused,
-                ) {
-                    self.become_forgotten(cx, tombstone);
-                }
+                );
             }
             Message::Busy(busy) => {
                 cx.close_exchange(exchange);
@@ -172,8 +178,13 @@ impl Subsystems {
             }
             Message::Superseded(superseded) => {
                 cx.close_exchange(exchange);
-                self.lifecycle
-                    .on_superseded(cx, (address, asked), superseded.generation);
+                self.lifecycle.on_superseded(
+                    cx,
+                    &mut self.piggyback.gossip,
+                    &mut self.membership,
+                    (address, asked),
+                    superseded.generation,
+                );
             }
             _ => cx.reject(Rejection::Unsolicited),
         }
@@ -206,6 +217,16 @@ impl Subsystems {
         }
     }
 
+    /// Handles an outgoing stream that the peer's host refused.
+    pub(super) fn on_exchange_refused(&mut self, cx: &mut Context, exchange: ExchangeId) {
+        if self.watches.enabled
+            && let Some(target) = self.prober.tcp_ping_target(exchange)
+        {
+            self.membership.on_ping_refused(cx, target);
+        }
+        self.on_exchange_ended(cx, exchange);
+    }
+
     /// Admits a joiner whose name turned out to be free.
     pub(super) fn admit_pending(&mut self, cx: &mut Context, stream: StreamId) {
         if let Some(joiner) = self.lifecycle.take_admission(cx, stream) {
@@ -224,12 +245,18 @@ impl Subsystems {
         self.merge_record(cx, joiner, Source::Peer);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
         self.answer_table(cx, stream);
+        self.lifecycle.join_through_any(cx);
     }
 
     /// Sends a joiner the event marks, the keyring and the table.
     fn answer_table(&self, cx: &mut Context, stream: StreamId) {
         let mut answer = self.piggyback.events.heads_for_joiner(cx);
         answer.extend(self.piggyback.keys.ring_for_joiner(cx));
+        if let Some(mark) = self.lifecycle.table_mark(cx) {
+            let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));
+            gossip.extensions.push(mark);
+            answer.push(Message::News(News { sender, gossip }));
+        }
         answer.extend(sync::table_frames(cx).into_iter().map(Message::Table));
         cx.answer(stream, &answer);
     }
@@ -250,9 +277,9 @@ impl Subsystems {
             &mut self.prober,
             table.sender.member,
         );
-        // A merged record may have reset this node, which ends the join.
-        if table.last && cx.life != Life::Forgotten {
+        if table.last {
             cx.close_exchange(exchange);
+            self.lifecycle.on_table(cx, exchange);
             self.piggyback
                 .events
                 .begin_events(cx, exchange, table.sender.member);

@@ -79,6 +79,10 @@ impl Subsystems {
             Timer::Forget(member) => {
                 lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
             }
+            Timer::Retention(member) => {
+                membership.on_retention_timer(cx, &mut piggyback.gossip, prober, member)
+            }
+            Timer::Return => lifecycle.probe_cached_peers(cx, prober),
             Timer::Queries => self.queries.origin.advance(cx),
             Timer::Coordinates => self.locator.on_timer(cx),
             Timer::Broadcast => piggyback.gossip.run_broadcasts(cx),
@@ -127,11 +131,8 @@ impl Subsystems {
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
         self.watches.on_period(cx);
-        if cx.life == Life::Forgotten {
-            return;
-        }
         lifecycle.retry_lost_seeds(cx);
-        lifecycle.retry_if_silent(cx);
+        lifecycle.join_through_any(cx);
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
             membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);

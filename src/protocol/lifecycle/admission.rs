@@ -29,7 +29,7 @@ pub const JOINS_PER_SECOND: u32 = 20;
 #[derive(Clone, Debug)]
 pub(super) struct Admission {
     record: RecordUpdate,
-    /// The time at which a silent holder loses the name, after the pause tolerance.
+    /// The time at which a silent holder loses the name.
     until: Instant,
 }
 
@@ -86,8 +86,7 @@ impl Lifecycle {
         record: RecordUpdate,
     ) {
         let claimed = record.record.standing.generation;
-        let held = cx.table.get(member);
-        let elsewhere = held.is_some_and(|held| is_elsewhere(&held.record, &record.record));
+        let elsewhere = is_elsewhere(cx, &record.record);
         if !elsewhere && cx.target(member).map(|target| target.generation) == Some(claimed) {
             // With the same address and generation, the joiner would answer the ping meant for the
             // holder. It must take another generation first.
@@ -99,7 +98,13 @@ impl Lifecycle {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             return;
         }
-        let until = cx.now + cx.config.pause_tolerance;
+        // The old host of a member that has moved is usually silent, and must not delay it for long.
+        let patience = if is_later_run(cx, &record.record) {
+            cx.config.probe_period
+        } else {
+            cx.config.pause_tolerance
+        };
+        let until = cx.now + patience;
         self.admissions.insert(stream, Admission { record, until });
         prober.ping_name_holder(cx, piggyback, stream, member);
         ping_holder(cx, piggyback, prober, stream, member);
@@ -179,16 +184,26 @@ fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {
     cx.answer(stream, &[Message::Superseded(superseded)]);
 }
 
-/// Whether the name belongs to another process that may be running.
+/// Whether the name belongs to another process that may be running. The exceptions are the listed
+/// process itself, and its successor at the same address.
 fn is_contested(cx: &Context, member: NameHash, joiner: &RecordUpdate) -> bool {
-    cx.table.get(member).is_some_and(|held| {
-        let (standing, claimed) = (held.record.standing, joiner.record.standing);
-        // With the same node id, a later generation is a restart. Any other at a different address
-        // is a copy of the identity.
-        let copied =
-            claimed.generation <= standing.generation && is_elsewhere(&held.record, &joiner.record);
-        standing.status.is_active() && (standing.node_id != claimed.node_id || copied)
+    let joiner = &joiner.record;
+    let held = cx.table.get(member).map(|held| held.record.standing);
+    held.is_some_and(|held| {
+        let is_same_node =
+            held.instance() == joiner.standing.instance() || is_later_run(cx, joiner);
+        held.status.is_active() && (!is_same_node || is_elsewhere(cx, joiner))
     })
+}
+
+/// Whether `joiner` has the listed node id and a later generation: a restart, or a copied disk.
+fn is_later_run(cx: &Context, joiner: &Record) -> bool {
+    let claimed = joiner.standing;
+    let held = cx
+        .table
+        .get(joiner.name.hash())
+        .map(|it| it.record.standing);
+    held.is_some_and(|held| held.node_id == claimed.node_id && held.generation < claimed.generation)
 }
 
 fn ping_holder(
@@ -208,7 +223,7 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
     let member = joiner.record.name.hash();
     let claimed = joiner.record.standing;
     if let Some(held) = cx.table.get(member) {
-        let elsewhere = is_elsewhere(&held.record, &joiner.record);
+        let elsewhere = is_elsewhere(cx, &joiner.record);
         let held = held.record.standing;
         if held.forgotten && held.generation >= claimed.generation {
             cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
@@ -223,11 +238,9 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
     true
 }
 
-/// Whether two records advertise different addresses.
-fn is_elsewhere(one: &Record, other: &Record) -> bool {
-    let address = |record: &Record| record.current_metadata().map(|metadata| metadata.address);
-    match (address(one), address(other)) {
-        (Some(one), Some(other)) => one != other,
-        _ => false,
-    }
+/// Whether `joiner` advertises another address than the listed holder of its name.
+fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
+    let claimed = joiner.current_metadata().map(|metadata| metadata.address);
+    let both = cx.address_of(joiner.name.hash()).zip(claimed);
+    both.is_some_and(|(held, claimed)| held != claimed)
 }

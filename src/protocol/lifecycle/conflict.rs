@@ -3,17 +3,15 @@
 //! The process with the lower (generation, node id) falls silent: it stops probing and gossiping
 //! and is not ready. If both are equal, as after copying a data directory, the one whose metadata
 //! loses the merge falls silent. It notifies its rival, so that both report the conflict, and
-//! periodically tries to rejoin. That succeeds once the rival is gone.
+//! asks a member to admit it again. That succeeds at once if the rival does not answer, as when it
+//! was a later run of a host that has been reverted to a snapshot.
 
 use std::cmp::Ordering;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::seq::IndexedRandom;
-
 use super::Lifecycle;
-use super::seeds::JoinState;
 use crate::member::{Generation, Metadata, NodeId, Record, Tags};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Life};
@@ -31,7 +29,7 @@ use crate::wire::{
 const REPORT_PERIOD: Duration = Duration::from_secs(60);
 /// The time for which the winner keeps showing a conflict after the last contact.
 const SHOWN_FOR: Duration = Duration::from_secs(180);
-/// The interval between a silent node's attempts to rejoin.
+/// The pause before the next attempt to rejoin, after the rival has been found running.
 const RETURN_PERIOD: Duration = Duration::from_secs(30);
 
 /// Another process that runs under this node's name.
@@ -55,7 +53,8 @@ pub(super) struct Conflict {
     reported_at: Option<Instant>,
     /// The ping that notified the rival.
     asked: Option<ProbeSeq>,
-    return_at: Instant,
+    /// The earliest time at which this node asks a member for admission again.
+    pub(super) return_at: Instant,
 }
 
 impl Lifecycle {
@@ -80,7 +79,14 @@ impl Lifecycle {
             None | Some(Ordering::Less) => false,
             Some(order) => {
                 // A joining node learns of a conflict from the refusal of its join.
-                if cx.life == Life::Ready || cx.is_silent() {
+                if cx.life == Life::Joining {
+                    return order == Ordering::Greater;
+                }
+                let address = incoming.current_metadata().map(|it| it.address);
+                if address.is_some() && address == cx.address_of(cx.local.hash) {
+                    // No other process is likely to run at this address. Admission will tell.
+                    self.fall_silent(cx, membership);
+                } else {
                     self.on_rival(cx, prober, membership, incoming, order);
                 }
                 order == Ordering::Greater
@@ -120,6 +126,7 @@ impl Lifecycle {
         membership: &mut Membership,
         holder: &Record,
     ) {
+        self.conflict.return_at = cx.now + RETURN_PERIOD;
         self.on_rival(cx, prober, membership, holder, Ordering::Greater);
     }
 
@@ -135,14 +142,10 @@ impl Lifecycle {
         if cx.life == Life::Leaving {
             return;
         }
-        let falls_silent = order == Ordering::Greater && cx.life == Life::Ready;
-        if falls_silent {
-            self.fall_silent(cx, membership);
-        }
+        let falls_silent = order == Ordering::Greater && self.fall_silent(cx, membership);
         if !incoming.standing.status.is_active() {
             // The rival has already gone, so the name is free.
-            let soon = cx.now + cx.config.probe_period;
-            self.conflict.return_at = self.conflict.return_at.min(soon);
+            self.conflict.return_at = cx.now;
             return;
         }
         let (generation, node_id) = incoming.standing.instance();
@@ -226,9 +229,9 @@ impl Lifecycle {
         if sound && ping.gossip.extensions.iter().any(yields) && !cx.is_silent() {
             self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);
         } else if let Some(order) = self.rank(cx, &incoming).filter(|_| sound) {
-            // A joining node yields to an admitted one regardless of generations.
-            let joining = cx.life == Life::Joining;
-            let order = if joining { Ordering::Greater } else { order };
+            // A node without admission yields to an admitted one regardless of generations.
+            let is_ready = cx.life == Life::Ready;
+            let order = if is_ready { order } else { Ordering::Greater };
             self.on_rival(cx, prober, membership, &incoming, order);
         }
         true
@@ -244,28 +247,18 @@ impl Lifecycle {
         answers
     }
 
-    fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) {
-        cx.life = Life::Silent;
-        self.admitted = false;
-        self.raised = false;
-        self.conflict.return_at = cx.now + RETURN_PERIOD;
-        membership.drop_all_suspicions(cx);
-    }
-
-    /// Periodically asks a random member to admit this node while it is silent.
-    pub fn retry_if_silent(&mut self, cx: &mut Context) {
-        if !cx.is_silent() || cx.now < self.conflict.return_at {
-            return;
+    /// Stops taking part until the next admission. Returns whether the node was ready.
+    fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
+        let was_ready = cx.life == Life::Ready;
+        if was_ready {
+            cx.life = Life::Silent;
+            self.admitted = false;
+            membership.drop_all_suspicions(cx);
+            // The members that it lists may all be gone by the time the name is free.
+            self.seeds.resume(cx.now);
+            self.try_seeds(cx);
         }
-        self.conflict.return_at = cx.now + RETURN_PERIOD;
-        let member = cx.table.active().choose(&mut cx.rngs.join).copied();
-        let Some(address) = member.and_then(|member| cx.address_of(member)) else {
-            return;
-        };
-        if !self.seeds.discover(address, cx.now) {
-            self.seeds.settle(address, JoinState::Waiting(cx.now));
-        }
-        self.try_seeds(cx);
+        was_ready
     }
 
     /// Clears the conflict after admission.

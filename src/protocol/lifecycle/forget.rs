@@ -1,20 +1,18 @@
-//! Removes a member from the whole cluster for good.
+//! Removes a stopped member from the whole cluster.
 //!
 //! A dead or left member is forgotten at once. One that is active, or known only from an earlier run,
 //! is probed first and removed only if it stays silent. The tombstone outranks every incarnation of
-//! its generation; a later generation is a new member.
+//! its generation. A later generation is a new member, or a forgotten one that was still running.
 
 use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
-use super::join::report_join;
-use crate::member::{Generation, NameHash, NodeName, Standing, Status};
-use crate::protocol::context::{Context, Life, Punctuality, Timer, restated};
+use crate::member::{Generation, NameHash, NodeName, Standing};
+use crate::protocol::context::{Context, Life, Punctuality, Timer};
 use crate::protocol::gossip::{self, Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::{Event, EventKind, JoinOutcome, MemberEvent, RefusalReason};
 use crate::protocol::probe::{self, Priority, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::sorted::SortedSet;
@@ -421,48 +419,6 @@ impl Lifecycle {
                 cx.timers.cancel(Timer::Forget(member));
             }
         }
-    }
-
-    /// Marks this node as forgotten and answers its pending joins. The state has been reset before.
-    pub fn on_forgotten(&mut self, cx: &mut Context, tombstone: Generation) {
-        let from = cx.own_standing();
-        let left = from.with_status(Status::Left);
-        cx.life = Life::Forgotten;
-        for address in self.seeds.pending() {
-            report_join(cx, address, JoinOutcome::Refused(RefusalReason::Forgotten));
-        }
-        self.forgotten_upto = tombstone.max(cx.local.generation);
-        if let Some(entry) = cx.table.get(cx.local.hash) {
-            let update = restated(entry, left);
-            cx.merge(&update);
-        }
-        cx.emit(Event::Member(MemberEvent {
-            kind: EventKind::MemberForgotten,
-            member: cx.local.name.clone(),
-            address: cx.address_of(cx.local.hash),
-            generation: left.generation,
-            incarnation: left.incarnation,
-            from: Some(from.status),
-            to: left.status,
-            evidence: None,
-            rival: None,
-        }));
-    }
-
-    /// Rejoins with a new generation after this node was forgotten.
-    pub fn on_return(&mut self, cx: &mut Context) {
-        if cx.life != Life::Forgotten {
-            return;
-        }
-        let next = self.forgotten_upto.0.max(cx.local.generation.0) + 1;
-        let generation = Generation(next.max(cx.wall.seconds(cx.now).unwrap_or_default()));
-        cx.life = Life::Joining;
-        self.admitted = false;
-        self.raise_generation(cx, generation);
-        self.raised = false;
-        cx.emit(Event::GenerationRaised(generation));
-        self.seeds.resume(cx.now);
-        self.try_seeds(cx);
     }
 }
 

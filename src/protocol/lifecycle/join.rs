@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rand::seq::IndexedRandom;
+
 use super::Lifecycle;
-use super::seeds::{Concurrency, JoinState, Origin};
-use crate::member::{Generation, Metadata, NameHash, Standing, Version};
+use super::seeds::{Concurrency, Contact, JoinState, Origin};
+use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT, Timer};
 use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
@@ -13,7 +15,7 @@ use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, JoinOutcome, RefusalReason};
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
-use crate::wire::{self, Age, Busy, List, Message, RecordUpdate, RefusalCode, Refused, Target};
+use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
@@ -23,10 +25,7 @@ impl Lifecycle {
             Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Origin::Requested,
         };
         for &address in addresses {
-            if cx.life == Life::Forgotten {
-                let refused = JoinOutcome::Refused(RefusalReason::Forgotten);
-                report_join(cx, address, refused);
-            } else if !self.seeds.add(address, cx.now, origin) {
+            if !self.seeds.add(address, cx.now, origin) {
                 cx.drop_for_limit(Queue::Joins);
                 report_join(
                     cx,
@@ -38,23 +37,34 @@ impl Lifecycle {
         self.try_seeds(cx);
     }
 
+    /// Drops the seeds that are not among `addresses`.
+    pub fn retain_seeds(
+        &mut self,
+        cx: &mut Context,
+        events: &mut UserEvents,
+        addresses: &[SocketAddr],
+    ) {
+        self.seeds.retain(addresses);
+        if self.seeds.lead_only_here() {
+            become_ready(cx, events);
+        }
+        self.arm_join(cx);
+    }
+
     /// Tries every seed that is due.
     pub fn try_seeds(&mut self, cx: &mut Context) {
-        if cx.life == Life::Forgotten {
-            return;
-        }
         loop {
-            let concurrency = join_concurrency(cx);
+            let concurrency = self.join_concurrency(cx);
             let due = self.seeds.take_due(cx.now, concurrency, &mut cx.rngs.join);
-            let Some((address, origin)) = due else {
+            let Some((address, is_forced)) = due else {
                 break;
             };
-            let known = cx.active_at(address);
             let belongs = self.admitted && !cx.is_silent();
-            match known.filter(|_| origin == Origin::Listed && belongs) {
+            match cx.active_at(address).filter(|_| belongs && !is_forced) {
                 _ if cx.life == Life::Leaving => self.seeds.settle(address, JoinState::Itself),
                 Some(member) => {
-                    self.seeds.settle(address, JoinState::Joined(member));
+                    let contact = Contact { member, address };
+                    self.seeds.settle(address, JoinState::Joined(contact));
                     report_join(cx, address, joined_outcome(cx));
                 }
                 None => send_join(cx, address, address),
@@ -63,36 +73,62 @@ impl Lifecycle {
         self.arm_join(cx);
     }
 
-    /// Joins through a member that pings this node before it is admitted. The cluster evidently
-    /// lists it: the answer to a join was lost, and the seeds may be gone.
-    pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, target: Target) {
-        let own = Target {
-            member: cx.local.hash,
-            generation: cx.local.generation,
-        };
-        if cx.life == Life::Joining && target == own && self.seeds.discover(from, cx.now) {
+    /// A node without a table needs only one, so it tries seeds in turn. Others try all at once.
+    fn join_concurrency(&self, cx: &Context) -> Concurrency {
+        if matches!(cx.life, Life::Joining | Life::Silent) || self.is_returning(cx) {
+            Concurrency::Sequential
+        } else {
+            Concurrency::Parallel
+        }
+    }
+
+    /// Joins through the sender of a ping for this name, if the node needs a table or the cluster
+    /// lists a later run at its address.
+    pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
+        let is_superseded = ping.target.generation > cx.local.generation;
+        if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
+            self.ask_member(cx, from);
+        }
+    }
+
+    /// Joins through a random member, if the node needs a table. The seeds may be gone.
+    pub fn join_through_any(&mut self, cx: &mut Context) {
+        if self.needs_table(cx)
+            && let Some(&member) = cx.table.active().choose(&mut cx.rngs.join)
+            && let Some(address) = cx.address_of(member)
+        {
+            self.ask_member(cx, address);
+        }
+    }
+
+    /// Tries to join through `address` once. At most one such attempt starts per half period.
+    fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
+        if cx.now >= self.ask_at.max(self.conflict.return_at)
+            && self.seeds.discover(address, cx.now, true)
+        {
+            self.ask_at = cx.now + cx.config.probe_period / 2;
             self.try_seeds(cx);
         }
     }
 
-    /// Retries seeds at which no member is active any more, since the cluster may return there.
+    /// Retries seeds whose member is no longer active, since the cluster may return there.
     pub fn retry_lost_seeds(&mut self, cx: &mut Context) {
         while let Some(address) = self.lost_address(cx) {
             let pause = cx.config.join_retry.max(Duration::from_secs(1));
             self.seeds
                 .settle(address, JoinState::Waiting(cx.now + pause));
-            cx.timers.set(Timer::Join, cx.now, pause);
+            self.arm_join(cx);
         }
     }
 
     fn lost_address(&self, cx: &Context) -> Option<SocketAddr> {
         let mut joined = self.seeds.joined();
-        let lost = joined.find(|&(address, member)| !cx.has_active_at(address, member));
+        let lost = joined.find(|(_, contact)| !cx.has_active_at(contact.address, contact.member));
         lost.map(|(address, _)| address)
     }
 
     fn arm_join(&mut self, cx: &mut Context) {
-        match self.seeds.next_due(join_concurrency(cx)) {
+        match self.seeds.next_due(self.join_concurrency(cx)) {
             Some(at) => cx.timers.set(Timer::Join, cx.now, at.since(cx.now)),
             None => cx.timers.cancel(Timer::Join),
         }
@@ -112,7 +148,12 @@ impl Lifecycle {
         address: SocketAddr,
         member: NameHash,
     ) {
-        self.seeds.settle(address, JoinState::Joined(member));
+        let member = cx.active_at(address).unwrap_or(member);
+        let contact = Contact {
+            member,
+            address: cx.address_of(member).unwrap_or(address),
+        };
+        let is_first = self.seeds.on_admitted(address, contact, cx.now);
         self.clock_ahead = false;
         self.admitted = true;
         self.end_conflict(cx);
@@ -121,7 +162,9 @@ impl Lifecycle {
         piggyback
             .gossip
             .publish(cx, cx.local.hash, Form::Record, Urgency::First);
-        report_join(cx, address, joined_outcome(cx));
+        if is_first {
+            report_join(cx, address, joined_outcome(cx));
+        }
         self.try_seeds(cx);
         self.continue_leave(cx, piggyback, prober);
     }
@@ -148,35 +191,23 @@ impl Lifecycle {
         }
     }
 
-    /// Handles a refusal. Returns the tombstone's generation if this node has been forgotten.
-    #[must_use]
+    /// Handles a refusal.
     pub fn on_refused(
         &mut self,
         cx: &mut Context,
-        events: &mut UserEvents,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        (address, asked): (SocketAddr, SocketAddr),
-        refused: &Refused,
-    ) -> Option<Generation> {
-        if refused.reason == RefusalCode::FORGOTTEN
-            && let Some(tombstone) = refused.holder.iter().next()
-        {
-            return self.on_removed(cx, address, tombstone.record.standing.generation);
-        }
-        self.on_other_refusal(cx, events, prober, membership, (address, asked), refused);
-        None
-    }
-
-    fn on_other_refusal(
-        &mut self,
-        cx: &mut Context,
-        events: &mut UserEvents,
+        piggyback: &mut Piggyback,
         prober: &mut Prober,
         membership: &mut Membership,
         (address, asked): (SocketAddr, SocketAddr),
         refused: &Refused,
     ) {
+        if refused.reason == RefusalCode::FORGOTTEN
+            && let Some(tombstone) = refused.holder.iter().next()
+        {
+            let (gossip, claim) = (&mut piggyback.gossip, tombstone.record.standing);
+            self.supersede_departure(cx, gossip, membership, claim);
+            return self.rejoin_past(cx, gossip, membership, address, claim.generation);
+        }
         let itself = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
         if refused.holder.iter().any(itself) {
             // A peer also names this node as the holder if it still answers at its old address.
@@ -186,12 +217,7 @@ impl Lifecycle {
             if asked != address {
                 return self.on_join_failed(cx, address);
             }
-            self.seeds.settle(address, JoinState::Itself);
-            if self.seeds.is_alone() {
-                become_ready(cx, events);
-            }
-            report_join(cx, address, JoinOutcome::Itself);
-            return;
+            return self.on_reached_itself(cx, &mut piggyback.events, address);
         }
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
@@ -213,6 +239,26 @@ impl Lifecycle {
         self.on_join_refused(cx, address, reason);
     }
 
+    /// Handles a join that was routed to this node. If all seeds lead here, it founds the cluster.
+    fn on_reached_itself(
+        &mut self,
+        cx: &mut Context,
+        events: &mut UserEvents,
+        address: SocketAddr,
+    ) {
+        let is_own = Some(address) == cx.address_of(cx.local.hash);
+        if self
+            .seeds
+            .on_itself(address, is_own, cx.now, &mut cx.rngs.join)
+        {
+            if self.seeds.lead_only_here() {
+                become_ready(cx, events);
+            }
+            report_join(cx, address, JoinOutcome::Itself);
+        }
+        self.try_seeds(cx);
+    }
+
     /// Reports a refused join and schedules a retry.
     pub fn on_join_refused(
         &mut self,
@@ -224,105 +270,23 @@ impl Lifecycle {
         report_join(cx, address, JoinOutcome::Refused(reason));
         self.retry_join(cx, address);
     }
-
-    /// Handles the answer that the cluster already knows `generation` of this name. A node that was
-    /// never admitted takes the next one, once. Serving a join does not count as admission, because
-    /// members contact the address of an earlier generation on their own.
-    pub fn on_superseded(
-        &mut self,
-        cx: &mut Context,
-        (address, asked): (SocketAddr, SocketAddr),
-        generation: Generation,
-    ) {
-        if generation < cx.local.generation {
-            // The request was sent before the generation was raised.
-            self.seeds.settle(address, JoinState::Waiting(cx.now));
-            self.try_seeds(cx);
-            return;
-        }
-        if !self.may_raise_past(cx, generation) {
-            if self.has_moved(cx) && generation == cx.local.generation {
-                return self.retry_after_move(cx, address, asked);
-            }
-            self.on_join_refused(cx, address, RefusalReason::NameConflict);
-            return;
-        }
-        self.raise_generation(cx, Generation(generation.0 + 1));
-        cx.emit(Event::GenerationRaised(cx.local.generation));
-        self.seeds.settle(address, JoinState::Waiting(cx.now));
-        self.try_seeds(cx);
-    }
-
-    /// Whether this node may take the generation after one that its seed reports. The seed is
-    /// trusted over the local clock.
-    fn may_raise_past(&self, cx: &mut Context, generation: Generation) -> bool {
-        if self.admitted || self.raised {
-            return false;
-        }
-        cx.wall.trust(cx.now, generation);
-        !cx.wall.is_ahead(cx.now, generation)
-    }
-
-    /// Handles a tombstone for this name up to `tombstone`. A new node takes a later generation; for a
-    /// former member this returns `tombstone`.
-    fn on_removed(
-        &mut self,
-        cx: &mut Context,
-        address: SocketAddr,
-        tombstone: Generation,
-    ) -> Option<Generation> {
-        if tombstone < cx.local.generation || self.may_raise_past(cx, tombstone) {
-            self.on_superseded(cx, (address, address), tombstone);
-            None
-        } else {
-            self.on_join_refused(cx, address, RefusalReason::Forgotten);
-            Some(tombstone)
-        }
-    }
-
-    /// Continues as `generation`, with the same metadata and without a maintenance lease.
-    pub(super) fn raise_generation(&mut self, cx: &mut Context, generation: Generation) {
-        self.raised = true;
-        cx.local.generation = generation;
-        let Some(entry) = cx.table.get(cx.local.hash) else {
-            return;
-        };
-        let mut record = (*entry.record).clone();
-        record.standing = Standing::alive(generation, cx.local.node_id);
-        record.metadata = record.metadata.map(|metadata| {
-            Metadata {
-                generation,
-                // A lease ends with its generation.
-                maintenance: None,
-                ..(*metadata).clone()
-            }
-            .into()
-        });
-        cx.merge(&RecordUpdate {
-            record: record.into(),
-            version: Version(cx.local.version),
-            age: Age(0),
-            lease_left: Duration::ZERO,
-        });
-    }
 }
 
-/// A joining node needs only one table, so it tries seeds in turn. Others try all at once.
-fn join_concurrency(cx: &Context) -> Concurrency {
-    match cx.life {
-        Life::Joining => Concurrency::Sequential,
-        Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Concurrency::Parallel,
-    }
+/// Whether another member has sent `ping` to any run of this node's name.
+pub fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
+    ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
 }
 
 /// Sends a join request to `asked` on behalf of the seed `address`.
-pub(super) fn send_join(cx: &mut Context, address: SocketAddr, asked: SocketAddr) {
+fn send_join(cx: &mut Context, address: SocketAddr, asked: SocketAddr) {
     let Some(own) = cx.table.get(cx.local.hash) else {
         return;
     };
+    let has_peers = !cx.table.active().is_empty();
+    let mark = has_peers.then(|| Extension::mark(Extension::HAS_PEERS));
     let join = wire::Join {
         record: cx.record_update(own),
-        extensions: List::default(),
+        extensions: Vec::from_iter(mark).into(),
     };
     let exchange = cx.new_exchange_id();
     let purpose = Exchange::Join { address, asked };
@@ -342,7 +306,7 @@ fn joined_outcome(cx: &Context) -> JoinOutcome {
 }
 
 /// Reports the outcome of a join attempt.
-pub(super) fn report_join(cx: &mut Context, address: SocketAddr, outcome: JoinOutcome) {
+fn report_join(cx: &mut Context, address: SocketAddr, outcome: JoinOutcome) {
     cx.emit(Event::Join { address, outcome });
 }
 

@@ -38,6 +38,7 @@ impl PeerCache {
     /// Adds `member` to the cache.
     pub fn remember(&mut self, member: Remembered, now: Instant) {
         self.revision += u64::from(member.stored);
+        self.has_met_stored &= !member.stored;
         let held = Held {
             noted_at: now,
             silent_since: now,
@@ -110,11 +111,13 @@ impl PeerCache {
         held.any(|held| held.member.stored && now.since(held.noted_at) < patience)
     }
 
-    /// The peers that may be probed at `now`.
+    /// The peers that may be probed at `now`, the most recently seen first.
     #[must_use]
     pub fn due(&self, now: Instant) -> Vec<NameHash> {
         let due = self.held.iter().filter(|(_, held)| held.due <= now);
-        due.map(|(&member, _)| member).collect()
+        let mut due: Vec<_> = due.map(|(&it, held)| (held.silence(now), it)).collect();
+        due.sort_unstable();
+        due.into_iter().map(|(_, member)| member).collect()
     }
 
     /// The last known state of `member`.

@@ -1,19 +1,18 @@
 //! Finds the cluster again after a restart, a long partition or a long suspension.
 //!
-//! A cached address may belong to anybody by now, so it only receives an empty ping. Any reply
-//! leads to an ordinary join.
+//! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
+//! from a known member leads to an ordinary join. Only seeds lead to strangers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
-use super::join::send_join;
-use super::seeds::Origin;
+use super::returning::RETURN_PATIENCE;
 use crate::member::{NameHash, NodeName, Record, Remembered, Standing, Status};
-use crate::protocol::context::{Context, Exchange, Life};
+use crate::protocol::common::favour_latest;
+use crate::protocol::context::{Context, Life, Timer};
 use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::MEMBERS_MAX;
@@ -22,39 +21,39 @@ use crate::wire::{Fingerprint, Flags, Gossip, Target};
 
 /// The number of cached addresses probed per period by the whole cluster.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// The time for which a restarted node looks for its former peers before it assumes that it is
-/// alone.
-const RETURN_PATIENCE: Duration = Duration::from_secs(30);
-/// The number of members to rejoin through after a reset, in addition to the seeds.
-const KNOWN_MAX: usize = 16;
 /// The time for which input is discarded after a long suspension, to drain stale queues.
 const DISCARD_FOR: Duration = Duration::from_secs(1);
 
 impl Lifecycle {
-    /// Rejoins through the seeds and the `known` addresses after a long suspension.
-    pub fn rejoin(&mut self, cx: &mut Context, known: Vec<SocketAddr>) {
+    /// Rejoins through the seeds and the former `peers` after a long suspension.
+    pub fn rejoin(&mut self, cx: &mut Context, peers: &[Remembered]) {
         self.discard_until = cx.now + DISCARD_FOR;
-        for address in known {
-            self.seeds.add(address, cx.now, Origin::Requested);
-        }
+        self.restore_peers(cx, peers);
+        self.expect_peers(cx, peers);
+        cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
         self.seeds.resume(cx.now);
         self.try_seeds(cx);
     }
 
-    /// Adds the members known to an earlier run to the cache.
+    /// Adds the members known to an earlier run to the cache, and starts looking for them.
     pub fn restore_peers(&mut self, cx: &mut Context, members: &[Remembered]) {
-        let room = MEMBERS_MAX;
-        for member in members.iter().take(room) {
+        for member in members.iter().take(MEMBERS_MAX) {
             if member.name.hash() != cx.local.hash {
                 self.peer_cache.remember(member.clone(), cx.now);
             }
         }
         self.prune_cache(cx);
+        let stored = self.remembered(cx, cx.now).filter(|it| it.stored);
+        self.expect_peers(cx, &stored.collect::<Vec<_>>());
+        if !self.peer_cache.is_empty() {
+            cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
+        }
     }
 
-    /// Whether this node has restarted and not yet found any member of its earlier run.
-    pub fn is_returning(&self, cx: &Context) -> bool {
-        cx.table.active().is_empty() && self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE)
+    /// Whether `responder` has ever been a member. An address outlives its member, and may pass to
+    /// another cluster of the same name.
+    pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
+        cx.table.get(responder).is_some() || self.peer_cache.get(responder).is_some()
     }
 
     /// The members of an earlier run that may still be running, although the table does not list
@@ -104,11 +103,7 @@ impl Lifecycle {
         let extra = cx.rngs.remembered.random::<f64>() < share.fract();
         let contacts = share as usize + usize::from(extra);
         let due = self.peer_cache.due(cx.now);
-        let chosen: Vec<NameHash> = due
-            .sample(&mut cx.rngs.remembered, contacts)
-            .copied()
-            .collect();
-        for member in chosen {
+        for member in favour_latest(&due, contacts, &mut cx.rngs.remembered) {
             self.ping_cached_peer(cx, prober, member);
         }
     }
@@ -188,21 +183,17 @@ impl Lifecycle {
         );
     }
 
-    /// Joins through the cached address of `member`, at which a node of this cluster has answered.
+    /// Joins through the cached address of `member`, at which a known member has answered.
     pub fn on_cached_peer_reply(
         &mut self,
         cx: &mut Context,
         member: NameHash,
         address: SocketAddr,
     ) {
-        self.peer_cache.answered(member, cx.now);
-        let asks = |exchange: &Exchange| match *exchange {
-            Exchange::Join { address: asked, .. } => asked == address,
-            _ => false,
-        };
-        let asking = cx.open_exchanges().any(asks);
-        if !asking && cx.life != Life::Leaving && !cx.has_active_at(address, member) {
-            send_join(cx, address, address);
+        self.expect_cluster(cx);
+        if cx.now >= self.conflict.return_at && self.seeds.discover(address, cx.now, false) {
+            self.peer_cache.answered(member, cx.now);
+            self.try_seeds(cx);
         }
     }
 }
@@ -213,10 +204,18 @@ fn is_missing(cx: &Context, member: NameHash) -> bool {
     held.is_none_or(|held| !held.listed && !held.is_forgotten())
 }
 
-/// The addresses of some active members, to rejoin through after a reset.
-pub fn sample_addresses(cx: &mut Context) -> Vec<SocketAddr> {
-    let members = cx.table.active().sample(&mut cx.rngs.join, KNOWN_MAX);
-    members
-        .filter_map(|&member| cx.address_of(member))
-        .collect()
+/// The active members, as peers that were last seen `silence` ago.
+pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
+    let peer = |&member: &NameHash| {
+        let record = &cx.table.get(member)?.record;
+        Some(Remembered {
+            name: record.name.clone(),
+            address: cx.address_of(member)?,
+            node_id: record.standing.node_id,
+            generation: record.standing.generation,
+            silence,
+            stored: true,
+        })
+    };
+    cx.table.active().iter().filter_map(peer).collect()
 }

@@ -21,6 +21,13 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// The maximum number of seeds learned from source addresses, which can be forged.
 const DISCOVERED_MAX: usize = 4;
 
+/// An address that is not the responder's own may be a balancer. It counts as leading only to this
+/// node after this many such answers in a row.
+const SELF_ANSWERS: u8 = 8;
+/// The admissions required through such an address. With only one, nodes that start together could
+/// pair off and stay apart.
+const INDIRECT_ADMISSIONS: u8 = 2;
+
 /// The maximum number of redirects followed before the seed itself is retried.
 const REDIRECTS_MAX: u8 = 16;
 
@@ -41,9 +48,17 @@ pub enum JoinState {
     /// A request to the seed or its redirect has been open since this time.
     Asking(Instant),
     /// This member admitted the node.
-    Joined(NameHash),
+    Joined(Contact),
     /// The seed is this node itself.
     Itself,
+}
+
+/// The member that a seed has led to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Contact {
+    pub member: NameHash,
+    /// The member's own address, which differs from the seed's behind a balancer.
+    pub address: SocketAddr,
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +66,14 @@ struct JoinAddress {
     state: JoinState,
     tries: u32,
     silent_since: Instant,
-    origin: Origin,
+    /// Whether the seed is dropped after one attempt.
+    is_discovered: bool,
+    /// Whether the next attempt is made even if a known member has the address.
+    is_forced: bool,
+    /// The consecutive answers from this node itself.
+    self_answers: u8,
+    /// The admissions since the seed was last settled.
+    admissions: u8,
     /// The remaining redirect targets.
     others: Vec<SocketAddr>,
     /// The number of redirects followed in this attempt.
@@ -65,12 +87,12 @@ pub enum Origin {
     Requested,
     /// One of several alternatives. It is skipped if a known member has that address.
     Listed,
-    /// Learned from the source of a ping, and not yet joined through.
+    /// The address of a member, to be tried once.
     Discovered,
 }
 
-/// All seeds. They are retried forever, so that separate groups find each other. At the limit,
-/// which a changing DNS name can reach, the seed that has failed for longest is dropped.
+/// All seeds. They are retried until the caller withdraws them, so that separate groups find each
+/// other. At the limit, the seed that has failed for longest is dropped.
 #[derive(Clone, Debug, Default)]
 pub struct Seeds {
     addresses: SortedMap<SocketAddr, JoinAddress>,
@@ -90,48 +112,43 @@ impl Seeds {
     /// Schedules `address` immediately. Returns `false` if there is no room.
     pub fn add(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
         if let Some(held) = self.addresses.get_mut(&address) {
-            held.origin = origin;
-            if !matches!(held.state, JoinState::Asking(_)) {
-                self.insert(address, now, origin);
+            let state = held.state;
+            *held = JoinAddress::new(now, origin);
+            if matches!(state, JoinState::Asking(_)) {
+                held.state = state;
             }
             return true;
         }
         if self.addresses.len() >= JOIN_ADDRESSES_MAX && !self.make_room() {
             return false;
         }
-        self.insert(address, now, origin);
+        self.addresses
+            .insert(address, JoinAddress::new(now, origin));
         true
     }
 
-    /// Schedules a single attempt at the source of a ping, unless a join is in flight. Returns
-    /// whether it did.
-    pub fn discover(&mut self, address: SocketAddr, now: Instant) -> bool {
-        let asking = self
-            .addresses
-            .values()
-            .any(|held| matches!(held.state, JoinState::Asking(_)));
-        let heard = |held: &&JoinAddress| held.origin == Origin::Discovered;
-        let heard = self.addresses.values().filter(heard).count();
-        let fresh = !asking
-            && heard < DISCOVERED_MAX
-            && self.addresses.len() < JOIN_ADDRESSES_MAX
-            && !self.addresses.contains_key(&address);
-        if fresh {
-            self.insert(address, now, Origin::Discovered);
+    /// Schedules one immediate attempt at the address of a member. Returns whether it did.
+    pub fn discover(&mut self, address: SocketAddr, now: Instant, is_forced: bool) -> bool {
+        let discovered = self.addresses.values().filter(|it| it.is_discovered);
+        let has_room =
+            discovered.count() < DISCOVERED_MAX && self.addresses.len() < JOIN_ADDRESSES_MAX;
+        if !has_room && !self.addresses.contains_key(&address) {
+            return false;
         }
-        fresh
+        let fresh = || JoinAddress::new(now, Origin::Discovered);
+        let held = self.addresses.get_or_insert_with(address, fresh);
+        if matches!(held.state, JoinState::Asking(_) | JoinState::Itself) {
+            return false;
+        }
+        held.state = JoinState::Waiting(now);
+        held.is_forced |= is_forced;
+        true
     }
 
-    fn insert(&mut self, address: SocketAddr, now: Instant, origin: Origin) {
-        let fresh = JoinAddress {
-            state: JoinState::Waiting(now),
-            tries: 0,
-            silent_since: now,
-            origin,
-            others: Vec::new(),
-            redirects: 0,
-        };
-        self.addresses.insert(address, fresh);
+    /// Drops the given seeds that are not among `addresses`.
+    pub fn retain(&mut self, addresses: &[SocketAddr]) {
+        self.addresses
+            .retain(|address, held| held.is_discovered || addresses.contains(address));
     }
 
     /// Drops the seed that has been failing for longest, if any.
@@ -167,22 +184,25 @@ impl Seeds {
         Some(first.max(self.not_before(concurrency).unwrap_or(first)))
     }
 
-    /// Takes a due seed and marks it as in flight. The choice is random, because a fleet shares one
-    /// list.
+    /// Takes a due seed, marks it as in flight and returns whether it is forced. Members come first,
+    /// because they have shown signs of life. The choice is random, because a fleet shares one list.
     pub fn take_due(
         &mut self,
         now: Instant,
         concurrency: Concurrency,
         rng: &mut Xoshiro256PlusPlus,
-    ) -> Option<(SocketAddr, Origin)> {
+    ) -> Option<(SocketAddr, bool)> {
         if self.not_before(concurrency).is_some_and(|at| now < at) {
             return None;
         }
-        let due = |held: &JoinAddress| matches!(held.state, JoinState::Waiting(at) if at <= now);
-        let due = self.addresses.iter_mut().filter(|(_, held)| due(held));
+        let is_due = |held: &JoinAddress| matches!(held.state, JoinState::Waiting(at) if at <= now);
+        let rank = |held: &JoinAddress| (is_due(held), held.is_discovered || held.is_forced);
+        let best = self.addresses.values().map(rank).max()?;
+        let due = self.addresses.iter_mut();
+        let due = due.filter(|(_, held)| is_due(held) && rank(held) == best);
         let (&address, held) = due.choose(rng)?;
         held.state = JoinState::Asking(now);
-        Some((address, held.origin))
+        Some((address, std::mem::take(&mut held.is_forced)))
     }
 
     /// Stores the redirect targets of a busy seed and returns the first to try.
@@ -205,28 +225,77 @@ impl Seeds {
         (held.redirects <= REDIRECTS_MAX).then_some(other)
     }
 
-    /// Sets the state of `address` and resets its backoff.
+    /// Sets the state of `address` and resets its backoff. A discovered seed is dropped.
     pub fn settle(&mut self, address: SocketAddr, state: JoinState) {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            held.state = state;
-            held.tries = 0;
-            held.redirects = 0;
-            held.others.clear();
-            if matches!(state, JoinState::Joined(_)) && held.origin == Origin::Discovered {
-                held.origin = Origin::Listed;
-            }
+        if let Some(held) = self.permanent(address) {
+            *held = JoinAddress {
+                state,
+                ..JoinAddress::new(held.silent_since, Origin::Listed)
+            };
         }
+    }
+
+    /// The seed `address`, unless it is a discovered one, whose only attempt ends here.
+    fn permanent(&mut self, address: SocketAddr) -> Option<&mut JoinAddress> {
+        if self.addresses.get(&address)?.is_discovered {
+            self.addresses.remove(&address);
+        }
+        self.addresses.get_mut(&address)
+    }
+
+    /// Makes the current attempt again, immediately.
+    pub fn repeat(&mut self, address: SocketAddr, now: Instant) {
+        if let Some(held) = self.addresses.get_mut(&address) {
+            (held.state, held.is_forced) = (JoinState::Waiting(now), true);
+        }
+    }
+
+    /// Records an admission by `contact`. Returns whether it is the first through `address`.
+    pub fn on_admitted(&mut self, address: SocketAddr, contact: Contact, now: Instant) -> bool {
+        let Some(held) = self.permanent(address) else {
+            return true;
+        };
+        held.self_answers = 0;
+        held.admissions += 1;
+        let admissions = held.admissions;
+        if contact.address == address || admissions >= INDIRECT_ADMISSIONS {
+            self.settle(address, JoinState::Joined(contact));
+        } else {
+            self.repeat(address, now);
+        }
+        admissions == 1
+    }
+
+    /// Records that `address` led to this node. Returns whether that has just become conclusive.
+    /// Only the node's own address is given up: a balancer may get other backends later.
+    pub fn on_itself(
+        &mut self,
+        address: SocketAddr,
+        is_own: bool,
+        now: Instant,
+        rng: &mut Xoshiro256PlusPlus,
+    ) -> bool {
+        let Some(held) = self.permanent(address) else {
+            return false;
+        };
+        if is_own {
+            held.state = JoinState::Itself;
+            return true;
+        }
+        held.self_answers = held.self_answers.saturating_add(1);
+        let answers = held.self_answers;
+        if answers < SELF_ANSWERS {
+            self.repeat(address, now);
+        } else {
+            self.retry(address, now, rng);
+        }
+        answers == SELF_ANSWERS
     }
 
     /// Schedules a retry with backoff, and with jitter so that a fleet does not retry in step.
     pub fn retry(&mut self, address: SocketAddr, now: Instant, rng: &mut Xoshiro256PlusPlus) {
-        let heard = |held: &JoinAddress| held.origin == Origin::Discovered;
-        if self.addresses.get(&address).is_some_and(heard) {
-            self.addresses.remove(&address);
-            return;
-        }
         let first_pause = self.first_pause;
-        if let Some(held) = self.addresses.get_mut(&address) {
+        if let Some(held) = self.permanent(address) {
             let patient = now.since(held.silent_since) >= PATIENCE;
             let max = if patient { PAUSE_MAX_LATER } else { PAUSE_MAX };
             let pause = doubled(first_pause, held.tries, max);
@@ -237,22 +306,12 @@ impl Seeds {
         }
     }
 
-    /// Addresses whose current attempt has not been reported yet.
-    pub fn pending(&self) -> Vec<SocketAddr> {
-        let pending = self.addresses.iter().filter(|(_, held)| match held.state {
-            JoinState::Asking(_) => true,
-            JoinState::Waiting(_) => held.tries == 0,
-            JoinState::Joined(_) | JoinState::Itself => false,
-        });
-        pending.map(|(&address, _)| address).collect()
-    }
-
     /// Addresses that have admitted this node, and the members that did.
-    pub fn joined(&self) -> impl Iterator<Item = (SocketAddr, NameHash)> {
+    pub fn joined(&self) -> impl Iterator<Item = (SocketAddr, Contact)> {
         self.addresses
             .iter()
             .filter_map(|(&address, held)| match held.state {
-                JoinState::Joined(member) => Some((address, member)),
+                JoinState::Joined(contact) => Some((address, contact)),
                 _ => None,
             })
     }
@@ -267,12 +326,29 @@ impl Seeds {
         }
     }
 
-    /// Whether there is no seed other than this node.
+    /// Whether there are seeds, and all of them lead to this node.
     #[must_use]
-    pub fn is_alone(&self) -> bool {
-        self.addresses
-            .values()
-            .all(|held| held.state == JoinState::Itself)
+    pub fn lead_only_here(&self) -> bool {
+        let leads_here = |held: &JoinAddress| {
+            held.state == JoinState::Itself || held.self_answers >= SELF_ANSWERS
+        };
+        !self.addresses.is_empty() && self.addresses.values().all(leads_here)
+    }
+}
+
+impl JoinAddress {
+    fn new(now: Instant, origin: Origin) -> Self {
+        JoinAddress {
+            state: JoinState::Waiting(now),
+            tries: 0,
+            silent_since: now,
+            is_discovered: origin == Origin::Discovered,
+            is_forced: origin == Origin::Requested,
+            self_answers: 0,
+            admissions: 0,
+            others: Vec::new(),
+            redirects: 0,
+        }
     }
 }
 
@@ -323,12 +399,51 @@ mod tests {
     #[test]
     fn a_node_that_is_its_only_seed_is_alone() {
         let mut seeds = Seeds::new(Duration::from_millis(300));
-        assert!(seeds.is_alone());
         let own = "127.0.0.1:1".parse().expect("valid");
         seeds.add(own, Instant::ORIGIN, Origin::Requested);
-        assert!(!seeds.is_alone());
-        seeds.settle(own, JoinState::Itself);
-        assert!(seeds.is_alone());
+        assert!(!seeds.lead_only_here());
+        assert!(seeds.on_itself(own, true, Instant::ORIGIN, &mut rng()));
+        assert!(seeds.lead_only_here());
+        assert_eq!(seeds.next_due(Parallel), None);
+    }
+
+    #[test]
+    fn a_balancer_is_retried_until_it_has_led_to_members() {
+        let (mut seeds, now) = (Seeds::new(300 * MS), Instant::ORIGIN);
+        seeds.add(local(1), now, Origin::Listed);
+        for answer in 1..=SELF_ANSWERS {
+            assert!(!seeds.lead_only_here());
+            assert_eq!(taken(&mut seeds, now, Sequential), Some(local(1)));
+            let is_conclusive = seeds.on_itself(local(1), false, now, &mut rng());
+            assert_eq!(is_conclusive, answer == SELF_ANSWERS);
+        }
+        assert!(seeds.lead_only_here());
+        let later = seeds.next_due(Parallel).unwrap();
+        assert!(later > now);
+        let contact = Contact {
+            member: NameHash::MIN,
+            address: local(2),
+        };
+        for admission in 1..=INDIRECT_ADMISSIONS {
+            assert_eq!(taken(&mut seeds, later, Parallel), Some(local(1)));
+            assert_eq!(seeds.on_admitted(local(1), contact, later), admission == 1);
+        }
+        assert_eq!(seeds.next_due(Parallel), None);
+    }
+
+    #[test]
+    fn withdrawn_seeds_and_used_members_are_dropped() {
+        let (mut seeds, now) = (Seeds::new(300 * MS), Instant::ORIGIN);
+        seeds.add(local(1), now, Origin::Listed);
+        seeds.discover(local(2), now, true);
+        seeds.retain(&[]);
+        assert_eq!(taken(&mut seeds, now, Parallel), Some(local(2)));
+        let contact = Contact {
+            member: NameHash::MIN,
+            address: local(2),
+        };
+        seeds.on_admitted(local(2), contact, now);
+        assert!(seeds.addresses.is_empty());
     }
 
     /// Forged source addresses must not displace configured seeds.
@@ -341,9 +456,11 @@ mod tests {
         seeds.add(given, now, Origin::Requested);
         assert_eq!(taken(&mut seeds, now, Parallel), Some(given));
         let heard = |n: u16| SocketAddr::from(([127, 0, 0, 2], n));
-        assert!(!seeds.discover(heard(1), now), "one is being asked");
+        assert!(!seeds.discover(given, now, true), "it is being asked");
         seeds.retry(given, now, &mut rng);
-        let heard_of = (1..100).filter(|&n| seeds.discover(heard(n), now)).count();
+        let heard_of = (1..100)
+            .filter(|&n| seeds.discover(heard(n), now, true))
+            .count();
         assert_eq!(heard_of, DISCOVERED_MAX);
         for _ in 0..DISCOVERED_MAX {
             let tried = taken(&mut seeds, now, Parallel).expect("heard addresses are due");
@@ -354,7 +471,6 @@ mod tests {
             1,
             "only what was given is tried again"
         );
-        assert!(!seeds.discover(given, now));
     }
 
     #[test]
@@ -383,7 +499,7 @@ mod tests {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         let mut seeds = Seeds::new(Duration::from_millis(300));
         let (address, now) = (([127, 0, 0, 1], 1).into(), Instant::ORIGIN);
-        assert!(seeds.discover(address, now));
+        assert!(seeds.discover(address, now, true));
         assert_eq!(taken(&mut seeds, now, Parallel), Some(address));
         assert!(seeds.add(address, now, Origin::Requested));
         seeds.retry(address, now, &mut rng);

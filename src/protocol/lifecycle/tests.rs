@@ -1,7 +1,7 @@
 //! Admission, leaving and the reset.
 
 use super::*;
-use crate::member::NodeId;
+use crate::member::{Generation, NodeId};
 use crate::protocol::Event;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::gossip::Piggyback;

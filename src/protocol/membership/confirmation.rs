@@ -150,7 +150,9 @@ impl Membership {
             Priority::Reserved,
         );
         let blocked = prober.is_udp_blocked(member);
-        if stages == if blocked { 1 } else { STREAM_STAGE } {
+        // Without any contact, only a refused connection can show that the process is gone.
+        let repeats = self.isolated && stages.is_multiple_of(STREAM_ROUNDS as usize);
+        if repeats || stages == if blocked { 1 } else { STREAM_STAGE } {
             prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
         }
         let small = cx.table.size() <= SMALL_CLUSTER;

@@ -17,7 +17,7 @@ use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::time::Instant;
-use crate::wire::Nack;
+use crate::wire::{Nack, Target};
 
 /// The maximum number of open suspicions. Further misses are ignored until the next probe.
 pub const SUSPICIONS_MAX: usize = 64;
@@ -150,14 +150,27 @@ impl Membership {
             })
             .take(REACHABLE_ENOUGH)
             .count();
-        // If only evicted members answer, this node is connected but has no relays.
-        let is_left = reachable == 0 && answering.clone().any(|(other, _)| was_evicted(cx, other));
+        // If only evicted members or the member's own host answer, this node is connected but has
+        // no relays.
+        let is_refused = || self.suspicions.get(&member).is_some_and(|it| it.is_refused);
+        let is_left = reachable == 0
+            && (is_refused() || answering.clone().any(|(other, _)| was_evicted(cx, other)));
         Conditions {
             cluster: if is_left { 2 } else { cluster },
             reachable,
             phi_suspect: cx.config.phi_suspect,
             phi_late: cx.config.phi_late,
             phi_dead: death_threshold(cx),
+        }
+    }
+
+    /// Records that the host of `target` refused a TCP ping. That adds no phi, but shows that the
+    /// silence is not caused by this node's own link.
+    pub fn on_ping_refused(&mut self, cx: &Context, target: Target) {
+        if cx.target(target.member) == Some(target)
+            && let Some(suspicion) = self.suspicions.get_mut(&target.member)
+        {
+            suspicion.is_refused = true;
         }
     }
 
@@ -386,6 +399,9 @@ impl Membership {
             evidence,
         );
         piggyback.send_status(cx, member);
+        if cx.table.active().is_empty() {
+            self.end_isolation(cx);
+        }
     }
 
     /// Declares members dead that have been silent beyond the staleness limit. An isolated node

@@ -1,4 +1,4 @@
-//! Heals partitions: a verdict from the other side goes to its subject before it is applied.
+//! Heals partitions: a verdict or tombstone from the other side goes to its subject before it is applied.
 
 use super::Membership;
 use super::deferred::Deferred;
@@ -19,9 +19,10 @@ impl Membership {
         let Some(sender) = cx.current_sender else {
             return false;
         };
-        let held_dead = cx.table.get(sender).is_some_and(|entry| {
-            entry.record.standing.status == Status::Dead || entry.isolated_verdict
-        });
+        let held_dead = cx
+            .table
+            .get(sender)
+            .is_some_and(|entry| entry.shown_status() == Status::Dead || entry.is_forgotten());
         held_dead
             || self.is_verdict_overdue(cx, sender)
             || self.deferred.is_returning(sender, cx.now)
@@ -34,10 +35,10 @@ impl Membership {
         suspicion.is_some_and(|it| cx.now.since(it.began) > cx.config.pause_tolerance)
     }
 
-    /// Treats the current sender as partitioned if it claims that this node is dead.
+    /// Treats the current sender as partitioned if it claims that this node is dead or forgotten.
     pub fn record_accuser(&mut self, cx: &Context, claim: Standing) {
         if let Some(sender) = cx.current_sender
-            && claim.status == Status::Dead
+            && (claim.status == Status::Dead || claim.forgotten)
         {
             self.deferred.note_return(sender, cx.now);
         }
@@ -54,10 +55,10 @@ impl Membership {
             return false;
         };
         let (held, claim) = (entry.record.standing, incoming.record.standing);
-        let verdict = matches!(claim.status, Status::Suspect | Status::Dead)
-            && held.status.is_active()
-            && claim == held.with_status(claim.status)
-            && claim > held;
+        let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead)
+            && claim == held.with_status(claim.status);
+        let is_tombstone = claim.forgotten && claim.instance() == held.instance();
+        let verdict = (is_accusation || is_tombstone) && held.status.is_active() && claim > held;
         if !verdict || !self.sender_was_partitioned(cx) {
             return false;
         }

@@ -91,6 +91,8 @@ pub struct Suspicion {
     pub rounds: u32,
     /// Whether the member was already suspect when this node reached that verdict.
     pub already_suspect: bool,
+    /// Whether the member's host has refused a TCP ping.
+    pub is_refused: bool,
     suspected_at: Option<Instant>,
     phi: f64,
     late_phi: f64,
@@ -117,6 +119,7 @@ impl Suspicion {
             stages: 0,
             rounds: 0,
             already_suspect: false,
+            is_refused: false,
             suspected_at: None,
             phi: 0.0,
             late_phi: 0.0,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Membership, origins, restarts};
+use super::{Membership, ephemeral, origins, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Life, Timer, restated, state_update};
@@ -210,7 +210,7 @@ impl Membership {
     ) -> bool {
         let (own, claim) = (cx.own_standing(), incoming.standing);
         let other_instance = claim.instance() != own.instance();
-        let accused = !other_instance && !claim.forgotten && claim > own;
+        let accused = !other_instance && claim.status != Status::Left && claim > own;
         if !accused || matches!(cx.life, Life::Leaving | Life::Silent) {
             return false;
         }
@@ -274,7 +274,7 @@ impl Membership {
         self.deferred.settle(member, after);
         let new_instance = change.is_new_instance();
         if let Some(before) = change.before
-            && before.status == Status::Dead
+            && (before.status == Status::Dead || before.forgotten)
         {
             self.deferred.note_return(member, cx.now);
             if !new_instance && before.strikes == after.strikes && after.status.is_active() {
@@ -305,6 +305,7 @@ impl Membership {
         if after.forgotten {
             self.ledgers.forget(member);
         }
+        ephemeral::arm_retention(cx, member);
         prober.on_member_change(cx, member, change);
         cx.emit_change(member, change, evidence);
     }

@@ -191,6 +191,13 @@ impl PendingProbes {
         Some(&self.open[self.index(seq)?].1)
     }
 
+    /// The latest probe with `purpose`.
+    #[must_use]
+    pub fn find(&self, purpose: Purpose) -> Option<&Probe> {
+        let mut probes = self.open.iter().map(|(_, probe)| probe);
+        probes.rfind(|probe| probe.purpose == purpose)
+    }
+
     pub fn get_mut(&mut self, seq: ProbeSeq) -> Option<&mut Probe> {
         let index = self.index(seq)?;
         Some(&mut self.open[index].1)

@@ -1,5 +1,6 @@
 //! Decides whom to probe and when, by the round-robin or the slotted schedule.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -10,6 +11,7 @@ use super::pending::Purpose;
 use super::slots::RINGS;
 use super::timeout::period_ping_timeout;
 use crate::member::{NameHash, Standing, Status};
+use crate::protocol::common::favour_latest;
 use crate::protocol::config::Schedule;
 use crate::protocol::context::{Contacts, Context, Life, PeriodStart, Timer};
 use crate::protocol::gossip::Piggyback;
@@ -17,7 +19,7 @@ use crate::protocol::table::Change;
 use crate::time::{Instant, nanos};
 use crate::wire::PeriodPhase;
 
-/// The number of probes of dead members per period in the whole cluster: enough to heal a partition
+/// The number of nodes per period that probe dead members, in the whole cluster: enough to heal a partition
 /// within a second.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
 /// The slotted schedule adds one random ping in this many periods, to find what inconsistent rings
@@ -54,8 +56,9 @@ impl Prober {
         }
         let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
         if cx.rngs.contact.random::<f64>() < share {
-            let chosen = cx.table.dead().choose(&mut cx.rngs.contact);
-            if let Some(&member) = chosen {
+            let mut dead = cx.table.dead().to_vec();
+            dead.sort_by_cached_key(|&member| Reverse(cx.table.get(member).map(|it| it.since)));
+            for member in favour_latest(&dead, 1, &mut cx.rngs.contact) {
                 self.ping(cx, piggyback, member, Purpose::Contact);
             }
         }

@@ -1,0 +1,147 @@
+//! Takes a later generation without a restart.
+//!
+//! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run
+//! outranks every incarnation, so a running node answers those with a new generation. It does so
+//! alone if the claim names no running process, and otherwise only after a member has probed that
+//! process. Raises back off, so that two processes cannot outbid each other at full speed.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Lifecycle;
+use crate::member::{Generation, Metadata, Standing, Status, Version};
+use crate::protocol::command::Notification;
+use crate::protocol::context::{Context, Life};
+use crate::protocol::gossip::{Disseminator, Form, Urgency};
+use crate::protocol::membership::Membership;
+use crate::protocol::outbox::{Event, RefusalReason};
+use crate::time::{Instant, doubled};
+use crate::wire::{Age, RecordUpdate};
+
+/// The longest pause between two raises. Twice this time without one resets the backoff.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The backoff between raises.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Raises {
+    count: u32,
+    next_at: Instant,
+}
+
+impl Raises {
+    /// Whether a raise is allowed now. If so, it is counted.
+    fn admit(&mut self, cx: &Context) -> bool {
+        if cx.now < self.next_at {
+            return false;
+        }
+        if cx.now.since(self.next_at) >= 2 * PAUSE_MAX {
+            self.count = 0;
+        }
+        self.next_at = cx.now + doubled(cx.config.probe_period, self.count, PAUSE_MAX);
+        self.count = self.count.saturating_add(1);
+        true
+    }
+}
+
+impl Lifecycle {
+    /// Supersedes `claim` if it says that this name has no running process and no incarnation can
+    /// refute it. Returns whether it is such a claim.
+    pub fn supersede_departure(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        membership: &mut Membership,
+        claim: Standing,
+    ) -> bool {
+        let own = cx.own_standing();
+        let is_later_run = claim.instance() > own.instance();
+        let is_final =
+            claim.status == Status::Left || (claim.status == Status::Dead && is_later_run);
+        if cx.life != Life::Ready || !is_final || claim <= own {
+            return false;
+        }
+        if self.raise_past(cx, gossip, membership, claim.generation) && claim.forgotten {
+            cx.notify(Notification::ForgottenWhileRunning);
+        }
+        true
+    }
+
+    /// Handles the answer to a join that the cluster already knows `generation` of this name, and
+    /// that its process does not respond.
+    pub fn on_superseded(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        membership: &mut Membership,
+        (address, asked): (SocketAddr, SocketAddr),
+        generation: Generation,
+    ) {
+        if self.has_moved(cx) && generation == cx.local.generation {
+            return self.retry_after_move(cx, address, asked);
+        }
+        self.rejoin_past(cx, gossip, membership, address, generation);
+    }
+
+    /// Repeats the join through `address` with a generation after `generation`.
+    pub(super) fn rejoin_past(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        membership: &mut Membership,
+        address: SocketAddr,
+        generation: Generation,
+    ) {
+        if !self.admitted {
+            // The seed is trusted over the local clock.
+            cx.wall.trust(cx.now, generation);
+        }
+        // A lower one answers a request that was sent before the latest raise.
+        if generation < cx.local.generation || self.raise_past(cx, gossip, membership, generation) {
+            self.seeds.repeat(address, cx.now);
+            self.try_seeds(cx);
+        } else {
+            self.on_join_refused(cx, address, RefusalReason::NameConflict);
+        }
+    }
+
+    /// Continues with the same table and metadata as the generation after `past`, if allowed.
+    fn raise_past(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        membership: &mut Membership,
+        past: Generation,
+    ) -> bool {
+        if cx.life == Life::Leaving || cx.wall.is_ahead(cx.now, past) || !self.raises.admit(cx) {
+            return false;
+        }
+        let Some(entry) = cx.table.get(cx.local.hash) else {
+            return false;
+        };
+        let generation = Generation(past.0 + 1);
+        let mut record = (*entry.record).clone();
+        record.standing = Standing::alive(generation, cx.local.node_id);
+        record.metadata = record.metadata.map(|metadata| {
+            let metadata = (*metadata).clone();
+            Metadata {
+                generation,
+                ..metadata
+            }
+            .into()
+        });
+        cx.local.generation = generation;
+        cx.merge(&RecordUpdate {
+            record: record.into(),
+            version: Version(cx.local.version),
+            age: Age(0),
+            lease_left: cx.lease_left(cx.local.hash),
+        });
+        cx.emit(Event::GenerationRaised(generation));
+        membership.cancel_quarantine();
+        if cx.life == Life::Ready {
+            gossip.flush_local(cx);
+            gossip.publish(cx, cx.local.hash, Form::Record, Urgency::First);
+        }
+        true
+    }
+}

@@ -1,0 +1,127 @@
+//! Decides whether the table can be trusted to list every running member.
+//!
+//! Gossip brings members one by one, so only the table from a join is known to be whole. A node that
+//! has reason to believe in a cluster which it does not list is *returning* until it has such a table.
+//! If its source is returning too, as when a whole cluster restarts, it waits a moment longer for
+//! its former peers. In any case it gives up after [`RETURN_PATIENCE`].
+
+use std::time::Duration;
+
+use super::Lifecycle;
+use crate::member::{NameHash, Remembered};
+use crate::protocol::context::{Context, Life};
+use crate::protocol::outbox::ExchangeId;
+use crate::time::Instant;
+use crate::wire::{Extension, Gossip};
+
+/// The time for which a node looks for its cluster before it assumes that it knows all of it.
+pub(super) const RETURN_PATIENCE: Duration = Duration::from_secs(30);
+/// Peers last seen within this time of each other were lost together.
+const LOST_TOGETHER: Duration = Duration::from_secs(1);
+
+/// The search for a cluster that the table does not list yet.
+#[derive(Clone, Debug)]
+pub(super) struct Return {
+    /// The peers that were active at the end of the earlier run.
+    expected: Vec<NameHash>,
+    gives_up_at: Instant,
+    /// The time at which the missing peers count as down, once a usable table has arrived.
+    settles_at: Option<Instant>,
+    has_partial_table: bool,
+}
+
+impl Return {
+    fn new(expected: Vec<NameHash>, gives_up_at: Instant) -> Self {
+        Return {
+            expected,
+            gives_up_at,
+            settles_at: None,
+            has_partial_table: false,
+        }
+    }
+
+    fn is_open(&self, cx: &Context) -> bool {
+        let has_ended =
+            cx.now >= self.gives_up_at || self.settles_at.is_some_and(|at| cx.now >= at);
+        let has_nobody_to_find =
+            cx.table.active().is_empty() && !self.expected.is_empty() && !self.misses_peers(cx);
+        !has_ended && !has_nobody_to_find
+    }
+
+    fn misses_peers(&self, cx: &Context) -> bool {
+        let mut expected = self.expected.iter();
+        expected.any(|&member| cx.table.get(member).is_none())
+    }
+}
+
+impl Lifecycle {
+    /// Whether the table may lack running members that this node is still looking for.
+    pub fn is_returning(&self, cx: &Context) -> bool {
+        self.open_return(cx).is_some()
+    }
+
+    fn open_return(&self, cx: &Context) -> Option<&Return> {
+        self.returning.as_ref().filter(|it| it.is_open(cx))
+    }
+
+    /// Whether this node should ask a member for its table.
+    pub(super) fn needs_table(&self, cx: &Context) -> bool {
+        let is_waiting = |it: &Return| it.settles_at.is_none();
+        matches!(cx.life, Life::Joining | Life::Silent)
+            || (cx.life == Life::Ready && self.open_return(cx).is_some_and(is_waiting))
+    }
+
+    /// Starts looking for the `peers` of an earlier run.
+    pub(super) fn expect_peers(&mut self, cx: &Context, peers: &[Remembered]) {
+        let Some(latest) = peers.iter().map(|peer| peer.silence).min() else {
+            return;
+        };
+        let was_active = |peer: &&Remembered| peer.silence - latest <= LOST_TOGETHER;
+        let expected = peers.iter().filter(was_active).map(|peer| peer.name.hash());
+        self.returning = Some(Return::new(expected.collect(), cx.now + RETURN_PATIENCE));
+    }
+
+    /// Notes that a cluster has contacted this node. One that lists only itself, as after a restart
+    /// without stored peers, learns from this that it is not alone.
+    pub fn expect_cluster(&mut self, cx: &Context) {
+        let is_alone = cx.table.active().is_empty() && cx.table.iter().nth(1).is_none();
+        if cx.life == Life::Ready && is_alone && !self.is_returning(cx) {
+            let gives_up_at = cx.now + cx.config.pause_tolerance.min(RETURN_PATIENCE);
+            self.returning = Some(Return::new(Vec::new(), gives_up_at));
+        }
+    }
+
+    /// The mark for a table that this node sends to a joiner, if it is known to be partial.
+    pub fn table_mark(&self, cx: &Context) -> Option<Extension> {
+        let search = self.open_return(cx)?;
+        let is_partial = search.has_partial_table || search.misses_peers(cx);
+        is_partial.then(|| Extension::mark(Extension::PARTIAL_TABLE))
+    }
+
+    /// Handles the push that precedes a partial table in the reply to a join.
+    pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
+        let mut marks = gossip.extensions.iter();
+        if marks.any(|mark| mark.tag == Extension::PARTIAL_TABLE) {
+            self.partial_replies
+                .retain(|&other| cx.exchange_purpose(other).is_some());
+            self.partial_replies.insert(exchange);
+        }
+    }
+
+    /// Updates the search after the reply to a join has been merged, and before the node is ready.
+    pub fn on_table(&mut self, cx: &Context, exchange: ExchangeId) {
+        let is_partial = self.partial_replies.remove(&exchange);
+        let mut search = match self.open_return(cx) {
+            Some(search) => search.clone(),
+            None if cx.life == Life::Ready => return,
+            None => Return::new(Vec::new(), cx.now + RETURN_PATIENCE),
+        };
+        search.has_partial_table = is_partial;
+        // The silence of former peers means something once another of them has answered.
+        let has_met_peer = search.expected.iter().any(|&it| cx.table.is_active(it));
+        if !is_partial || has_met_peer {
+            search.settles_at = Some(cx.now + cx.config.probe_period.mul_f64(1.5));
+        }
+        self.returning = (is_partial || search.misses_peers(cx)).then_some(search);
+    }
+}
