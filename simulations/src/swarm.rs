@@ -11,6 +11,7 @@ mod crash_loop;
 mod events;
 mod failure;
 mod fault;
+mod fleet;
 mod generate;
 mod heal;
 mod history;
@@ -49,7 +50,7 @@ pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
 }
 
 /// Like [`attempt`], but runs only what the plan's fields describe: no service changes, tag edits,
-/// address changes or forced removals, and no queries during the faults.
+/// address changes, forced removals, clones or reverts, and no queries during the faults.
 #[must_use]
 pub fn attempt_without_commands(plan: &Plan, manner: Manner) -> Outcome {
     attempt_with(plan, Vec::new(), manner)

@@ -54,7 +54,7 @@ struct Seen {
 }
 
 /// Meters the probes of one process against its budget.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct ProbeMeter {
     sent: u64,
     /// The local time at which they would all have been sent at the sustained rate.
@@ -175,6 +175,12 @@ impl Checker {
     /// Records that a corrupted packet was delivered, which disables checks that compare nodes.
     pub fn note_damaged(&mut self) {
         self.damaged += 1;
+    }
+
+    /// Continues the probe meter of `original` for a copy of its memory.
+    pub(crate) fn inherit_probes(&mut self, copy: ProcessId, original: ProcessId) {
+        let meter = self.probes.get(&original).copied().unwrap_or_default();
+        self.probes.insert(copy, meter);
     }
 
     /// Keeps a violation.

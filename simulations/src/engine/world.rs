@@ -1,6 +1,7 @@
 //! The simulation's event loop and control interface.
 
 mod commands;
+mod copies;
 mod cpu;
 pub(crate) mod datagrams;
 mod encryption;

@@ -64,6 +64,10 @@ impl Run<'_> {
                 }
                 _ => false,
             },
+            Kind::Act(act) => {
+                self.perform(act, operation.slot, id, rng);
+                true
+            }
         };
         if applied {
             self.coverage.count("command", operation.kind.label());

@@ -104,12 +104,16 @@ impl Catalog {
         self.record(world, id)
     }
 
+    /// Gives a copy of a process's memory the model of its `original`.
+    pub fn inherit(&mut self, copy: ProcessId, original: ProcessId) {
+        let member = self.members.get(&original).cloned().unwrap_or_default();
+        self.members.insert(copy, member);
+    }
+
     fn record(&mut self, world: &World, id: ProcessId) -> Result<(), String> {
-        // A forgotten member has no metadata.
-        let Some(metadata) = world.process(id).node.own_metadata() else {
-            return Ok(());
-        };
-        self.published.insert(key(metadata), Arc::clone(metadata));
+        if let Some(metadata) = world.process(id).node.own_metadata() {
+            self.published.insert(key(metadata), Arc::clone(metadata));
+        }
         self.check_model(world, &[id])
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::Sending;
 use super::fault::Fault;
+use super::fleet::Act;
 use super::inject::ANNOUNCE_RESTART;
 use super::key_changes::Step;
 use super::metadata::What;
@@ -108,6 +109,7 @@ impl Coverage {
     pub(super) fn take_notification(&mut self, notification: &Notification) {
         match notification {
             Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
+            Notification::ForgottenWhileRunning => self.count("event", "forgotten-while-running"),
             Notification::MetadataPatched => self.count("metadata", "patched"),
             Notification::MetadataFetched => self.count("metadata", "fetched"),
             Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
@@ -132,6 +134,9 @@ impl Coverage {
         listed.push(("fault", ANNOUNCE_RESTART));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
+        listed.extend(Act::ALL.map(|act| ("command", act.label())));
+        listed.extend(["other-settings", "revert", "calm-clone"].map(|word| ("fleet", word)));
+        listed.push(("event", "forgotten-while-running"));
         listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));
         let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
         listed.extend(outcomes.map(|word| ("query", word)));

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use rumord::member::Generation;
-use rumord::protocol::EventKind;
+use rumord::member::{Generation, Status};
 
-use super::fault::{Slot, name};
+use super::fault::Slot;
 use super::run::Run;
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::world::{GenerationChoice, Restart, World};
@@ -19,16 +18,13 @@ const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 const CALM_LOSS: f64 = 0.05;
 
 impl Run<'_> {
-    /// Ends all faults, stops the nodes outside the core and starts those inside it. It also acts
-    /// as the operator where the protocol cannot recover alone: it restarts nodes with a duplicate
-    /// name, a forgotten generation or one spoiled by a wrong clock, and gives a live join address
-    /// to nodes that know only stopped peers.
+    /// Ends all faults, stops second processes of a name and the nodes outside the core, and starts
+    /// those inside it. Only a node that a wrong clock has spoiled is restarted.
     pub(super) fn heal(&mut self) {
         self.history.end(self.world.now());
         self.world.set_usual_link(calm(self.plan.link));
-        for (slot, twin) in std::mem::take(&mut self.twins) {
+        for twin in std::mem::take(&mut self.twins) {
             self.world.crash(twin);
-            self.stop(slot);
         }
         for slot in 0..self.slots.len() {
             if let Some(id) = self.slots[slot] {
@@ -56,11 +52,10 @@ impl Run<'_> {
                 );
             }
         }
-        self.join_islands();
     }
 
-    /// Joins groups of core nodes that have no way to discover each other.
-    fn join_islands(&mut self) {
+    /// Joins groups of core nodes of which none knows a current address of another.
+    pub(super) fn join_islands(&mut self) {
         let core = self.plan.core.iter();
         let mut apart: Vec<_> = core.filter_map(|&slot| self.running(slot)).collect();
         let Some(first) = apart.pop() else {
@@ -74,60 +69,35 @@ impl Run<'_> {
             found.extend(met);
             apart = rest;
             if let Some(lost) = apart.pop_if(|_| found.is_empty()) {
-                self.world.join(lost, &[self.world.address(first)]);
+                let mut seeds = self.world.process(lost).joins.clone();
+                seeds.push(self.world.address(first));
+                self.world.set_seeds(lost, &seeds);
+                self.coverage.count("fleet", "operator-joins-islands");
                 found.push(lost);
             }
         }
     }
 
-    /// Whether a node will try an address at which the other listens.
+    /// Whether a node has the other's address as a seed, or for a member that it has not seen depart.
     fn finds(&self, id: ProcessId, other: ProcessId) -> bool {
         let (process, other) = (self.world.process(id), self.world.process(other));
-        let records = process.node.records();
-        let mut described = records.filter_map(|record| record.metadata.as_ref());
+        let node = &process.node;
+        let record = node.record_of(&other.name);
+        let record = record.filter(|it| it.standing.status != Status::Left);
+        let listed = record.and_then(|it| Some(it.current_metadata()?.address));
+        let mut cached = node.remembered(process.clock.local(self.world.now()));
         process.joins.contains(&other.address)
-            || (other.node.state().ready && described.any(|it| it.address == other.address))
+            || listed == Some(other.address)
+            || cached.any(|it| it.name == other.name && it.address == other.address)
     }
 
     fn must_restart(&self, slot: Slot) -> bool {
         self.running(slot).is_some_and(|id| {
-            let process = self.world.process(id);
-            let state = process.node.state();
+            let node = &self.world.process(id).node;
             let refused = |generation| generation > latest_accepted(&self.world);
-            let mut held = process.node.records();
-            let earlier = self.earlier_generation(slot, id);
-            // The node has already used its one generation change.
-            let raised = state.generation > process.generation;
-            state.leaving
-                || self.is_forgotten(id)
-                || earlier > Some(state.generation)
-                || (raised && earlier == Some(state.generation))
-                || held.any(|record| refused(record.standing.generation))
+            let mut held = node.records();
+            node.state().leaving || held.any(|record| refused(record.standing.generation))
         })
-    }
-
-    /// Whether any node has forgotten this generation.
-    fn is_forgotten(&self, id: ProcessId) -> bool {
-        let process = self.world.process(id);
-        let generation = process.node.state().generation;
-        self.world.news().any(|news| {
-            news.event.kind == EventKind::MemberForgotten
-                && news.event.member == process.name
-                && news.event.generation >= generation
-        })
-    }
-
-    /// The largest generation that others than `but` may remember of the name at a slot.
-    fn earlier_generation(&self, slot: Slot, but: ProcessId) -> Option<Generation> {
-        let name = name(slot);
-        let of_name = self
-            .world
-            .processes()
-            .filter(|process| process.id != but && process.name.as_str() == name);
-        of_name
-            .map(|process| process.node.state().generation)
-            .filter(|&generation| generation <= latest_accepted(&self.world))
-            .max()
     }
 
     /// The generation that an intact data directory yields once an impossible one is removed.
@@ -135,12 +105,10 @@ impl Run<'_> {
         let clock = self.world.wall_clock(0).as_secs();
         let last = self.slots[slot].map(|id| self.world.process(id).node.state().generation);
         let last = last.filter(|&last| last <= latest_accepted(&self.world));
-        let earlier = self.slots[slot].and_then(|id| self.earlier_generation(slot, id));
-        let next = last.max(earlier).map_or(0, |generation| generation.0 + 1);
-        Generation(clock.max(next))
+        Generation(clock.max(last.map_or(0, |generation| generation.0 + 1)))
     }
 
-    fn stop(&mut self, slot: Slot) {
+    pub(super) fn stop(&mut self, slot: Slot) {
         if let Some(id) = self.slots[slot] {
             self.world.crash(id);
         }

@@ -243,7 +243,10 @@ impl Run<'_> {
         } else {
             self.world.crash(id);
         }
-        self.slots[slot] = Some(self.world.restart(id, way));
+        self.slots[slot] = Some(
+            self.world
+                .restart_through(id, way, self.seeds[slot].clone()),
+        );
         Some(())
     }
 
@@ -281,7 +284,7 @@ impl Run<'_> {
         self.running(slot)?;
         let join = (0..self.slots.len()).map(first_address);
         let twin = self.world.start(Start::named(&name(slot)).joining(join));
-        self.twins.push((slot, twin));
+        self.twins.push(twin);
         self.plan_at(self.world.now() + length, Action::Stop(twin));
         Some(())
     }

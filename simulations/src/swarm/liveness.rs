@@ -41,7 +41,7 @@ impl Convergence {
             .map(|&id| world.process(id).node.fingerprint());
         for &id in &self.core {
             let observer = world.process(id);
-            if !observer.node.state().ready {
+            if !observer.node.state().ready || observer.node.is_returning() {
                 return Err(format!("{} has not joined", observer.name));
             }
             if observer.node.own_metadata().map(|it| it.address) != Some(observer.address) {
@@ -87,6 +87,24 @@ impl Convergence {
             }
             None => Ok(()),
         }
+    }
+
+    /// Checks that `holder` is ready, and that no core node lists another process under its name.
+    ///
+    /// # Errors
+    /// Describes the unmet condition.
+    pub fn keeps_name(&self, world: &World, holder: ProcessId) -> Result<(), String> {
+        let holder = world.process(holder);
+        let own = holder.node.record_of(&holder.name);
+        let own = own.map(|record| record.standing.instance());
+        let lists_other = |&id: &ProcessId| {
+            let held = world.process(id).node.record_of(&holder.name);
+            held.map(|record| record.standing.instance()) != own
+        };
+        if !holder.node.state().ready || self.core.iter().any(lists_other) {
+            return Err(format!("{} has lost its name", holder.name));
+        }
+        Ok(())
     }
 
     fn shows_alive(&self, world: &World, id: ProcessId, subject: ProcessId) -> Result<(), String> {

@@ -1,4 +1,5 @@
-//! The workload of commands: service changes, tag edits, queries, address changes and removals.
+//! The workload of commands: service changes, tag edits, queries, address changes, removals
+//! and the acts of a fleet's operators.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,6 +7,7 @@ use std::time::Duration;
 use rand::{Rng, RngExt};
 
 use super::fault::{Slot, name};
+use super::fleet::Act;
 use crate::rng::{Consumer, fork};
 
 /// Maximum series of catalog changes per run.
@@ -14,8 +16,11 @@ const SERIES_MAX: usize = 12;
 const SERIES_LENGTH_MAX: usize = 12;
 /// Maximum queries and coordinate refreshes per run.
 const REQUESTS_MAX: usize = 12;
-/// The share of runs with address changes, and of those with a forced removal.
+/// The share of runs with address changes, with a forced removal, and with each act of an operator.
 const DISRUPTED_SHARE: f64 = 0.3;
+
+/// Maximum times that each act of an operator occurs in a run that has it.
+const ACTS_MAX: usize = 3;
 
 /// A scheduled command.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +41,7 @@ pub enum Kind {
     RefreshCoordinates,
     ChangeAddress,
     ForceForget(Slot),
+    Act(Act),
 }
 
 /// A change of a member's tags or services.
@@ -50,7 +56,7 @@ pub enum Edit {
 }
 
 impl Kind {
-    /// One value for each coverage label.
+    /// One value for each coverage label, except those of [`Act`].
     pub const ALL: [Kind; 9] = [
         Kind::Edit(Edit::Register(1)),
         Kind::Edit(Edit::Register(2)),
@@ -75,6 +81,7 @@ impl Kind {
             Kind::RefreshCoordinates => "refresh-coordinates",
             Kind::ChangeAddress => "change-address",
             Kind::ForceForget(_) => "force-forget",
+            Kind::Act(act) => act.label(),
         }
     }
 }
@@ -126,7 +133,24 @@ pub fn draw_operations(seed: u64, nodes: usize, ends: Duration) -> Vec<Operation
         kind,
         seed: rng.next_u64(),
     };
-    drawn.into_iter().map(operation).collect()
+    let mut operations: Vec<_> = drawn.into_iter().map(operation).collect();
+    operations.extend(draw_acts(nodes, ends, rng));
+    operations.sort_by_key(|operation| operation.at);
+    operations
+}
+
+fn draw_acts(nodes: usize, ends: Duration, rng: &mut impl Rng) -> Vec<Operation> {
+    let mut drawn = Vec::new();
+    for act in Act::ALL {
+        let count = rng.random_range(1..=ACTS_MAX) * usize::from(rng.random_bool(DISRUPTED_SHARE));
+        drawn.extend((0..count).map(|_| Operation {
+            at: ends.mul_f64(rng.random()),
+            slot: rng.random_range(0..nodes),
+            kind: Kind::Act(act),
+            seed: rng.next_u64(),
+        }));
+    }
+    drawn
 }
 
 /// Changes of one member, beginning with a registration. Some series are bursts.

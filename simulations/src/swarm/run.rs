@@ -1,6 +1,7 @@
 //! Executes a plan, checking safety during the faults and liveness afterwards.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::Delivery;
@@ -16,7 +17,7 @@ use super::history::FaultHistory;
 use super::key_changes;
 use super::liveness::{self, Convergence};
 use super::operations::Operation;
-use super::plan::Plan;
+use super::plan::{Plan, StartPlan};
 use super::verdicts::{self, Judge};
 use crate::engine::digest::Digest;
 use crate::engine::process::{Lateness, ProcessId};
@@ -28,6 +29,8 @@ use crate::net::rules::RuleId;
 
 /// The mean time between forged signs of an exit.
 const FORGED_EXIT_INTERVAL: Duration = Duration::from_secs(3);
+/// The time after the last fault at which an operator looks for nodes that cannot find each other.
+const OPERATOR_PATIENCE: Duration = Duration::from_secs(10);
 /// The interval between checks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -77,6 +80,7 @@ pub(super) enum Action {
     TimersOnTime(ProcessId),
     Deploy(Slot, Duration, Restart),
     Return(Slot, Restart),
+    Revert(Slot, ProcessId),
 }
 
 /// A run in progress.
@@ -86,7 +90,9 @@ pub(super) struct Run<'a> {
     /// The latest process of each slot.
     pub(super) slots: Vec<Option<ProcessId>>,
     /// Second processes of a name.
-    pub(super) twins: Vec<(Slot, ProcessId)>,
+    pub(super) twins: Vec<ProcessId>,
+    /// The join addresses in the settings of each slot.
+    pub(super) seeds: Vec<Vec<SocketAddr>>,
     pub(super) history: FaultHistory,
     pub(super) coverage: Coverage,
     pub(super) application: Application,
@@ -150,11 +156,13 @@ impl<'a> Run<'a> {
             world.enable_watches();
             world.forge_exits(FORGED_EXIT_INTERVAL);
         }
+        let seeds = |start: &StartPlan| start.join.iter().copied().map(first_address).collect();
         let mut run = Run {
             plan,
             world,
             slots: vec![None; plan.starts.len()],
             twins: Vec::new(),
+            seeds: plan.starts.iter().map(seeds).collect(),
             history: FaultHistory::default(),
             coverage: Coverage::default(),
             application: Application::default(),
@@ -163,6 +171,7 @@ impl<'a> Run<'a> {
             judge: Judge::default(),
             sent: Vec::new(),
         };
+        run.vary_settings();
         for (slot, start) in plan.starts.iter().enumerate() {
             run.plan_at(Instant::ORIGIN + start.at, Action::Start(slot));
         }
@@ -227,6 +236,7 @@ impl<'a> Run<'a> {
             Action::TimersOnTime(id) => self.world.delay_timers(id, Lateness::None),
             Action::Deploy(slot, gap, way) => self.deploy(slot, gap, way),
             Action::Return(slot, way) => self.come_back(slot, way),
+            Action::Revert(slot, snapshot) => self.revert(slot, snapshot),
         }
         Ok(())
     }
@@ -236,7 +246,7 @@ impl<'a> Run<'a> {
         let id = self.world.start(Start {
             address: Some(first_address(slot)),
             drift_ppm: start.drift_ppm,
-            ..Start::named(&name(slot)).joining(start.join.iter().map(|&slot| first_address(slot)))
+            ..Start::named(&name(slot)).joining(self.seeds[slot].clone())
         });
         self.slots[slot] = Some(id);
     }
@@ -372,6 +382,7 @@ impl<'a> Run<'a> {
         self.check_applications(&demand.core)?;
         let replays = events::none_predates_a_member(&self.world, &self.plan.faults);
         self.require("new-members-get-no-old-events", replays)?;
+        self.check_clone(&demand)?;
         Ok(Some(agreed.since(healed)))
     }
 
@@ -387,6 +398,9 @@ impl<'a> Run<'a> {
             due = due.max(demand.last_quarantine(&self.world) + liveness::WITHIN);
             if self.world.now() >= due {
                 return Err(self.failed("the-core-agrees", reason));
+            }
+            if self.world.now().since(healed) >= OPERATOR_PATIENCE {
+                self.join_islands();
             }
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
@@ -412,6 +426,6 @@ impl<'a> Run<'a> {
 }
 
 /// The address of a slot's first process.
-pub(super) fn first_address(slot: Slot) -> std::net::SocketAddr {
+pub(super) fn first_address(slot: Slot) -> SocketAddr {
     ([10, 99, 0, slot as u8 + 1], 7480).into()
 }

@@ -196,7 +196,6 @@ fn lives(world: &World, event: &MemberEvent) -> bool {
                 .address
                 .is_none_or(|address| address == process.address)
             && !state.leaving
-            && !state.forgotten
     })
 }
 

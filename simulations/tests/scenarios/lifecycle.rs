@@ -3,6 +3,7 @@
 mod addresses;
 mod announced_restart;
 mod conflicts;
+mod copies;
 mod forget;
 mod identity;
 mod join;
@@ -10,3 +11,4 @@ mod leave;
 mod peer_cache;
 mod rejoin;
 mod restart;
+mod seeds;

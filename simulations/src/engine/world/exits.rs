@@ -54,7 +54,7 @@ struct Socket {
 /// All watch connections.
 #[derive(Debug)]
 pub(super) struct Sockets {
-    enabled: bool,
+    pub(super) enabled: bool,
     forge_interval: Option<Duration>,
     open: BTreeMap<StreamId, Socket>,
     /// The connections that their watcher still holds.

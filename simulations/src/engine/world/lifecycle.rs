@@ -271,10 +271,21 @@ impl World {
         join: Vec<SocketAddr>,
     ) -> ProcessId {
         let old = &self.processes[id.0];
+        assert!(!old.is_up(), "{} has not stopped", old.name);
+        self.start_after(id, restart, join)
+    }
+
+    /// Starts a later run of the process `id`, which may still be running.
+    pub(super) fn start_after(
+        &mut self,
+        id: ProcessId,
+        restart: Restart,
+        join: Vec<SocketAddr>,
+    ) -> ProcessId {
+        let old = &self.processes[id.0];
         let same_host = restart.address == AddressChoice::Kept;
         let wall_ahead = if same_host { old.wall_ahead } else { 0 };
         let wall = self.wall_clock(wall_ahead).as_secs();
-        assert!(!old.is_up(), "{} has not stopped", old.name);
         let last = old.node.state().generation.0;
         let start = Start {
             name: old.name.clone(),
@@ -317,6 +328,13 @@ impl World {
         self.trace
             .note(self.now, process, "join", format_args!("{addresses:?}"));
         self.feed(id, Input::Join { addresses });
+    }
+
+    /// Replaces the join addresses of a process, as a reload does.
+    pub fn set_seeds(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
+        self.processes[id.0].joins = addresses.to_vec();
+        self.join(id, addresses);
+        self.execute(id, Command::RetainSeeds(addresses));
     }
 
     /// Makes a process wait for convergence for `length`, gossiping its progress every `pause`.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::protocol::{ExchangeId, Input, StreamId};
+use rumord::protocol::{Command, ExchangeId, Input, StreamId};
 
 use super::{Scheduled, World};
 use crate::engine::process::{Arrival, Condition, ProcessId};
@@ -160,7 +160,12 @@ impl World {
             ..
         } = connection;
         self.note_stream(caller, verb, id, 0, to);
-        self.deliver(caller, Arrival::Ended { exchange });
+        let is_refused = verb == "refused" && connection.callee.is_none() && self.exits.enabled;
+        if is_refused && self.processes[caller.0].condition == Condition::Running {
+            self.execute(caller, Command::ExchangeRefused(exchange));
+        } else {
+            self.deliver(caller, Arrival::Ended { exchange });
+        }
     }
 
     /// A process has ended: nobody waits for what it had opened, and a running host resets what it

@@ -1,8 +1,7 @@
-//! Permanent removal of members.
+//! Removal of members.
 
-use rumord::member::{Generation, NodeName, Status};
-use rumord::protocol::{Event, EventKind, Forgetting, MetadataChange};
-use rumord::time::Instant;
+use rumord::member::{Attribute, Generation, NodeName, Status};
+use rumord::protocol::{Command, EventKind, Forgetting, MetadataChange};
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
@@ -25,7 +24,7 @@ fn is_gone(world: &World, whom: ProcessId) -> bool {
     let name = &world.process(whom).name;
     world
         .up()
-        .filter(|observer| observer.name != *name && !observer.node.state().forgotten)
+        .filter(|observer| observer.name != *name)
         .all(|observer| observer.node.status_of(name).is_none())
 }
 
@@ -209,9 +208,7 @@ fn forgetting_an_unknown_or_the_local_name_changes_nothing() {
 fn a_restarted_node_learns_the_tombstone() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
-        world.pause(nodes[4], seconds(60.0));
-        let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[4]));
-        assert!(buried.is_some());
+        bury(&mut world, nodes[4]);
         forget(&mut world, nodes[0], nodes[4]);
         world.run_for(seconds(2.0));
         world.crash(nodes[1]);
@@ -228,33 +225,16 @@ fn a_restarted_node_learns_the_tombstone() {
 
 /// valkey-io/valkey PR#4090: a node that was forgotten while unreachable was never notified.
 #[test]
-fn a_forgotten_process_goes_silent_and_rejoins_with_a_new_generation() {
+fn a_forgotten_process_returns_with_a_new_generation() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 6);
         world.pause(nodes[3], seconds(30.0));
         let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[3]));
         assert!(buried.is_some());
         forget(&mut world, nodes[1], nodes[3]);
-        world.run_for(seconds(30.0));
-        let state = world.process(nodes[3]).node.state();
-        assert!(state.forgotten && !state.ready, "seed {seed}: {state:?}");
+        world.run_for(seconds(2.0));
         assert!(is_gone(&world, nodes[3]), "{:?}", world.matrix());
-        let told = |(_, event): &&(Instant, Event)| match event {
-            Event::Member(event) => event.kind == EventKind::MemberForgotten,
-            _ => false,
-        };
-        let process = world.process(nodes[3]);
-        assert_eq!(process.events.iter().filter(told).count(), 1);
-        let sent = world.process(nodes[3]).node.stats().clone();
-        world.run_for(seconds(60.0));
-        let quiet = world.process(nodes[3]).node.stats();
-        assert_eq!(
-            quiet.messages, sent.messages,
-            "seed {seed}: expected no announcement"
-        );
-        let join = [world.address(nodes[0])];
-        world.rejoin(nodes[3], &join);
-        let back = world.run_until(seconds(2.0), World::all_alive);
+        let back = world.run_until(seconds(25.0), World::all_alive);
         assert!(back.is_some(), "seed {seed}: {:?}", world.matrix());
         let generation = world.process(nodes[3]).node.state().generation;
         assert!(generation > world.process(nodes[3]).generation);
@@ -331,33 +311,68 @@ fn a_joiner_with_the_forgotten_generation_takes_the_next() {
     }
 }
 
-/// Covers a member that is dead on both sides, and one that runs on the other side and must be
-/// notified.
+/// A cleanup job on the small side of a partition forgets all members that it shows as dead. The
+/// large side does the same in half of the runs.
 #[test]
-fn a_removal_applies_to_both_sides_of_a_healed_partition() {
+fn running_members_outlast_a_cleanup_across_a_partition() {
     for seed in 1..=10 {
-        let (mut world, nodes) = settled(seed, 8);
-        bury(&mut world, nodes[7]);
-        let (left, right) = (&nodes[..4], &nodes[4..7]);
-        let rules = world.partition(left);
+        let (mut world, nodes) = settled(seed, 7);
+        bury(&mut world, nodes[6]);
+        let (small, large) = (&nodes[..2], &nodes[2..6]);
+        let rules = world.partition(small);
         world.run_for(seconds(30.0));
-        forget(&mut world, left[0], nodes[7]);
-        forget(&mut world, left[1], right[0]);
+        for &dead in &nodes[2..] {
+            forget(&mut world, small[0], dead);
+        }
+        for &dead in small.iter().filter(|_| seed % 2 == 0) {
+            forget(&mut world, large[0], dead);
+        }
         world.run_for(seconds(5.0));
-        assert_eq!(world.status(right[1], nodes[7]), Some(Status::Dead));
-        for rule in rules {
-            world.lift(rule);
-        }
+        assert_eq!(world.status(small[1], large[0]), None);
+        assert_eq!(world.status(large[1], nodes[6]), Some(Status::Dead));
+        rules.into_iter().for_each(|rule| world.lift(rule));
         let since = world.now();
-        world.run_for(seconds(10.0));
-        for gone in [nodes[7], right[0]] {
-            assert!(is_gone(&world, gone), "seed {seed}: {:?}", world.matrix());
+        let healed = world.run_until(seconds(10.0), |world| {
+            for &id in large {
+                assert!(world.process(id).node.state().ready, "seed {seed}");
+                let lists = |&other| world.status(id, other) == Some(Status::Alive);
+                assert!(large.iter().all(lists), "seed {seed}: {:?}", world.matrix());
+            }
+            world.all_alive() && is_gone(world, nodes[6])
+        });
+        assert!(healed.is_some(), "seed {seed}: {:?}", world.matrix());
+        world.run_for(seconds(60.0));
+        assert!(world.all_alive() && is_gone(&world, nodes[6]));
+        assert_each_said(&world, nodes[6], EventKind::MemberUp, 0, since);
+    }
+}
+
+#[test]
+fn an_ephemeral_member_is_forgotten_after_its_retention_and_returns_if_it_runs() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 7);
+        let (crashed, left, paused, ordinary) = (nodes[3], nodes[4], nodes[5], nodes[6]);
+        for id in [crashed, left, paused] {
+            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "30"));
         }
-        assert!(world.process(right[0]).node.state().forgotten);
-        world.crash(right[0]);
-        world.run_for(seconds(20.0));
+        world.run_for(seconds(2.0));
+        world.leave(left, seconds(1.0));
+        world.run_for(seconds(1.0));
+        for id in [crashed, left, ordinary] {
+            world.crash(id);
+        }
+        world.pause(paused, seconds(60.0));
+        world.run_for(seconds(25.0));
+        assert!(nodes.iter().all(|&id| world.status(nodes[0], id).is_some()));
+        world.run_for(seconds(25.0));
+        assert!(
+            [crashed, left, paused]
+                .iter()
+                .all(|&id| is_gone(&world, id))
+        );
+        world.run_for(seconds(15.0));
         assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
-        assert_each_said(&world, right[0], EventKind::MemberUp, 0, since);
+        assert_eq!(world.status(nodes[0], ordinary), Some(Status::Dead));
     }
 }
 

@@ -1,0 +1,144 @@
+//! Ordinary acts of operators and their infrastructure: cleanup jobs, cloned and reverted hosts,
+//! changing seeds, ephemeral members and settings that differ.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+use rand::{Rng, RngExt};
+use rumord::member::{Attribute, Status};
+use rumord::protocol::{Command, Config};
+
+use super::failure::Failure;
+use super::fault::{Slot, name};
+use super::liveness::{self, Convergence};
+use super::run::{Action, Run};
+use crate::engine::process::ProcessId;
+use crate::engine::world::Restart;
+use crate::rng::{Consumer, fork};
+
+/// The share of runs in which settings differ, and of their members that have other settings.
+const DIFFERING_SHARE: f64 = 0.3;
+/// The share of runs that end with a clone beside its undisturbed original.
+const CLONED_SHARE: f64 = 0.3;
+/// The longest life of a clone, and of the run that a revert discards.
+const COPY_MS_MAX: u64 = 30_000;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Act {
+    /// Forgets every member that the node shows as dead.
+    Cleanup,
+    /// Boots a copy of the node's disk at another address.
+    Clone,
+    /// Restarts the node, and later reverts its host to the moment before that.
+    Revert,
+    ChangeSeeds,
+    BecomeEphemeral,
+}
+
+impl Act {
+    pub const ALL: [Act; 5] = [
+        Act::Cleanup,
+        Act::Clone,
+        Act::Revert,
+        Act::ChangeSeeds,
+        Act::BecomeEphemeral,
+    ];
+
+    /// The coverage label.
+    pub fn label(self) -> &'static str {
+        match self {
+            Act::Cleanup => "cleanup",
+            Act::Clone => "clone",
+            Act::Revert => "snapshot",
+            Act::ChangeSeeds => "change-seeds",
+            Act::BecomeEphemeral => "become-ephemeral",
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Gives some members other settings. Tolerances only grow, because a shorter one is a promise
+    /// of more deaths.
+    pub(super) fn vary_settings(&mut self) {
+        let rng = &mut fork(self.plan.seed.rotate_left(8), Consumer::Scenario);
+        if !rng.random_bool(DIFFERING_SHARE) {
+            return;
+        }
+        let usual = &self.plan.config;
+        for slot in 0..self.slots.len() {
+            if rng.random_bool(DIFFERING_SHARE) {
+                let config = Config {
+                    pause_tolerance: usual.pause_tolerance.mul_f64(rng.random_range(1.0..2.0)),
+                    dead_retention: Duration::from_secs(60 << rng.random_range(0..3)),
+                    ..usual.clone()
+                };
+                self.world.set_config(&name(slot), config);
+                self.coverage.count("fleet", "other-settings");
+            }
+        }
+    }
+
+    /// Performs `act` on the running process of `slot`.
+    pub(super) fn perform(&mut self, act: Act, slot: Slot, id: ProcessId, rng: &mut impl Rng) {
+        let later = self.world.now() + Duration::from_millis(rng.random_range(1..COPY_MS_MAX));
+        match act {
+            Act::Cleanup => {
+                let process = self.world.process(id);
+                let members = process.node.members(process.clock.local(self.world.now()));
+                let dead = members.filter(|it| it.status == Status::Dead && !it.local);
+                for member in dead.map(|it| it.name).collect::<Vec<_>>() {
+                    self.world.forget(id, &member);
+                }
+            }
+            Act::Clone => {
+                let clone = self.world.boot_clone(id, self.seeds[slot].clone());
+                self.twins.push(clone);
+                self.plan_at(later, Action::Stop(clone));
+            }
+            Act::Revert => {
+                self.restart(slot, Restart::default());
+                self.plan_at(later, Action::Revert(slot, id));
+            }
+            Act::ChangeSeeds => {
+                let all = self.world.processes().map(|process| process.address);
+                let all: Vec<SocketAddr> = all.collect();
+                let count = rng.random_range(1..=3);
+                self.seeds[slot] = all.sample(rng, count).copied().collect();
+                self.world.set_seeds(id, &self.seeds[slot]);
+            }
+            Act::BecomeEphemeral => {
+                let seconds = rng.random_range(1..30).to_string();
+                let command = Command::SetAttribute(Attribute::Ephemeral, &seconds);
+                self.world.command(id, command);
+            }
+        }
+    }
+
+    /// Reverts the host of `slot` to the end of its earlier process `snapshot`.
+    pub(super) fn revert(&mut self, slot: Slot, snapshot: ProcessId) {
+        self.stop(slot);
+        if let Some(copy) = self.world.revert_to(snapshot) {
+            self.application.catalog.inherit(copy, snapshot);
+            self.seeds[slot].clone_from(&self.world.process(copy).joins);
+            self.slots[slot] = Some(copy);
+            self.coverage.count("fleet", "revert");
+        }
+    }
+
+    /// Clones a member of the converged core in some runs, and checks that nothing changes.
+    pub(super) fn check_clone(&mut self, demand: &Convergence) -> Result<(), Failure> {
+        let rng = &mut fork(self.plan.seed.rotate_left(16), Consumer::Scenario);
+        let original = demand.core.choose(rng);
+        let Some(&original) = original.filter(|_| rng.random_bool(CLONED_SHARE)) else {
+            return Ok(());
+        };
+        let join = self.world.process(original).joins.clone();
+        let since = self.world.now();
+        self.world.boot_clone(original, join);
+        self.advance(since + liveness::steady_for(&self.plan.config))?;
+        self.coverage.count("fleet", "calm-clone");
+        let kept = demand.keeps_name(&self.world, original);
+        self.require("the-original-keeps-its-name", kept)
+    }
+}

@@ -1,0 +1,98 @@
+//! Cloned disks, moved members and reverted hosts.
+
+use rumord::member::Status;
+use rumord::protocol::EventKind;
+use rumord_sim::engine::world::AddressChoice;
+use rumord_sim::{Restart, World};
+
+use crate::support::{assert_each_said, seconds, settled};
+
+#[test]
+fn a_clone_never_takes_the_name_of_its_running_original() {
+    for seed in 1..=12 {
+        let (mut world, nodes) = settled(seed, 5);
+        let (original, since) = (nodes[2], world.now());
+        // The clone has a live seed, the original as its seed, or only the stored peers.
+        let seeds = [nodes[0], original].map(|id| vec![world.address(id)]);
+        let join = seeds.get(seed as usize % 3).cloned().unwrap_or_default();
+        let clone = world.boot_clone(original, join);
+        world.run_for(seconds(100.0));
+        assert_each_said(&world, original, EventKind::MemberRestarted, 0, since);
+        let [original, clone] = [original, clone].map(|id| world.process(id).node.state());
+        assert!(original.ready && original.rival.is_some(), "{original:?}");
+        assert!(!clone.ready, "seed {seed}");
+        assert!(clone.rival.is_some_and(|it| it.prevails), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_moves_away_from_a_silent_host_within_two_seconds() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 5);
+        world.fail_host(nodes[2]);
+        let elsewhere = Restart {
+            address: AddressChoice::Fresh,
+            ..Restart::default()
+        };
+        let moved = world.restart(nodes[2], elsewhere);
+        let is_back = |world: &World| world.process(moved).node.state().ready && world.all_alive();
+        assert!(world.run_until(seconds(2.0), is_back).is_some(), "{seed}");
+    }
+}
+
+#[test]
+fn a_host_reverted_to_an_earlier_run_is_back_within_seconds() {
+    for seed in 1..=12 {
+        let (mut world, nodes) = settled(seed, 5);
+        world.fail_host(nodes[2]);
+        let later = world.restart(nodes[2], Restart::default());
+        world.run_for(seconds(20.0));
+        // The later run ends with the revert, or has left or died before it.
+        if seed % 3 == 1 {
+            world.leave(later, seconds(1.0));
+            world.run_for(seconds(1.0));
+        }
+        world.fail_host(later);
+        if seed % 3 == 2 {
+            world.run_for(seconds(20.0));
+        }
+        let copy = world.revert_to(nodes[2]).unwrap();
+        let is_back = |world: &World| {
+            let state = world.process(copy).node.state();
+            state.ready && state.generation > world.process(later).generation && world.all_alive()
+        };
+        assert!(world.run_until(seconds(5.0), is_back).is_some(), "{seed}");
+        let mut events = world.news();
+        assert!(events.all(|it| it.event.kind != EventKind::Conflict));
+    }
+}
+
+#[test]
+fn a_survivor_declares_exited_members_dead_but_not_silent_ones() {
+    for (seed, count) in [(1, 3), (2, 3), (3, 6)] {
+        for is_silent in [false, true] {
+            let mut world = World::new(rumord_sim::Options::seeded(seed));
+            world.enable_watches();
+            let nodes = world.start_cluster(count);
+            world.run_for(seconds(30.0));
+            let end = if is_silent {
+                World::fail_host
+            } else {
+                World::exit
+            };
+            nodes[1..].iter().for_each(|&id| end(&mut world, id));
+            let dead = |world: &World| {
+                let records = world.process(nodes[0]).node.records();
+                records
+                    .filter(|it| it.standing.status == Status::Dead)
+                    .count()
+            };
+            world.run_for(seconds(5.0));
+            assert_eq!(dead(&world), 0, "within the tolerance");
+            world.run_for(seconds(if count == 3 { 5.0 } else { 15.0 }));
+            assert_eq!(dead(&world), if is_silent { 0 } else { count - 1 });
+            world.run_for(seconds(20.0));
+            assert_eq!(world.process(nodes[0]).node.state().isolated, is_silent);
+        }
+    }
+}
