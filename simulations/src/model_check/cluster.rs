@@ -340,7 +340,7 @@ impl Cluster {
         let running = running.filter_map(|(seat, held)| Some((seat, held.node.as_deref()?)));
         running.filter(|(_, node)| {
             let state = node.state();
-            !state.leaving && !state.forgotten && state.rival.is_none_or(|it| !it.prevails)
+            !state.leaving && state.rival.is_none_or(|it| !it.prevails)
         })
     }
 

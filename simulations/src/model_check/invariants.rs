@@ -11,10 +11,7 @@ pub const INVARIANTS: [(&str, &str); 14] = [
         "claims-only-rise",
         "a member's state never moves backwards in precedence",
     ),
-    (
-        "nobody-is-lost",
-        "a node keeps every record unless it is itself removed",
-    ),
+    ("nobody-is-lost", "a node keeps every record"),
     (
         "only-the-owner-refutes",
         "no record has an incarnation or generation that its member has not reached",

@@ -71,7 +71,6 @@ pub struct Seen {
     pub(super) own: Option<Own>,
     pub(super) fingerprint: u64,
     pub(super) digest: u64,
-    pub(super) removed: bool,
 }
 
 impl Seen {
@@ -85,7 +84,6 @@ impl Seen {
             standings: standings.collect(),
             fingerprint: node.fingerprint(),
             digest: digest(node.records().map(AsRef::as_ref)),
-            removed: node.state().forgotten,
             ..Seen::default()
         };
         let state = node.state();
@@ -103,14 +101,14 @@ impl Seen {
                     version: beat.version,
                     place: metadata.address.to_string(),
                     metadata: metadata.version,
-                    apart: state.leaving || state.forgotten || state.rival.is_some(),
+                    apart: state.leaving || state.rival.is_some(),
                 });
             }
         }
         seen
     }
 
-    /// The node's own record; `None` if it was removed.
+    /// The node's own record.
     #[must_use]
     pub fn own(&self) -> Option<&Own> {
         self.own.as_ref()

@@ -34,10 +34,6 @@ fn check_claims(before: &Seen, after: &Seen) -> Result<(), Violation> {
             ))
         };
         let Some(is) = after.standing(*member) else {
-            // A removed node clears its table.
-            if after.removed {
-                continue;
-            }
             return broken("nobody-is-lost", &"unknown");
         };
         let same = is.instance() == was.instance();

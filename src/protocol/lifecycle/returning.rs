@@ -81,11 +81,11 @@ impl Lifecycle {
         self.returning = Some(Return::new(expected.collect(), cx.now + RETURN_PATIENCE));
     }
 
-    /// Notes that a cluster has contacted this node. One that lists only itself, as after a restart
-    /// without stored peers, learns from this that it is not alone.
+    /// Notes that a cluster has contacted this node. One that has never had a table, as after a
+    /// restart without stored peers, learns from this that there is one to fetch.
     pub fn expect_cluster(&mut self, cx: &Context) {
         let is_alone = cx.table.active().is_empty() && cx.table.iter().nth(1).is_none();
-        if cx.life == Life::Ready && is_alone && !self.is_returning(cx) {
+        if (cx.life == Life::Joining || is_alone) && !self.is_returning(cx) {
             let gives_up_at = cx.now + cx.config.pause_tolerance.min(RETURN_PATIENCE);
             self.returning = Some(Return::new(Vec::new(), gives_up_at));
         }

@@ -371,9 +371,8 @@ impl World {
         self.feed(id, Input::Forget { name });
     }
 
-    /// An operator has a process that was forgotten join again through `addresses`.
+    /// The same as [`join`](World::join), since a forgotten process returns by itself.
     pub fn rejoin(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
-        self.feed(id, Input::Return);
         self.join(id, addresses);
     }
 

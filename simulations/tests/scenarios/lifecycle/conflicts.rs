@@ -63,6 +63,14 @@ fn copy(world: &mut World, original: ProcessId, later: u64, through: ProcessId) 
     world.start(start.joining(join))
 }
 
+/// Starts a later copy that gets the name, because the original is briefly unreachable.
+fn displace(world: &mut World, original: ProcessId, later: u64, through: ProcessId) -> ProcessId {
+    world.outage(original, seconds(2.0));
+    let clone = copy(world, original, later, through);
+    world.run_for(seconds(2.0));
+    clone
+}
+
 /// The addresses that all members but `except` list for `subject`.
 fn places(world: &World, subject: ProcessId, except: &[ProcessId]) -> Vec<Option<SocketAddr>> {
     let name = &world.process(subject).name;
@@ -83,14 +91,14 @@ fn incarnation(world: &World, observer: ProcessId, subject: ProcessId) -> Incarn
 }
 
 /// docker-archive/classicswarm#1114, weaveworks/weave#2767: two machines with one identity crashed
-/// their manager, or fought over the name indefinitely. A later copy looks like a restart, so the
-/// original goes silent and returns once the copy has stopped.
+/// their manager, or fought over the name indefinitely. An original that has lost its name to a
+/// later copy goes silent, and returns once the copy has stopped.
 #[test]
 fn the_original_stays_silent_while_a_later_copy_runs() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let (original, since) = (nodes[2], world.now());
-        let clone = copy(&mut world, original, 1, nodes[0]);
+        let clone = displace(&mut world, original, 1, nodes[0]);
         let silent = |world: &World| !world.process(original).node.state().ready;
         assert!(
             world.run_until(seconds(3.0), silent).is_some(),
@@ -211,7 +219,7 @@ fn one_of_two_simultaneous_copies_goes_silent() {
 fn a_silent_node_announces_no_leave() {
     let (mut world, nodes) = settled(1, 5);
     let since = world.now();
-    let clone = copy(&mut world, nodes[2], 1, nodes[0]);
+    let clone = displace(&mut world, nodes[2], 1, nodes[0]);
     let silent = |world: &World| !world.process(nodes[2]).node.state().ready;
     assert!(world.run_until(seconds(3.0), silent).is_some());
     world.leave(nodes[2], seconds(5.0));
@@ -229,7 +237,7 @@ fn a_silent_node_announces_no_leave() {
 #[test]
 fn a_silent_node_rejoins_on_request_once_the_name_is_free() {
     let (mut world, nodes) = settled(3, 5);
-    let clone = copy(&mut world, nodes[2], 5, nodes[0]);
+    let clone = displace(&mut world, nodes[2], 5, nodes[0]);
     let silent = |world: &World| !world.process(nodes[2]).node.state().ready;
     assert!(world.run_until(seconds(3.0), silent).is_some());
     world.leave(clone, seconds(5.0));

@@ -6,7 +6,7 @@ use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
 use crate::metadata::maintenance::announce;
-use crate::support::{assert_each_said, deaths, seconds, settled};
+use crate::support::{assert_each_said, deaths, seconds, settled, views};
 
 fn name(world: &World, id: ProcessId) -> NodeName {
     world.process(id).name.clone()
@@ -365,11 +365,10 @@ fn an_ephemeral_member_is_forgotten_after_its_retention_and_returns_if_it_runs()
         world.run_for(seconds(25.0));
         assert!(nodes.iter().all(|&id| world.status(nodes[0], id).is_some()));
         world.run_for(seconds(25.0));
-        assert!(
-            [crashed, left, paused]
-                .iter()
-                .all(|&id| is_gone(&world, id))
-        );
+        for &observer in &nodes[..3] {
+            let shown = views(&world, observer, &[crashed, left, paused]);
+            assert_eq!(shown, [None; 3], "seed {seed}");
+        }
         world.run_for(seconds(15.0));
         assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
         assert_eq!(world.status(nodes[0], ordinary), Some(Status::Dead));
