@@ -38,6 +38,7 @@ mod query;
 mod reach;
 mod sealer;
 mod sealing;
+mod settings;
 mod values;
 mod verdict;
 mod watch;
@@ -70,6 +71,7 @@ pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QuerySt
 pub use reach::{ReachReport, Unreached, Ways};
 pub use sealer::{Opened, Sealer, SealingMode};
 pub use sealing::NONCE_BYTES;
+pub(crate) use settings::{RetentionClaim, SettingValues};
 pub use values::{
     Age, Ask, BucketSum, Centiseconds, Cookie, Fingerprint, Flags, GenerationLow, MetadataDigest,
     MissRate, NameHashHigh, NodeIdLow, PeriodPhase, ProbeSeq, RefusalCode, Salt, ShortId,

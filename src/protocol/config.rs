@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+/// The upper bound of [`Config::dead_retention`].
+pub(super) const DEAD_RETENTION_MAX: Duration = Duration::from_secs(10_000 * 3600);
+
 /// The parameters of the protocol core. Start from a preset, adjust it and [`check`](Config::check)
 /// it.
 ///
@@ -293,7 +296,7 @@ impl Config {
             "dead_retention",
             self.dead_retention,
             minute,
-            10_000 * 60 * minute,
+            DEAD_RETENTION_MAX,
         )?;
         number(
             "pause_tolerance_factor_max",

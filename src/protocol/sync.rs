@@ -4,6 +4,9 @@
 //! or keeps differing, the [`initiator`] sends a salted [`digest`]. The [`responder`] answers with
 //! the difference, and a delta completes the sync. Small syncs use UDP and fall back to TCP.
 //!
+//! The digest and its answer also settle the table's retention, because members that expire
+//! tombstones at different ages would never agree.
+//!
 //! A node initiates one sync at a time. The responder keeps no state between requests, and sends an
 //! unverified address no more bytes than it received.
 
@@ -20,7 +23,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 
 use super::common::{Comparison, SyncTrigger};
-use super::config::Spreading;
+use super::config::{DEAD_RETENTION_MAX, Spreading};
 use super::context::{Context, Life, Timer};
 use super::gossip::Piggyback;
 use super::outbox::StreamId;
@@ -28,7 +31,7 @@ use super::probe::{Probe, Prober, Purpose};
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{Gossip, Sender};
+use crate::wire::{Extension, Gossip, List, RetentionClaim, Sender};
 use batch_check::BatchCheck;
 use digest::RecordHash;
 use session::{Path, Session};
@@ -195,4 +198,20 @@ fn record_hashes(cx: &Context) -> Vec<RecordHash> {
     entries
         .map(|(member, entry)| (member, entry.listed_hash()))
         .collect()
+}
+
+/// Borrows the peer's retention if it is longer, and returns the local one if that is. A peer that
+/// states none would ignore it.
+fn compare_retention(cx: &mut Context, extensions: &[Extension]) -> Option<RetentionClaim> {
+    let theirs = extensions.iter().find_map(Extension::as_retention)?;
+    if theirs.retention <= DEAD_RETENTION_MAX {
+        cx.table.borrow_retention(cx.now, theirs);
+    }
+    let own = cx.table.retention_claim();
+    own.filter(|own| own.retention.as_secs() > theirs.retention.as_secs())
+}
+
+/// The extensions that state `claim`.
+fn retention_extensions(claim: Option<RetentionClaim>) -> List<Extension, 16> {
+    Vec::from_iter(claim.map(Extension::retention)).into()
 }

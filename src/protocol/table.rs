@@ -9,6 +9,7 @@ mod histories;
 mod index;
 #[cfg(test)]
 mod model;
+mod retention;
 mod retiring;
 mod roster;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use std::time::Duration;
 use entry::change;
 pub use entry::{Change, Entry};
 use index::{Index, grow_gently, merged};
+use retention::Retention;
 pub use roster::Roster;
 
 use crate::member::{Metadata, NameHash, Record, Status, Version};
@@ -51,7 +53,7 @@ pub struct Table<A> {
     /// Listed dead members (not left), sorted.
     dead: Vec<NameHash>,
     local: NameHash,
-    retention: Duration,
+    retention: Retention,
     fingerprint: u64,
     revision: u64,
     /// The member that each of the latest revisions changed, oldest first.
@@ -73,7 +75,7 @@ impl<A> Table<A> {
             gone: Index::default(),
             dead: Vec::new(),
             local,
-            retention,
+            retention: Retention::new(retention),
             fingerprint: 0,
             revision: 0,
             recent_changes: VecDeque::new(),
@@ -282,6 +284,7 @@ impl<A> Table<A> {
         let Some(slot) = self.index_of(member) else {
             return self.learn(now, incoming, decided, no_arrivals());
         };
+        let retention = self.retention();
         let entry = &mut self.entries[slot];
         let (record_before, hash_before) = (Arc::clone(&entry.record), entry.listed_hash());
         entry.record = Record::joined(&record_before, &incoming.record);
@@ -291,7 +294,7 @@ impl<A> Table<A> {
         let another = entry.note_since(before, claim, now, decided);
         // A newer death is listed again, as on every other node, unless it has expired too.
         if another {
-            entry.listed = now.since(entry.since) < self.retention;
+            entry.listed = now.since(entry.since) < retention;
         }
         let change = change(&record_before, &entry.record, since)?;
         entry.isolated_verdict = false;
@@ -320,7 +323,7 @@ impl<A> Table<A> {
         } else {
             decided
         };
-        if self.entries.len() >= MEMBERS_MAX || now.since(since) >= self.retention {
+        if self.entries.len() >= MEMBERS_MAX || now.since(since) >= self.retention() {
             return None;
         }
         let entry = Entry {

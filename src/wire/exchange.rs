@@ -39,7 +39,7 @@ pub struct Digest {
     pub salt: Salt,
     /// A summary of the member table.
     pub summary: Summary,
-    /// Left empty by this version.
+    /// The sender's [retention](Extension::RETENTION).
     pub extensions: List<Extension, 16>,
 }
 
@@ -113,7 +113,7 @@ pub struct Difference {
     pub wanted: List<ShortId, DIGEST_IDS_MAX>,
     /// Records that the requester lacks.
     pub records: List<RecordUpdate, 4096>,
-    /// Left empty by this version.
+    /// The sender's [retention](Extension::RETENTION), if that of the request is shorter.
     pub extensions: List<Extension, 16>,
 }
 

@@ -8,5 +8,6 @@ mod exits;
 mod partition_recovery;
 mod partitions;
 mod pauses;
+mod retention;
 mod suspicions;
 mod tombstones;

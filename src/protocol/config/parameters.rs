@@ -66,7 +66,8 @@ macro_rules! with_parameters {
             join_retry: duration => GOSSIP, "DURATION",
                 "Initial delay before retrying a join address, 10ms to 1m. Doubles up to 30s";
             dead_retention: duration => GOSSIP, "DURATION",
-                "Time to keep dead and departed members in the member list, 1m to 10000h";
+                "Time to keep dead and departed members in the member list, 1m to 10000h. The \
+                 longest value among the running members applies";
         }
     };
 }

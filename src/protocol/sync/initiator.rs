@@ -7,7 +7,7 @@ use rand::Rng;
 
 use super::parts::{DATAGRAMS_MAX, Part, Parts};
 use super::session::{Path, Session};
-use super::{AntiEntropy, digest, record_hashes};
+use super::{AntiEntropy, compare_retention, digest, record_hashes, retention_extensions};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT, Timer};
 use crate::protocol::outbox::ExchangeId;
@@ -66,7 +66,7 @@ impl AntiEntropy {
             cookie: session.cookie,
             salt: session.salt,
             summary: digest::summary(session.salt, &record_hashes(cx)),
-            extensions: List::default(),
+            extensions: retention_extensions(cx.table.retention_claim()),
         };
         let path = session.path();
         self.send_request(cx, prober, digest.ask, path, &[Message::Digest(digest)]);
@@ -175,7 +175,7 @@ impl AntiEntropy {
     /// [`Self::after_difference`].
     pub fn accept_difference(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         by: ReplySource,
         answer: &Difference,
     ) -> bool {
@@ -191,7 +191,11 @@ impl AntiEntropy {
             // Another member may have taken over the address, and then becomes the peer.
             ReplySource::Stream(stream) => session.awaits(stream),
         };
-        from_partner && session.answered(answer.ask, answer.place)
+        let accepted = from_partner && session.answered(answer.ask, answer.place);
+        if accepted {
+            compare_retention(cx, &answer.extensions);
+        }
+        accepted
     }
 
     /// Continues the sync after `adopted` records of `answer` changed the table.

@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 
 use super::parts::{DATAGRAMS_MAX, Part, Parts};
-use super::{AntiEntropy, digest, record_hashes};
+use super::{AntiEntropy, compare_retention, digest, record_hashes, retention_extensions};
 use crate::member::{NameHash, keyed_hash};
 use crate::protocol::context::{Context, RequestSource, TABLE_TIMEOUT};
 use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::nanos;
 use crate::wire::{
-    self, Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, List, Message, Place, Sender,
-    ShortId, Summary,
+    self, Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, Message, Place, RetentionClaim,
+    Sender, ShortId, Summary,
 };
 
 /// The maximum number of concurrently served table streams.
@@ -28,6 +28,17 @@ struct Answer {
     buckets: Vec<Bucket>,
     wanted: Vec<ShortId>,
     records: Vec<NameHash>,
+    /// This node's retention, if the initiator's is shorter.
+    retention: Option<RetentionClaim>,
+}
+
+/// The fields that all parts of a reply are built from.
+#[derive(Clone, Copy, Debug)]
+struct Heading {
+    ask: Ask,
+    cookie: Cookie,
+    adopted: u32,
+    retention: Option<RetentionClaim>,
 }
 
 impl AntiEntropy {
@@ -37,6 +48,7 @@ impl AntiEntropy {
             return;
         }
         cx.observe_sender(&digest.sender);
+        let retention = compare_retention(cx, &digest.extensions);
         let table = record_hashes(cx);
         let answer = match &digest.summary {
             Summary::Records(ids) => {
@@ -44,11 +56,13 @@ impl AntiEntropy {
                 Answer {
                     wanted: lacking.here,
                     records: lacking.there,
+                    retention,
                     ..Answer::default()
                 }
             }
             Summary::Buckets(sums) => Answer {
                 buckets: digest::differing(digest.salt, &table, sums),
+                retention,
                 ..Answer::default()
             },
         };
@@ -128,8 +142,16 @@ impl AntiEntropy {
         (asker, ask, cookie): (Sender, Ask, Option<Cookie>),
         answer: Answer,
     ) {
+        let extensions = retention_extensions(answer.retention);
+        let reserved: usize = extensions.iter().map(wire::Extension::encoded_bytes).sum();
+        let heading = Heading {
+            ask,
+            cookie: Cookie(0),
+            adopted: answer.adopted,
+            retention: answer.retention,
+        };
         let mut parts = match asked {
-            RequestSource::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget()),
+            RequestSource::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget() - reserved),
             RequestSource::Stream(_) => Parts::for_frames(),
         };
         parts.put_wanted(answer.wanted);
@@ -142,17 +164,16 @@ impl AntiEntropy {
         }
         match asked {
             RequestSource::Stream(stream) => {
-                let cookie = Cookie(0);
-                let parts = parts.all();
-                let messages =
-                    difference_messages(cx, parts, (ask, cookie, answer.adopted), Advice::GoOn);
+                let messages = difference_messages(cx, parts.all(), heading, Advice::GoOn);
                 cx.answer(stream, &messages);
             }
             RequestSource::Datagram { from, bytes } => {
-                let own_cookie = self.cookie(cx, from, 0);
-                let request = (ask, own_cookie, answer.adopted);
+                let heading = Heading {
+                    cookie: self.cookie(cx, from, 0),
+                    ..heading
+                };
                 let parts = parts.few(DATAGRAMS_MAX);
-                let messages = self.fit_datagrams(cx, parts, request, (asker, from, bytes, cookie));
+                let messages = self.fit_datagrams(cx, parts, heading, (asker, from, bytes, cookie));
                 for message in messages {
                     cx.send(from, &message);
                 }
@@ -165,7 +186,7 @@ impl AntiEntropy {
         &self,
         cx: &Context,
         parts: Option<Vec<Part>>,
-        request: (Ask, Cookie, u32),
+        heading: Heading,
         (asker, from, bytes, cookie): (Sender, SocketAddr, usize, Option<Cookie>),
     ) -> Vec<Message> {
         let recorded = cx.address_of(asker.member) == Some(from);
@@ -178,7 +199,7 @@ impl AntiEntropy {
             proven || messages.iter().map(encoded).sum::<usize>() <= bytes
         };
         let can_prove = parts.is_some() && recorded && !shown;
-        let whole = parts.map(|parts| difference_messages(cx, parts, request, Advice::GoOn));
+        let whole = parts.map(|parts| difference_messages(cx, parts, heading, Advice::GoOn));
         if let Some(whole) = whole.filter(|whole| small(whole)) {
             return whole;
         }
@@ -187,7 +208,7 @@ impl AntiEntropy {
         } else {
             Advice::UseStream
         };
-        let advice = difference_messages(cx, vec![Part::default()], request, advice);
+        let advice = difference_messages(cx, vec![Part::default()], heading, advice);
         if small(&advice) { advice } else { Vec::new() }
     }
 
@@ -223,22 +244,22 @@ impl AntiEntropy {
 fn difference_messages(
     cx: &Context,
     parts: Vec<Part>,
-    (ask, cookie, adopted): (Ask, Cookie, u32),
+    heading: Heading,
     advice: Advice,
 ) -> Vec<Message> {
     let of = u32::try_from(parts.len()).unwrap_or(u32::MAX);
     let difference = |(part, number): (Part, u32)| {
         Message::Difference(Difference {
             sender: cx.sender(),
-            ask,
+            ask: heading.ask,
             place: Place { part: number, of },
-            cookie,
+            cookie: heading.cookie,
             advice,
-            adopted: if number == 0 { adopted } else { 0 },
+            adopted: if number == 0 { heading.adopted } else { 0 },
             buckets: part.buckets.into(),
             wanted: part.wanted.into(),
             records: part.records.into(),
-            extensions: List::default(),
+            extensions: retention_extensions(heading.retention),
         })
     };
     parts.into_iter().zip(0..).map(difference).collect()

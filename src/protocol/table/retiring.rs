@@ -17,17 +17,21 @@ impl<A> Table<A> {
     /// Unlists entries after the retention and purges them after twice that. Returns the purged
     /// members.
     pub fn sweep(&mut self, now: Instant) -> Vec<NameHash> {
+        self.review_retention(now);
         if self.gone.members().is_empty() {
             return Vec::new();
         }
         let passed = |slot: usize, times: u32| {
-            now.since(self.entries[slot].since) >= self.retention.saturating_mul(times)
+            now.since(self.entries[slot].since) >= self.retention().saturating_mul(times)
         };
         let passed = |times: u32| -> Vec<(NameHash, usize)> {
             let gone = self.gone.iter();
             gone.filter(|&(_, slot)| passed(slot, times)).collect()
         };
-        let (unlisted, purged) = (passed(1), passed(2));
+        let (unlisted, mut purged) = (passed(1), passed(2));
+        if now < self.retention.purge_from {
+            purged.clear();
+        }
         for (member, slot) in unlisted {
             let entry = &mut self.entries[slot];
             let before = entry.listed_hash();
@@ -48,10 +52,10 @@ impl<A> Table<A> {
     /// order need checking.
     #[must_use]
     pub fn differs_by_age(&self, now: Instant, other: u64) -> bool {
-        let margin = AGE_MARGIN + self.retention / AGE_MARGIN_SHARE;
+        let margin = AGE_MARGIN + self.retention() / AGE_MARGIN_SHARE;
         let near = |entry: &&Entry<A>| {
             let age = now.since(entry.since);
-            age + margin >= self.retention && age <= self.retention + margin
+            age + margin >= self.retention() && age <= self.retention() + margin
         };
         let entries = self.gone.iter().map(|(_, slot)| &self.entries[slot]);
         let mut near: Vec<&Entry<A>> = entries.filter(near).collect();

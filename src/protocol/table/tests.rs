@@ -153,3 +153,43 @@ fn a_tombstone_admits_a_new_generation() {
             .listed
     );
 }
+
+#[test]
+fn a_longer_retention_is_borrowed_while_its_owner_runs() {
+    let (mut table, death) = (table(), Instant::ORIGIN + HOUR);
+    let (owner, dead) = (
+        record("owner", 1, 0, Status::Alive),
+        record("x", 1, 0, Status::Dead),
+    );
+    merge(&mut table, death, &owner);
+    merge(&mut table, death, &dead);
+    let listing = table.fingerprint();
+    let now = death + 30 * HOUR;
+    table.sweep(now);
+    let claim = |name: &Record, generation, hours| crate::wire::RetentionClaim {
+        member: name.name.hash(),
+        generation: Generation(generation),
+        retention: hours * HOUR,
+    };
+    for ignored in [
+        claim(&owner, 1, 1),
+        claim(&owner, 2, 99),
+        claim(&dead, 1, 99),
+    ] {
+        table.borrow_retention(now, ignored);
+        assert_eq!((table.retention(), table.dead()), (24 * HOUR, &[][..]));
+    }
+    table.borrow_retention(now, claim(&owner, 1, 99));
+    assert_eq!(table.retention_claim(), Some(claim(&owner, 1, 99)));
+    let now = death + 60 * HOUR;
+    table.sweep(now);
+    assert_eq!(
+        (table.fingerprint(), table.dead()),
+        (listing, &[dead.name.hash()][..])
+    );
+
+    merge(&mut table, now, &record("owner", 2, 0, Status::Alive));
+    assert_eq!(table.sweep(now), [], "another member may still need it");
+    assert_eq!((table.retention(), table.dead()), (24 * HOUR, &[][..]));
+    assert_eq!(table.sweep(now + 24 * HOUR), [dead.name.hash()]);
+}
