@@ -72,6 +72,7 @@ pub use outbox::{
     RefusalReason, Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit,
     VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
+pub use probe::SharedSettings;
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,

@@ -73,6 +73,26 @@ pub(crate) fn nanos(length: Duration) -> u64 {
     u64::try_from(length.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Formats a duration in the largest unit that divides it.
+pub(crate) fn write_duration(duration: &Duration) -> String {
+    const UNITS: [(u128, &str); 6] = [
+        (3_600_000_000_000, "h"),
+        (60_000_000_000, "m"),
+        (1_000_000_000, "s"),
+        (1_000_000, "ms"),
+        (1_000, "us"),
+        (1, "ns"),
+    ];
+    let nanos = duration.as_nanos();
+    let unit = UNITS
+        .iter()
+        .find(|(size, _)| nanos > 0 && nanos.is_multiple_of(*size));
+    unit.map_or_else(
+        || "0s".into(),
+        |(size, unit)| format!("{}{unit}", nanos / size),
+    )
+}
+
 /// Exponential backoff: `first` doubled `times` times, but at most `max`.
 pub(crate) fn doubled(first: Duration, times: u32, max: Duration) -> Duration {
     first.saturating_mul(2_u32.saturating_pow(times)).min(max)

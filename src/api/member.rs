@@ -60,6 +60,11 @@ shared_with_followers! {
         pub(crate) attributes: BTreeMap<Cow<'static, str>, Cow<'a, str>>,
         #[schema(required)]
         pub(crate) maintenance: Option<Maintenance<'a>>,
+        /// Present if the member is ephemeral: the seconds after its death or leave at which it is
+        /// forgotten.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) ephemeral_s: Option<u64>,
         /// The newest wire protocol version that the member supports.
         #[schema(required)]
         pub(crate) wire_version: Option<u8>,

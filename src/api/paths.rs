@@ -1,5 +1,6 @@
 //! `GET /v1/paths`: the results of a connectivity test.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,9 @@ pub(crate) struct Paths {
     /// The origins whose events this node keeps failing to fetch.
     #[serde(default)]
     pub(crate) stalled_fetches: Vec<String>,
+    /// This node's values of the settings that should be equal on all members.
+    #[serde(default)]
+    pub(crate) settings: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
@@ -56,4 +60,8 @@ pub(crate) struct Path {
     /// Seconds by which the member's clock is ahead of this node's. Null if unknown.
     #[schema(required)]
     pub(crate) clock_ahead_s: Option<i32>,
+    /// The member's values of those settings. Empty if its version is older than 0.4, or if TCP
+    /// failed.
+    #[serde(default)]
+    pub(crate) settings: BTreeMap<String, String>,
 }

@@ -16,6 +16,7 @@ mod locks {
 mod node;
 mod paths;
 mod report;
+mod settings;
 
 use clap::{Args, ValueEnum};
 
@@ -76,6 +77,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = node::checks(facts);
     all.extend(address::checks(facts));
+    all.extend(settings::checks(facts));
     all.extend(paths::checks(facts));
     all
 }

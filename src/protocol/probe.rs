@@ -25,6 +25,7 @@ mod ping;
 mod relay_limiter;
 mod round_robin;
 mod schedule;
+mod shared_settings;
 mod skew;
 mod slots;
 mod tcp_check;
@@ -51,10 +52,11 @@ use slots::Slots;
 use tcp_check::TcpCheck;
 
 pub use budget::Priority;
-pub use diagnosis::{confirm_call_back, echo_filling};
+pub use diagnosis::{complete_stream_ack, confirm_call_back};
 pub use indirect::{forward_ack, may_relay, send_nack};
 pub use pending::{Probe, Purpose};
 pub use ping::{build_ack, build_wrong_target, probe_kind};
+pub use shared_settings::SharedSettings;
 pub use slots::{RINGS, observers, successor};
 pub use timeout::{ack_timeout, relay_timeout};
 

@@ -5,6 +5,9 @@ use super::facts::Facts;
 use super::report::{Check, Outcome};
 use crate::api::Path;
 
+const DEAD_MEMBERS_REMEDY: &str = "restart them, or run `rumord forget --status dead`; start \
+                                   hosts that never return with --ephemeral";
+
 /// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all: Vec<Check> = facts
@@ -49,12 +52,19 @@ fn member_state(member: &Member) -> Option<Check> {
         }
         ("dead", None) if member.isolated_verdict => {
             let detail = format!("unreachable since {since}, while this node is isolated");
-            Check::note("member", detail, "check this node's network first")
+            let remedy = "check this node's network first";
+            Check::note("member", detail, remedy)
+                .grouped("unreachable, while this node is isolated", remedy)
+        }
+        ("dead", None) if member.ephemeral_s.is_some() => {
+            let detail = format!("ephemeral, and dead since {since}");
+            Check::note("member", detail, "it will be forgotten")
+                .grouped("ephemeral and dead", "they will be forgotten")
         }
         ("dead", None) => {
             let detail = format!("dead since {since}");
             let remedy = format!("{why}; restart it, or run `rumord forget {name}`");
-            Check::fail("member", "dead", detail, remedy)
+            Check::fail("member", "dead", detail, remedy).grouped("dead", DEAD_MEMBERS_REMEDY)
         }
         _ => return None,
     };

@@ -1,5 +1,6 @@
 //! The checks, as text and as JSON.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use serde::Serialize;
@@ -8,6 +9,11 @@ use serde_json::json;
 use super::super::colours::{self, Colour};
 use super::super::output::escape;
 use super::super::table::align;
+
+/// The number of checks of one group from which the text shows them as one line.
+const GROUPED_MIN: usize = 3;
+/// The maximum number of members that such a line names.
+const NAMES_MAX: usize = 10;
 
 /// The result of a check.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,6 +37,15 @@ pub(super) struct Check {
     pub(super) cause: Option<&'static str>,
     pub(super) detail: String,
     pub(super) remedy: Option<String>,
+    #[serde(skip)]
+    group: Option<Group>,
+}
+
+/// The wording for several members with the same result.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Group {
+    detail: String,
+    remedy: String,
 }
 
 impl Check {
@@ -42,6 +57,7 @@ impl Check {
             cause: None,
             detail: detail.into(),
             remedy: None,
+            group: None,
         }
     }
 
@@ -69,6 +85,15 @@ impl Check {
             cause: Some(cause),
             remedy: Some(remedy.into()),
             ..Check::ok(check, detail)
+        }
+    }
+
+    /// Lets the text show this check in one line with others that have the same wording here.
+    pub(super) fn grouped(self, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        let (detail, remedy) = (detail.into(), remedy.into());
+        Check {
+            group: Some(Group { detail, remedy }),
+            ..self
         }
     }
 
@@ -105,17 +130,54 @@ impl Report {
         format!("{body:#}\n")
     }
 
-    /// A line for each check.
+    /// A line for each check, or for each large group.
     pub(super) fn text(&self) -> String {
-        let rows: Vec<[String; 4]> = self.checks.iter().map(row).collect();
+        let checks = merge_groups(&self.checks);
+        let rows: Vec<[String; 4]> = checks.iter().map(row).collect();
         let text = align(&rows);
         if !colours::enabled(&io::stdout()) {
             return text;
         }
-        let lines = text.lines().zip(&self.checks);
+        let lines = text.lines().zip(&checks);
         lines
             .map(|(line, check)| painted(line, check.outcome) + "\n")
             .collect()
+    }
+}
+
+/// Replaces each large group by one check, at the position of its first.
+fn merge_groups(checks: &[Check]) -> Vec<Check> {
+    let mut groups: BTreeMap<&Group, Vec<&str>> = BTreeMap::new();
+    for check in checks {
+        if let (Some(group), Some(peer)) = (&check.group, &check.peer) {
+            groups.entry(group).or_default().push(peer);
+        }
+    }
+    groups.retain(|_, peers| peers.len() >= GROUPED_MIN);
+    let merge = |check: &Check| {
+        let Some((group, peers)) = check.group.as_ref().and_then(|it| groups.get_key_value(it))
+        else {
+            return Some(check.clone());
+        };
+        (check.peer.as_deref() == peers.first().copied()).then(|| Check {
+            peer: None,
+            detail: format!(
+                "{} members ({}): {}",
+                peers.len(),
+                names(peers),
+                group.detail
+            ),
+            remedy: Some(group.remedy.clone()).filter(|remedy| !remedy.is_empty()),
+            ..check.clone()
+        })
+    };
+    checks.iter().filter_map(merge).collect()
+}
+
+fn names(peers: &[&str]) -> String {
+    match peers.split_at_checked(NAMES_MAX) {
+        Some((first, [_, ..])) => format!("{} and more; see --format json", first.join(", ")),
+        _ => peers.join(", "),
     }
 }
 

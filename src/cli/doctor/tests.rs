@@ -399,3 +399,57 @@ fn json_output_is_complete_and_stable() {
     );
     assert_eq!(report.json(), report.json());
 }
+
+#[test]
+fn many_dead_members_take_one_line_and_ephemeral_ones_do_not_fail() {
+    let dead = |n, ephemeral: Option<u64>| {
+        member(json!({"name": format!("spot{n}"), "status": "dead", "ephemeral_s": ephemeral}))
+    };
+    let mut facts = healthy();
+    let lines = failures(&facts).1.lines().count();
+    facts.table.members = (0..250).map(|n| dead(n, Some(60))).collect();
+    let (failed, text) = failures(&facts);
+    assert_eq!(
+        (failed.len(), text.lines().count()),
+        (0, lines + 1),
+        "{text}"
+    );
+
+    facts
+        .table
+        .members
+        .extend((250..500).map(|n| dead(n, None)));
+    let (failed, text) = failures(&facts);
+    assert_eq!(
+        (failed.len(), text.lines().count()),
+        (250, lines + 2),
+        "{text}"
+    );
+    assert!(text.contains("250 members (spot250, spot251, "), "{text}");
+    assert!(
+        text.contains("spot259 and more; see --format json): dead; restart"),
+        "{text}"
+    );
+}
+
+#[test]
+fn members_with_the_same_differing_setting_share_a_line() {
+    let mut facts = healthy();
+    facts.paths.settings = [("pause_tolerance".into(), "30s".into())].into();
+    let values = ["5s", "30s", "5s", "10s", "5s"].map(|it| json!({"pause_tolerance": it}));
+    let values = values.into_iter().chain([json!({}), json!({"later": "1"})]);
+    let paths = values.zip(2..);
+    let paths = paths.map(|(it, n)| path(json!({"member": format!("n{n}"), "settings": it})));
+    facts.paths.paths = paths.collect();
+    let (failed, text) = failures(&facts);
+    let peers: Vec<&str> = failed.iter().map(|(_, peer, _)| peer.as_str()).collect();
+    assert_eq!(peers, ["n2", "n4", "n5", "n6"]);
+    assert_eq!(text.matches("FAIL").count(), 2, "{text}");
+    for words in [
+        "3 members (n2, n4, n6): pause_tolerance is 5s there but 30s on this node",
+        "n5  pause_tolerance is 10s there",
+        "unknown for 1 member: older than 0.4",
+    ] {
+        assert!(text.contains(words), "{words} in {text}");
+    }
+}

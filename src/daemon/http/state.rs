@@ -25,6 +25,7 @@ use crate::node::{
 };
 use crate::protocol::{
     Decision, DeliveryState, EventStall, Forgetting, KeyringReport, MetadataChange, PathsReport,
+    SharedSettings,
 };
 
 /// A boxed future returned by [`Membership`].
@@ -85,6 +86,10 @@ pub trait Membership: Send + Sync + 'static {
     fn examine(&self) -> Pending<Result<PathsReport, Stopped>>;
     /// The members with which full TCP segments were lost in the last test. The default has none.
     fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+    /// The cluster-wide settings that the last test collected. The default has none.
+    fn shared_settings(&self) -> Pending<Result<Vec<(NodeName, SharedSettings)>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
     }
     /// The transfers of events that make no progress. The default has none.
@@ -209,6 +214,11 @@ impl Membership for Node {
     fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.lost_segments().await })
+    }
+
+    fn shared_settings(&self) -> Pending<Result<Vec<(NodeName, SharedSettings)>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.shared_settings().await })
     }
 
     fn event_stalls(&self) -> Pending<Result<Vec<EventStall>, Stopped>> {

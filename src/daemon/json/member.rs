@@ -33,6 +33,9 @@ impl<'a> api::Member<'a> {
                 .filter_map(|it| Some((it.key().into(), metadata?.attribute(it)?.into())))
                 .collect(),
             maintenance: api::Maintenance::new(member),
+            ephemeral_s: metadata
+                .and_then(Metadata::ephemeral_retention)
+                .map(|retention| retention.as_secs()),
             wire_version: metadata.map(|metadata| metadata.wire.max),
             isolated_verdict: member.isolated_verdict,
             rule: member.stored.then_some("stored".into()),

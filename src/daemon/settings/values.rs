@@ -9,6 +9,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use crate::daemon::dns::Zone;
 use crate::member::NodeName;
+pub(super) use crate::time::write_duration;
 use crate::value::{self, Choice, InvalidValue, normalize_word};
 
 use super::choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
@@ -130,26 +131,6 @@ pub(super) fn log_directives(text: &str) -> Result<String, String> {
 /// Formats a number. Floats keep their decimal point, as in `4.0`.
 pub(super) fn write_number(number: &impl Debug) -> String {
     format!("{number:?}")
-}
-
-/// Formats a duration in the largest unit that divides it.
-pub(super) fn write_duration(duration: &Duration) -> String {
-    const UNITS: [(u128, &str); 6] = [
-        (3_600_000_000_000, "h"),
-        (60_000_000_000, "m"),
-        (1_000_000_000, "s"),
-        (1_000_000, "ms"),
-        (1_000, "us"),
-        (1, "ns"),
-    ];
-    let nanos = duration.as_nanos();
-    let unit = UNITS
-        .iter()
-        .find(|(size, _)| nanos > 0 && nanos.is_multiple_of(*size));
-    unit.map_or_else(
-        || "0s".into(),
-        |(size, unit)| format!("{}{unit}", nanos / size),
-    )
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{
     Coordinates, Decision, DeliveryState, EventStall, Forgetting, Input, MetadataChange,
-    PathsReport,
+    PathsReport, SharedSettings,
 };
 
 /// The reason an event was not published. The event was not stored.
@@ -177,6 +177,16 @@ impl Node {
     /// [`Stopped`] if the node has stopped.
     pub async fn lost_segments(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().lost_segments().to_vec())
+            .await
+    }
+
+    /// The cluster-wide settings of this node, and of the members that stated theirs in the last
+    /// [`examine`](Self::examine). Releases before 0.4 do not.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node has stopped.
+    pub async fn shared_settings(&self) -> Result<Vec<(NodeName, SharedSettings)>, Stopped> {
+        self.call(|driver| driver.core().shared_settings().to_vec())
             .await
     }
 

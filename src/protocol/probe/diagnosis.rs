@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::Prober;
 use super::findings::{CALL_BACKS_MAX, Findings, ROUND};
 use super::pending::{Probe, Purpose};
+use super::shared_settings::SharedSettings;
 use super::timeout::relay_timeout;
 use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Exchange, Timer};
@@ -12,7 +13,7 @@ use crate::protocol::gossip::{Fill, Piggyback};
 use crate::protocol::outbox::{Event, Inquiry, PathReport, PathsReport};
 use crate::protocol::stats::Queue;
 use crate::wire::{
-    self, Extension, Flags, Gossip, List, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
+    self, Ack, Extension, Flags, Gossip, List, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
 };
 
 /// The filler of a large TCP ping. It exceeds a jumbo frame.
@@ -132,6 +133,15 @@ impl Prober {
         }
     }
 
+    /// Records the settings on an ack that came over TCP.
+    pub fn record_settings(&mut self, ack: &Ack) {
+        if let Some(findings) = self.diagnosis.of(ack.sender.member)
+            && let Some(settings) = SharedSettings::in_ack(ack)
+        {
+            findings.settings = Some(settings);
+        }
+    }
+
     /// Handles the confirmation of a call-back. Returns `false` if `ack` is something else.
     pub(super) fn on_call_back_ack(&mut self, cx: &mut Context, ack: &RelayedAck) -> bool {
         let Some(asked) = self.pending_call_back(ack.seq, ack.sender.member) else {
@@ -212,6 +222,11 @@ impl Prober {
             .filter(|(_, findings)| findings.stream.is_some() && !findings.full_stream)
             .filter_map(|(&member, _)| cx.name_of(member))
             .collect();
+        let own = (cx.local.name.clone(), SharedSettings::of(&cx.config));
+        let stated = found
+            .iter()
+            .filter_map(|(&member, findings)| cx.name_of(member).zip(findings.settings.clone()));
+        self.diagnosis.settings = stated.chain([own]).collect();
         let found = found.into_iter();
         let mut paths: Vec<PathReport> = found
             .filter_map(|(member, findings)| self.build_path_report(cx, member, findings))
@@ -228,6 +243,11 @@ impl Prober {
     /// The members for which only the large TCP ping of the last diagnosis failed.
     pub fn lost_segments(&self) -> &[NodeName] {
         &self.diagnosis.lost_segments
+    }
+
+    /// The settings of this node, and of the members that stated theirs in the last diagnosis.
+    pub fn shared_settings(&self) -> &[(NodeName, SharedSettings)] {
+        &self.diagnosis.settings
     }
 
     /// Ends a running diagnosis with an empty report: partial findings would look like faults.
@@ -275,18 +295,34 @@ pub(super) fn fill_ping(cx: &Context, ping: &mut Ping, bytes: u16) {
     }
 }
 
-/// Makes a TCP ping fill several segments.
-pub(super) fn fill_segments(ping: &mut Ping) {
-    append(&mut ping.gossip, Extension::filling(SEGMENTS_BYTES));
+/// Adds to a TCP ping what `purpose` needs: a request for settings, or filler for several segments.
+pub(super) fn complete_stream_ping(ping: &mut Ping, purpose: Purpose) {
+    match purpose {
+        Purpose::Diagnosis(Inquiry::Stream) => {
+            append(&mut ping.gossip, [Extension::mark(Extension::SETTINGS)]);
+        }
+        Purpose::Diagnosis(Inquiry::FullStream) => {
+            append(&mut ping.gossip, Extension::filling(SEGMENTS_BYTES));
+        }
+        _ => {}
+    }
 }
 
-/// Returns the filler of a TCP ping in its ack, which tests the other direction.
-pub fn echo_filling(ping: &Ping, answer: &mut Message) {
-    if let Message::Ack(ack) = answer {
-        let extensions = ping.gossip.extensions.iter();
-        let filling = extensions.filter(|extension| extension.tag == Extension::FILLING);
-        append(&mut ack.gossip, filling.cloned());
+/// Adds to the ack of a TCP ping the settings that it requests, and its filler, which tests the
+/// other direction.
+pub fn complete_stream_ack(cx: &Context, ping: &Ping, answer: &mut Message) {
+    let Message::Ack(ack) = answer else {
+        return;
+    };
+    let extensions = || ping.gossip.extensions.iter();
+    if extensions().any(|extension| extension.tag == Extension::SETTINGS) {
+        append(
+            &mut ack.gossip,
+            [SharedSettings::of(&cx.config).extension()],
+        );
     }
+    let filling = extensions().filter(|extension| extension.tag == Extension::FILLING);
+    append(&mut ack.gossip, filling.cloned());
 }
 
 /// Adds as many of `extensions` as there are places for.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::shared_settings::SharedSettings;
 use crate::member::{NameHash, NodeName};
 use crate::protocol::outbox::Inquiry;
 use crate::sorted::SortedMap;
@@ -41,6 +42,7 @@ pub struct Findings {
     pub streams_unknown: bool,
     pub heard: bool,
     pub clock_ahead: Option<i32>,
+    pub settings: Option<SharedSettings>,
 }
 
 /// A running or scheduled diagnosis.
@@ -59,6 +61,8 @@ pub struct Diagnosis {
     last: Option<NameHash>,
     /// The members for which only the large TCP ping of the last diagnosis failed.
     pub lost_segments: Vec<NodeName>,
+    /// The settings of this node, and of the members that stated theirs in the last diagnosis.
+    pub settings: Vec<(NodeName, SharedSettings)>,
 }
 
 impl Findings {

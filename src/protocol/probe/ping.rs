@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::diagnosis::{fill_ping, fill_segments};
+use super::diagnosis::{complete_stream_ping, fill_ping};
 use super::monitor::{pad_ack, pad_ping};
 use super::pending::{Probe, Purpose};
 use super::timeout::ack_timeout;
@@ -194,9 +194,7 @@ impl Prober {
             .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
         let budget = cx.datagram_budget();
         let mut ping = build_ping(cx, piggyback, seq, target, purpose, budget);
-        if matches!(purpose, Purpose::Diagnosis(Inquiry::FullStream)) {
-            fill_segments(&mut ping);
-        }
+        complete_stream_ping(&mut ping, purpose);
         cx.open_exchange(
             exchange,
             carried,

@@ -162,3 +162,27 @@ fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     n3.signal(Signal::TERM);
     assert_eq!(n3.wait_for_end().code(), Some(0));
 }
+
+#[test]
+fn a_member_with_another_pause_tolerance_is_named_on_both_sides() {
+    let [n1, n2] = two("30s");
+    assert!(
+        await_well(&n1)
+            .to_string()
+            .contains("settings match those of 1 other member")
+    );
+    let n3 = Agent::start("n3", &["--join", &n1.gossip]);
+    all_alive([&n1, &n2, &n3]);
+    let said = await_found(&n1, ["settings", "n3", "settings"]);
+    assert!(
+        said.starts_with("pause_tolerance is 5s there but 30s on this node"),
+        "{said}"
+    );
+    for peer in ["n1", "n2"] {
+        let said = await_found(&n3, ["settings", peer, "settings"]);
+        assert!(
+            said.starts_with("pause_tolerance is 30s there but 5s"),
+            "{said}"
+        );
+    }
+}

@@ -1,5 +1,6 @@
 //! `GET /v1/paths`: an on-demand test of UDP and TCP connectivity to other members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
@@ -32,6 +33,15 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     let mut paths = api::Paths::new(&snapshot, &report);
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
+    for (member, settings) in app.node.shared_settings().await.map_err(stopped)? {
+        let settings = settings.iter().map(|(name, value)| (name.into(), value));
+        let mut tested = paths.paths.iter_mut();
+        if member == snapshot.local {
+            paths.settings = settings.collect();
+        } else if let Some(path) = tested.find(|path| path.member == member.as_str()) {
+            path.settings = settings.collect();
+        }
+    }
     for stall in app.node.event_stalls().await.map_err(stopped)? {
         match stall {
             EventStall::Delivery(member) => paths.stalled_deliveries.push(member.to_string()),
@@ -71,6 +81,7 @@ impl api::Paths {
             segments_lost: Vec::new(),
             stalled_deliveries: Vec::new(),
             stalled_fetches: Vec::new(),
+            settings: BTreeMap::new(),
         }
     }
 }
@@ -89,6 +100,7 @@ impl api::Path {
             back_by_stream: path.back_by_stream,
             heard: path.heard,
             clock_ahead_s: path.clock_ahead,
+            settings: BTreeMap::new(),
         }
     }
 }
