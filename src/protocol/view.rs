@@ -483,6 +483,13 @@ impl Node {
         self.subsystems.prober.lost_segments()
     }
 
+    /// The cluster-wide settings of this node, and of the members that stated theirs in the last
+    /// diagnosis.
+    #[must_use]
+    pub fn shared_settings(&self) -> &[(NodeName, super::SharedSettings)] {
+        self.subsystems.prober.shared_settings()
+    }
+
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up
     /// to a mark are not needed any more, including those sent before this node joined. After
     /// [`Command::SetFirstStart`](super::Command::SetFirstStart), a mark with sequence number 0 says

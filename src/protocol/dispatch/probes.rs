@@ -123,6 +123,7 @@ impl Subsystems {
             return;
         };
         cx.observe_sender(&ack.sender);
+        self.prober.record_settings(ack);
         self.on_probe_acked(cx, ack.seq, &probe);
         self.merge_gossip(cx, &ack.gossip);
         self.piggyback

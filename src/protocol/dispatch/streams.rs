@@ -34,7 +34,7 @@ impl Subsystems {
         match message {
             Message::Ping(ping) => {
                 let mut answer = self.answer_ping(cx, &ping, cx.datagram_budget());
-                probe::echo_filling(&ping, &mut answer);
+                probe::complete_stream_ack(cx, &ping, &mut answer);
                 cx.answer(stream, &[answer]);
             }
             _ if cx.is_silent() => cx.refuse(stream, RefusalCode::UNAVAILABLE, None),

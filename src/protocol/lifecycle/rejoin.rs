@@ -118,7 +118,7 @@ impl Lifecycle {
         if cx.table.dead().is_empty() {
             return;
         }
-        let retention = cx.config.dead_retention;
+        let retention = cx.table.retention();
         for &member in cx.table.dead() {
             let Some(entry) = cx.table.get(member) else {
                 continue;
@@ -145,7 +145,7 @@ impl Lifecycle {
         if self.peer_cache.is_empty() {
             return;
         }
-        let (table, retention, now) = (&cx.table, cx.config.dead_retention, cx.now);
+        let (table, retention, now) = (&cx.table, cx.table.retention(), cx.now);
         self.peer_cache.note_active(|it| table.is_active(it));
         let is_replaced = |member| {
             let about_to_go = |since| now.since(since) >= retention;
