@@ -40,6 +40,8 @@ pub(crate) mod locks;
 mod mutex;
 #[cfg(feature = "daemon")]
 mod process;
+#[cfg(feature = "daemon")]
+mod seeds;
 #[cfg(feature = "status")]
 mod services;
 #[cfg(feature = "daemon")]

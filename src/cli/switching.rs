@@ -35,7 +35,7 @@ const FLAGS: &[(&str, &[Advice])] = &[
         ("node", "use --name"),
         ("datacenter dc", "use --cluster"),
         ("config-file config-dir", "use --config; `rumord config import` converts Serf's files"),
-        ("retry-join", "use --join, which retries indefinitely"),
+        ("retry-join", "use --join, which retries indefinitely, or --join-command for a cloud"),
         ("retry-interval retry-max", "omit it, because --join retries indefinitely"),
         ("iface serf-lan-bind serf-lan-port", "use --bind"),
         ("rpc-addr client http-port", "use --http"),

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::io::Errno;
 use thiserror::Error;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::restart::Restarter;
@@ -28,11 +28,12 @@ use super::process::ready::Ready;
 use super::process::reload::{self, Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
+use super::seeds::{self, Sources};
 use super::services::{self, Registry, Restored, Views, Window};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
-use crate::member::{Generation, Keyring, Lease, Metadata, NodeId};
+use crate::member::{Attribute, Generation, Keyring, Lease, Metadata, NodeId};
 use crate::node::{Fault, Node, Options, Prepared, StartError, Store};
 
 /// The length of the accept queue. All watchers may connect at once after a restart.
@@ -178,6 +179,7 @@ pub(crate) async fn run_configured(
         ..options(&settings, &store, metadata)
     };
     let node = start_node(&settings, options, restored.window.as_ref()).await?;
+    let (seeds, _following) = follow_seeds(&node, &settings);
     // Started at once, so that the first queries find their handlers.
     let callers = start_callers(&node, &settings, &store);
     node.sample_on_demand().await;
@@ -212,6 +214,7 @@ pub(crate) async fn run_configured(
     let _background = start_background(&node, &registry, views, &metrics, &supervisor);
     let reloader = Reloader {
         reread,
+        seeds,
         registry: registry.clone(),
         node: node.clone(),
         log: log.level(),
@@ -234,6 +237,14 @@ pub(crate) async fn run_configured(
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
+}
+
+/// Keeps the node's join list up to date until the set is dropped.
+fn follow_seeds(node: &Node, settings: &AgentConfig) -> (watch::Sender<Sources>, JoinSet<()>) {
+    let (sender, sources) = watch::channel(Sources::of(settings));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(seeds::follow(node.clone(), sources));
+    (sender, tasks)
 }
 
 /// Serves the reload socket until the set is dropped, if the process is nothing but an agent.
@@ -408,13 +419,18 @@ async fn start_node(
             length: window.remaining,
             reason: window.reason.clone(),
         }),
+        expects_seeds: settings.join_command.is_some(),
         options,
     };
     prepared.start().await
 }
 
 /// Builds the node's options, except for the keyring and the observer.
-fn options(settings: &Settings, store: &Arc<SqliteStore>, metadata: Metadata) -> Options {
+fn options(settings: &AgentConfig, store: &Arc<SqliteStore>, mut metadata: Metadata) -> Options {
+    if let Some(retention) = settings.ephemeral {
+        let key = Attribute::Ephemeral.key().into();
+        metadata.tags.insert(key, retention.as_secs().to_string());
+    }
     Options {
         cluster: settings.cluster.clone(),
         bind: settings.bind,

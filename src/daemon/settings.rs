@@ -193,6 +193,10 @@ pub(crate) struct AgentConfig {
     pub(crate) exit_detection: bool,
     /// Whether the agent may be part of the lock group.
     pub(crate) voter: bool,
+    /// The time after its death or leave at which this member is forgotten, in whole seconds.
+    pub(crate) ephemeral: Option<Duration>,
+    /// A shell command that prints further join addresses. It may contain secrets.
+    pub(crate) join_command: Option<String>,
     /// The size limit of the stored event log. The default depends on the data directory.
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
@@ -218,6 +222,8 @@ impl From<Settings> for AgentConfig {
             gossip: GossipAddresses::literal(settings.bind, settings.advertise),
             exit_detection: true,
             voter: false,
+            ephemeral: None,
+            join_command: None,
             settings,
             definitions: Definitions::default(),
             keep_suspects: false,

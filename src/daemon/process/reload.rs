@@ -19,6 +19,7 @@ use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::Callers;
 use crate::daemon::http::Reloads;
 use crate::daemon::json::timestamp;
+use crate::daemon::seeds::Sources;
 use crate::daemon::services::Registry;
 use crate::daemon::settings::{AgentConfig, Loader, Settings, SettingsError};
 use crate::daemon::store::SqliteStore;
@@ -29,9 +30,10 @@ use crate::node::Node;
 pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
 /// Settings that can change at run time, in addition to handlers and webhooks.
-const RELOADABLE: [&str; 6] = [
+const RELOADABLE: [&str; 7] = [
     "event_handler",
     "join",
+    "join_command",
     "tag",
     "service",
     "sealing",
@@ -81,6 +83,7 @@ impl Report {
 pub(in crate::daemon) struct Reloader {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) node: Node,
+    pub(in crate::daemon) seeds: watch::Sender<Sources>,
     pub(in crate::daemon) registry: Registry,
     pub(in crate::daemon) log: LogLevel,
     pub(in crate::daemon) metrics: Arc<Metrics>,
@@ -163,15 +166,19 @@ impl Reloader {
             settings.target_options.clone_from(&read.target_options);
             settings.targets.clone_from(&read.targets);
         }
+        if changed.contains(&"join") || changed.contains(&"join_command") {
+            self.seeds.send_replace(Sources::of(&read));
+            settings.join.clone_from(&read.join);
+            settings.join_command.clone_from(&read.join_command);
+        }
         // Unchanged services are applied too, which restores those that were deregistered.
         if !changed.contains(&"service") {
             changed.push("service");
         }
         for key in changed {
             let result = match key {
-                // Applied above, with the other handlers.
-                "event_handler" => Ok(()),
-                "join" => self.apply_join(settings, &read).await,
+                // Applied above.
+                "event_handler" | "join" | "join_command" => Ok(()),
                 "tag" => metadata::apply_tags(&self.node, &self.registry, settings, &read).await,
                 "service" => metadata::apply_services(&self.registry, settings, &read).await,
                 "sealing" => self.apply_sealing(settings, &read).await,
@@ -183,13 +190,6 @@ impl Reloader {
                 ));
             }
         }
-    }
-
-    async fn apply_join(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
-        let set = self.node.set_join(read.join.clone()).await;
-        set.map_err(|error| error.to_string())?;
-        settings.join.clone_from(&read.join);
-        Ok(())
     }
 
     async fn apply_sealing(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {

@@ -127,6 +127,8 @@ pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsErr
             "event_retention_size",
             config.event_retention_size.is_some(),
         ),
+        ("ephemeral", config.ephemeral.is_some()),
+        ("join_command", config.join_command.is_some()),
         ("exit_detection", !config.exit_detection),
         ("http_reads", config.protects_reads()),
         ("keep_suspects", config.keep_suspects),
@@ -156,6 +158,15 @@ pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsErr
 
 /// Parses one or more join addresses separated by commas or line breaks.
 pub(crate) fn join_addresses(text: &str) -> Result<Vec<String>, String> {
+    // The text is not quoted, because it may contain the provider's credentials.
+    if is_cloud_auto_join(text) {
+        return Err(
+            "cloud auto-join (provider=...) is not supported; set join_command \
+                    (--join-command) to a command that prints the addresses, such as the \
+                    provider's CLI"
+                .into(),
+        );
+    }
     let items = text
         .split([',', '\n'])
         .map(str::trim)
@@ -165,6 +176,11 @@ pub(crate) fn join_addresses(text: &str) -> Result<Vec<String>, String> {
         return Err(invalid("address", text, "HOST or HOST:PORT"));
     }
     Ok(addresses)
+}
+
+/// Whether `text` has the syntax of Consul's go-discover, such as `provider=aws tag_key=role`.
+pub(super) fn is_cloud_auto_join(text: &str) -> bool {
+    text.contains("provider=")
 }
 
 /// Normalises `HOST[:PORT]`, or an SRV name, which starts with `_` and has no port.

@@ -35,6 +35,7 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "advertise" => one.gossip.advertise == other.gossip.advertise,
         "event_handler" => serf_handlers(one).eq(serf_handlers(other)),
         "join" => one.join == other.join,
+        "join_command" => one.join_command == other.join_command,
         "tag" => one.tags == other.tags,
         "service" => one.services == other.services && one.definitions == other.definitions,
         "key_file" => one.key_file == other.key_file,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
 
+use super::addresses::is_cloud_auto_join;
 use super::error::SettingsError;
 use super::keys::{self, Kind};
 use super::{Phase, check_text, file, syntax};
@@ -78,6 +79,9 @@ impl Import {
             ("event_handlers", Value::String(text)) => self.set(option, "event_handler", text),
             ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
             ("bind" | "advertise", Value::String(text)) => self.set_address(option, option, text),
+            ("start_join" | "retry_join", Value::String(text)) if is_cloud_auto_join(text) => {
+                self.set(option, "join", text)
+            }
             ("start_join" | "retry_join", Value::String(text)) => {
                 self.set_address(option, "join", text)
             }

@@ -100,7 +100,23 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
         .signing
         .iter()
         .filter_map(|(name, keys)| Some(format!("webhook {name:?}: {}", keys.load().err()?)));
-    files.chain(programs).chain(secrets).collect()
+    let seeds = raw.last("join_command").and_then(|Value { text, place }| {
+        let program = first_program(text).filter(|program| !is_runnable(program))?;
+        Some(format!(
+            "{place}: join_command: program {program:?} is missing or not executable"
+        ))
+    });
+    files.chain(programs).chain(secrets).chain(seeds).collect()
+}
+
+/// The program with which a shell command begins, unless that takes a shell to tell.
+fn first_program(command: &str) -> Option<&str> {
+    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if set source trap ulimit umask unset until while";
+    let word = command.split_whitespace().next()?;
+    let is_plain = word
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    (is_plain && !SHELL_WORDS.split(' ').any(|it| it == word)).then_some(word)
 }
 
 /// The values of the settings whose placeholder is `value_name`.

@@ -114,6 +114,16 @@ impl Builder {
         self
     }
 
+    /// Declares the member ephemeral: the cluster forgets it `retention` after it has died or left,
+    /// instead of listing it for [`Config::dead_retention`]. The time is rounded up to whole seconds,
+    /// and is at least one. A member that was only cut off comes back by itself.
+    pub fn ephemeral(self, retention: Duration) -> Self {
+        let seconds = retention
+            .as_secs()
+            .saturating_add((retention.subsec_nanos() > 0).into());
+        self.tag(Attribute::Ephemeral.key(), seconds.max(1).to_string())
+    }
+
     /// Registers a service at `port` of this member's address.
     pub fn service(self, name: impl Into<String>, port: u16) -> Self {
         self.labelled_service(name, port, Tags::new())
@@ -222,6 +232,7 @@ impl Builder {
             exit_detection: self.exit_detection,
             dedicated_thread: self.dedicated_thread,
             maintenance: None,
+            expects_seeds: false,
             options: self.into_options()?,
         })
     }
@@ -373,6 +384,25 @@ mod tests {
         let member = node.member(full).expect("listed");
         let metadata = member.metadata.as_ref().expect("own metadata");
         assert_eq!(metadata.attribute(Attribute::FullName), Some(full));
+    }
+
+    #[tokio::test]
+    async fn an_ephemeral_member_publishes_whole_seconds() {
+        for (millis, seconds) in [(0, 1), (1500, 2), (60_000, 60)] {
+            let builder = Node::builder()
+                .name("n1")
+                .ephemeral(Duration::from_millis(millis));
+            let node = builder.spawn().await.expect("starts");
+            node.set_tags(Tags::new()).await.expect("running");
+            let metadata = node
+                .member("n1")
+                .and_then(|it| it.metadata)
+                .expect("own metadata");
+            assert_eq!(
+                metadata.ephemeral_retention(),
+                Some(Duration::from_secs(seconds))
+            );
+        }
     }
 
     #[test]

@@ -64,6 +64,7 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
         exit_detection: EXIT_DETECTION_DEFAULT,
         dedicated_thread: false,
         maintenance: None,
+        expects_seeds: false,
         options,
     };
     prepared.start().await
@@ -77,6 +78,8 @@ pub(crate) struct Prepared {
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.
     pub(crate) maintenance: Option<Lease>,
+    /// Whether join addresses will be set later, so that an empty list starts no cluster.
+    pub(crate) expects_seeds: bool,
     pub(crate) options: Options,
 }
 
@@ -107,7 +110,12 @@ async fn assemble(
     let restored = options.store.load();
     let rng_seed = random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let mut core = core(identity, &options, &restored, rng_seed, &clock)?;
+    let bootstrap = if options.join.is_empty() && !prepared.expects_seeds {
+        Bootstrap::Alone
+    } else {
+        Bootstrap::Join
+    };
+    let mut core = core(identity, &options, bootstrap, &restored, rng_seed, &clock)?;
     if prepared.exit_detection {
         core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
     }
@@ -215,15 +223,11 @@ fn encryption(options: &Options, bound: SocketAddr) -> Encryption {
 fn core(
     identity: Identity,
     options: &Options,
+    bootstrap: Bootstrap,
     restored: &Restored,
     rng_seed: u64,
     clock: &Clock,
 ) -> Result<protocol::Node, StartError> {
-    let bootstrap = if options.join.is_empty() {
-        Bootstrap::Alone
-    } else {
-        Bootstrap::Join
-    };
     let now = clock.now();
     let mut core = protocol::Node::new(identity, options.config.clone(), bootstrap, rng_seed, now)
         .map_err(|error| match error {

@@ -25,8 +25,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crate::daemon",
         "build choice descriptors digest files mutex subprocess json credentials telemetry \
-         keyring checks handlers store services consul_format dns settings locks election http \
-         process embedded agent",
+         keyring checks handlers store services consul_format dns settings seeds locks election \
+         http process embedded agent",
     ),
     (
         "crate::daemon::locks",

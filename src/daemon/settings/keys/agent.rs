@@ -19,6 +19,7 @@ const METADATA: &str = "Metadata";
 const LOGGING: &str = "Logging";
 
 const LEAVE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const EPHEMERAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) static KEYS: &[Key] = &[
     Key {
@@ -77,6 +78,27 @@ pub(super) static KEYS: &[Key] = &[
         example: "on",
         default: |settings| Some(if settings.voter { "on" } else { "off" }.into()),
         set: |settings, text| put(&mut settings.voter, text),
+    },
+    Key {
+        name: "ephemeral",
+        value_name: "DURATION",
+        heading: NODE,
+        help: "Have the cluster forget this member that long after it dies or leaves, 1s to 24h, or \
+               `off`. For hosts that never return, such as spot instances",
+        kind: Kind::Text,
+        example: "5m",
+        default: |settings| {
+            Some(
+                settings
+                    .ephemeral
+                    .as_ref()
+                    .map_or("off".into(), write_duration),
+            )
+        },
+        set: |settings, text| {
+            settings.ephemeral = ephemeral_retention(text)?;
+            Ok(())
+        },
     },
     Key {
         name: "event_retention_size",
@@ -156,6 +178,26 @@ pub(super) static KEYS: &[Key] = &[
         default: |_| None,
         set: |settings, text| {
             settings.join.extend(join_addresses(text)?);
+            Ok(())
+        },
+    },
+    Key {
+        name: "join_command",
+        value_name: "COMMAND",
+        heading: NETWORK,
+        help: "Shell command that prints further members to join, such as a cloud provider's CLI. \
+               Runs every 5s until the node has joined, then every 30s",
+        kind: Kind::Text,
+        example: "/usr/local/bin/list-seeds",
+        default: |_| None,
+        set: |settings, text| {
+            if text.trim().is_empty() || text.contains('\0') {
+                return Err("expected a shell command that prints addresses".into());
+            }
+            if addresses::is_cloud_auto_join(text.split_whitespace().next().unwrap_or(text)) {
+                return Err("provider=... is not a command; use the provider's CLI".into());
+            }
+            settings.join_command = Some(text.into());
             Ok(())
         },
     },
@@ -266,3 +308,15 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
 ];
+
+fn ephemeral_retention(text: &str) -> Result<Option<Duration>, String> {
+    if value::normalize_word(text) == "off" {
+        return Ok(None);
+    }
+    let is_valid = |it: &Duration| !it.is_zero() && *it <= EPHEMERAL_MAX && it.subsec_nanos() == 0;
+    let retention = value::duration(text).ok().filter(is_valid);
+    let expected = "whole seconds from 1s to 24h, such as 5m, or off";
+    retention
+        .map(Some)
+        .ok_or_else(|| invalid("retention", text, expected))
+}

@@ -1,0 +1,210 @@
+//! Seeds from the output of `join_command`.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::json;
+use support::{Agent, Dir, Starting, all_alive, binary, count, poll};
+
+/// A script that counts its runs, and then does what the test has written to `action`.
+struct Script {
+    dir: Dir,
+    command: String,
+}
+
+impl Script {
+    fn new(action: &str) -> Self {
+        let dir = Dir::new();
+        let text = "#!/bin/sh\ncd \"${0%/*}\"\necho >>runs\n. ./action\n";
+        let command = format!("sh {} --token hunter2", dir.write("seeds", text));
+        let script = Script { dir, command };
+        script.set(action);
+        script
+    }
+
+    fn set(&self, action: &str) {
+        fs::rename(self.dir.write("next", action), self.dir.path("action")).unwrap();
+    }
+
+    fn await_runs(&self, runs: usize) {
+        let done = || fs::read(self.dir.path("runs")).unwrap_or_default().len();
+        poll("further runs", || (done() >= runs).then_some(()));
+    }
+
+    /// Starts an agent that logs to the script's directory.
+    fn start(&self, name: &str) -> Agent {
+        let wrapper = ["sh", "-c", "exec \"$@\" 2>\"$0\"", &self.dir.path("log")];
+        let flags = ["--log-level", "debug", "--join-command", &self.command];
+        Starting::spawn_by(&wrapper, name, &flags).ready()
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.path("log")).unwrap()
+    }
+}
+
+fn is_ready(agent: &Agent) -> bool {
+    agent.get("/readyz").unwrap().status == 200
+}
+
+#[test]
+fn an_agent_waits_until_the_command_names_a_member() {
+    let n1 = Agent::start("n1", &[]);
+    let script = Script::new("echo \"request $$ was denied\" >&2; exit 3");
+    let n2 = script.start("n2");
+    script.await_runs(3);
+    assert!(!is_ready(&n2));
+    script.set("");
+    poll("the empty output is logged", || {
+        script.log().find("printed no addresses")
+    });
+    assert!(!is_ready(&n2));
+    script.set(&format!(
+        "printf '{}\\tNone\\t{}\\r\\n'",
+        n2.gossip, n1.gossip
+    ));
+    all_alive([&n1, &n2]);
+    n2.wait_for_status("/readyz", 200);
+
+    let log = script.log();
+    assert_eq!(
+        log.matches("join_command failed (exit status: 3)").count(),
+        1,
+        "{log}"
+    );
+    assert!(
+        log.contains("was denied") && !log.contains("hunter2"),
+        "{log}"
+    );
+}
+
+#[test]
+fn output_with_only_the_agent_itself_founds_a_cluster() {
+    let script = Script::new("");
+    let n1 = script.start("n1");
+    script.set(&format!("echo {}", n1.gossip));
+    n1.wait_for_status("/readyz", 200);
+}
+
+#[test]
+fn a_host_name_is_resolved_and_survives_invalid_output() {
+    let mut first = Agent::start("first", &["--bind", "127.0.0.1:0", "--cluster", "other"]);
+    let address = first.gossip.clone();
+    let script = Script::new(&format!(
+        "echo {}",
+        address.replace("127.0.0.1", "localhost")
+    ));
+    let flags = ["--bind", "127.0.0.1:0", "--join-command", &script.command];
+    let n2 = Agent::start("n2", &flags);
+    script.await_runs(2);
+    script.set("echo '<html>'");
+    script.await_runs(4);
+    assert!(!is_ready(&n2));
+    first.kill();
+    let n1 = Agent::start("n1", &["--bind", &address]);
+    all_alive([&n1, &n2]);
+}
+
+#[test]
+fn a_reload_replaces_a_hanging_command_and_removes_one() {
+    let n1 = Agent::start("n1", &[]);
+    let dir = Dir::new();
+    let write = |command: &str| {
+        let line = format!("join_command = {command:?}\n");
+        let line = if command.is_empty() { "" } else { &line };
+        dir.write("rumord.toml", &format!("log_level = 'error'\n{line}"))
+    };
+    let pid_file = dir.path("pid");
+    let hang = format!("echo $$ >{pid_file}; exec sleep 100");
+    let n2 = Agent::start("n2", &["--config", &write(&hang)]);
+    let reload = |command: &str| {
+        write(command);
+        let output = n2.command(&["reload"]);
+        assert!(output.status.success(), "{output:?}");
+    };
+    let take_pid = || -> u32 {
+        let read = || fs::read_to_string(&pid_file).ok()?.trim().parse().ok();
+        let pid = poll("the command runs", read);
+        fs::remove_file(&pid_file).unwrap();
+        pid
+    };
+    let await_end = |pid: u32| {
+        let stat = || fs::read_to_string(format!("/proc/{pid}/stat"));
+        poll("the command is killed", || {
+            (!stat().is_ok_and(|it| !it.contains(") Z "))).then_some(())
+        });
+    };
+    let pid = take_pid();
+    assert!(!is_ready(&n2));
+    reload(&format!("echo {}", n1.gossip));
+    all_alive([&n1, &n2]);
+    await_end(pid);
+
+    reload(&hang);
+    let pid = take_pid();
+    reload("");
+    await_end(pid);
+    assert_eq!(count(&n2.json("/v1/members"), "alive"), 2);
+}
+
+#[test]
+fn a_join_request_cannot_run_a_command() {
+    let dir = Dir::new();
+    let (marker, agent) = (dir.path("ran"), Agent::start("n1", &[]));
+    let touch = format!("touch {marker}");
+    for text in [
+        touch.clone(),
+        format!("exec={touch}"),
+        format!("$({touch})"),
+    ] {
+        assert_eq!(agent.command(&["join", &text]).status.code(), Some(2));
+        for body in [json!({"addresses": [text]}), json!({"join_command": text})] {
+            let answer = agent.post("/v1/join", &body.to_string()).unwrap();
+            assert!(answer.status >= 400, "{body}: {}", answer.body);
+        }
+    }
+    assert!(!Path::new(&marker).exists());
+}
+
+#[test]
+fn cloud_auto_join_points_to_the_command_and_keeps_its_secret() {
+    let dir = Dir::new();
+    let cloud = "provider=aws tag_key=role secret_access_key=hun/ter2";
+    let file = dir.write("rumord.toml", &format!("join = [{cloud:?}]"));
+    let serf = dir.write("serf.json", &json!({"retry_join": [cloud]}).to_string());
+    for output in [
+        binary::run(&["agent", "--join", cloud], &[]),
+        binary::run(&["agent"], &[("RUMORD_JOIN", cloud)]),
+        binary::run(&["config", "check", &file], &[]),
+        binary::run(&["config", "import", &serf], &[]),
+    ] {
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            error.contains("set join_command") && !error.contains("ter2"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_check_names_a_missing_program_and_runs_nothing() {
+    let dir = Dir::new();
+    let check = |command: &str| {
+        let file = dir.write("rumord.toml", &format!("join_command = {command:?}"));
+        let output = binary::run(&["config", "check", &file], &[]);
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&output.stderr).into_owned(),
+        )
+    };
+    let marker = dir.path("ran");
+    assert_eq!(check(&format!("touch {marker}")), (true, String::new()));
+    assert!(!Path::new(&marker).exists());
+    let (is_valid, warning) = check("/no/such/program --token hunter2");
+    assert!(
+        is_valid && warning.contains("\"/no/such/program\" is missing"),
+        "{warning}"
+    );
+    assert!(!warning.contains("hunter2"));
+    assert!(!check(" ").0);
+}
