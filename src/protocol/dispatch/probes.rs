@@ -132,6 +132,7 @@ impl Subsystems {
             return;
         };
         cx.observe_sender(&ack.sender);
+        self.prober.record_settings(ack);
         self.on_probe_acked(cx, ack.seq, &probe);
         self.merge_gossip(cx, &ack.gossip);
         self.piggyback
