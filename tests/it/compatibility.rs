@@ -22,20 +22,27 @@ use serde_json::Value;
 use support::{Agent, tools};
 
 /// A released version.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Release {
     V0_1,
     V0_2,
+    V0_3,
 }
 
 impl Release {
-    const ALL: [Release; 2] = [Release::V0_1, Release::V0_2];
+    const ALL: [Release; 3] = [Release::V0_1, Release::V0_2, Release::V0_3];
+
+    /// This release and all later ones.
+    fn and_later(self) -> impl Iterator<Item = Release> {
+        Release::ALL.into_iter().filter(move |&it| it >= self)
+    }
 
     /// The path of its binary, or `None` if the test is to be skipped.
     fn program(self) -> Option<String> {
         let variable = match self {
             Release::V0_1 => "RUMORD_RELEASE_0_1_BIN",
             Release::V0_2 => "RUMORD_RELEASE_0_2_BIN",
+            Release::V0_3 => "RUMORD_RELEASE_0_3_BIN",
         };
         let program = std::env::var(variable).ok();
         if program.is_none() {
@@ -51,6 +58,7 @@ impl Release {
         let commit = match self {
             Release::V0_1 => "5803108",
             Release::V0_2 => "c86b679",
+            Release::V0_3 => "f80374af",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

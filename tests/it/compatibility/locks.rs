@@ -1,4 +1,4 @@
-//! Voters of 0.2.0 and current ones in one group.
+//! Released and current voters in one group.
 
 use serde_json::json;
 use support::locks::{Api, voters};
@@ -7,8 +7,17 @@ use support::{Agent, Cluster, binary};
 use super::Release;
 
 #[test]
-fn a_rolling_upgrade_and_a_rollback_lose_no_lock() {
-    let Some(released) = Release::V0_2.program() else {
+fn a_rolling_upgrade_from_0_2_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_2);
+}
+
+#[test]
+fn a_rolling_upgrade_from_0_3_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_3);
+}
+
+fn upgrade_and_roll_back(release: Release) {
+    let Some(released) = release.program() else {
         return;
     };
     let cluster = Cluster::new(&[]).voters(3);

@@ -1,14 +1,21 @@
 //! Announced restarts in a cluster with released agents.
 
-use support::{Cluster, all_alive, member};
+use rustix::process::Signal;
+use support::tools::{clean, failed};
+use support::{Cluster, all_alive, binary, member, own_address, poll};
 
-use super::released_programs;
+use super::Release;
 
 #[test]
 fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
-    for released in released_programs() {
+    for release in Release::ALL {
+        let Some(released) = release.program() else {
+            continue;
+        };
         let cluster = Cluster::new(&["--pause-tolerance", "30s"]).persistent();
-        let old = cluster.launch_program(&released, 0, &[]);
+        // `rumord restart` expects the agent back on the same port.
+        let http = format!("{}:7481", own_address().ip());
+        let old = cluster.launch_program(&released, 0, &["--http", &http]);
         let join = ["--join", &old.gossip];
         let new = cluster.launch(1, &join);
         let owner = cluster.launch(2, &[&join[..], &["--service", "web=1"]].concat());
@@ -23,10 +30,43 @@ fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
             });
         }
         assert_eq!(old.metric("rumord_", &["reason=\"malformed\""]), 0.0);
-        let refused = old.command(&["restart"]);
-        assert!(
-            String::from_utf8_lossy(&refused.stderr).contains("too old"),
-            "{refused:?}"
-        );
+        let restart = old.command(&["restart"]);
+        if release >= Release::V0_3 {
+            assert!(clean(&restart).contains("acknowledged by 2 of 2"));
+        } else {
+            assert!(failed(&restart, 1).contains("too old"), "{restart:?}");
+        }
     }
+}
+
+#[test]
+fn an_upgrade_and_a_rollback_resume_an_announced_restart() {
+    let Some(released) = Release::V0_3.program() else {
+        return;
+    };
+    let cluster = Cluster::new(&[]).persistent().program(&released);
+    let [mut seed, peer] = cluster.start();
+    let transient = r#"{"port": 80, "checks": [{"ttl": "1h"}]}"#;
+    assert_eq!(
+        seed.put("/v1/self/services/web", transient).unwrap().status,
+        201
+    );
+    clean(&seed.command(&["service", "report", "service:web", "passing"]));
+    for program in [binary::path(), &released] {
+        let before = seed.json("/v1/self")["generation"].as_u64();
+        seed.signal(Signal::USR2);
+        assert!(seed.wait_for_end().success());
+        seed = cluster.launch_program(program, 0, &["--bind", &seed.gossip]);
+        peer.wait_for("the next generation", |table| {
+            member(table, "n1")["generation"].as_u64() > before
+        });
+        all_alive([&seed, &peer]);
+        for agent in [&seed, &peer] {
+            poll("the resumed instance", || {
+                let catalog = agent.client().json("/v1/services?passing")?;
+                (catalog["instances"][0]["member"] == "n1").then_some(())
+            });
+        }
+    }
+    assert_eq!(peer.metric("rumord_events_total", &["member-dead"]), 0.0);
 }

@@ -4,12 +4,13 @@ use std::process::{Command, Stdio};
 
 use support::{Dir, Process};
 
-use super::released_programs;
+use super::Release;
 
 #[test]
-fn releases_refuse_a_token_file_with_scopes() {
+fn releases_before_0_3_refuse_a_token_file_with_scopes() {
     let dir = Dir::new();
-    for program in released_programs() {
+    let releases = [Release::V0_1, Release::V0_2];
+    for program in releases.into_iter().filter_map(Release::program) {
         for line in [
             "app:0123456789abcdef read",
             "app:0123456789abcdef\tservices:web",

@@ -1,11 +1,11 @@
 //! Opens the data directories that released agents left behind after a crash.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
+use support::event_log::user_events;
+use support::http::JSON;
 use support::{Agent, Dir, Starting, member, poll, tools};
 
 use super::{Release, get_json};
@@ -16,25 +16,15 @@ fn recorded(release: Release, file: &str) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
-/// Copies a file or directory for its owner only. Git does not keep file modes.
-fn copy_private(from: &Path, to: &Path) {
-    let mode = if from.is_dir() {
-        fs::create_dir(to).unwrap();
-        for entry in fs::read_dir(from).unwrap() {
-            let name = entry.unwrap().file_name();
-            copy_private(&from.join(&name), &to.join(&name));
-        }
-        0o700
-    } else {
-        fs::copy(from, to).unwrap();
-        0o600
-    };
-    fs::set_permissions(to, fs::Permissions::from_mode(mode)).unwrap();
+/// A copy of the fixture, in `copy`.
+fn copy(release: Release) -> Dir {
+    let dir = Dir::new();
+    dir.copy_private(&release.fixture(""), "copy");
+    dir
 }
 
 /// Starts the current agent as `n1` on a copy of the fixture.
-fn start(release: Release, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
-    copy_private(release.fixture("").as_ref(), dir.path("copy").as_ref());
+fn start(dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
     let common = [
         ["--data-dir", &dir.path("copy/data")],
         ["--key-file", &dir.path("copy/gossip.key")],
@@ -44,14 +34,31 @@ fn start(release: Release, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent
     Starting::spawn_by(wrapper, "n1", &[common.as_flattened(), flags].concat()).ready()
 }
 
-/// Like [`start`], with the clock set to a minute after the recording, for records that expire.
-/// Returns `None` if the test is to be skipped.
-fn start_after_recording(release: Release, dir: &Dir) -> Option<Agent> {
+/// Like [`start`], for `n2`.
+fn start_second(dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
+    let common = [
+        ["--data-dir", &dir.path("copy/data-n2")],
+        ["--key-file", &dir.path("copy/gossip.key")],
+    ];
+    Starting::spawn_by(wrapper, "n2", &[common.as_flattened(), flags].concat()).ready()
+}
+
+/// The clock setting for shortly after the recording, for records that expire. Returns `None` if
+/// the test is to be skipped.
+fn clock_after_recording(release: Release) -> Option<String> {
     tools::find("faketime", "faketime")?;
     let recorded_at = recorded(release, "recorded-at").as_i64().unwrap();
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
-    let offset = format!("FAKETIME={:+}", recorded_at + 60 - now.cast_signed());
-    Some(start(release, dir, &tools::with_fake_clock(&offset), &[]))
+    Some(format!(
+        "FAKETIME={:+}",
+        recorded_at + 5 - now.cast_signed()
+    ))
+}
+
+/// Like [`start`], with the clock of [`clock_after_recording`].
+fn start_after_recording(release: Release, dir: &Dir) -> Option<Agent> {
+    let clock = clock_after_recording(release)?;
+    Some(start(dir, &tools::with_fake_clock(&clock), &[]))
 }
 
 /// Asserts that `now` has every field and list item of `before`. It may have more.
@@ -74,8 +81,8 @@ fn assert_contains(now: &Value, before: &Value, path: &str) {
 #[test]
 fn identity_and_keyring_are_kept() {
     for release in Release::ALL {
-        let dir = Dir::new();
-        let agent = start(release, &dir, &[], &[]);
+        let dir = copy(release);
+        let agent = start(&dir, &[], &[]);
         let (now, before) = (get_json(&agent, "/v1/self"), recorded(release, "self.json"));
         assert_eq!(now["node_id"], before["node_id"]);
         assert!(now["generation"].as_u64() > before["generation"].as_u64());
@@ -94,7 +101,7 @@ fn identity_and_keyring_are_kept() {
 #[test]
 fn events_deliveries_idempotency_keys_and_peers_are_kept() {
     for release in Release::ALL {
-        let dir = Dir::new();
+        let dir = copy(release);
         let Some(agent) = start_after_recording(release, &dir) else {
             return;
         };
@@ -123,7 +130,14 @@ fn events_deliveries_idempotency_keys_and_peers_are_kept() {
 
 #[test]
 fn registrations_checks_and_saved_tags_are_kept() {
-    let (release, dir) = (Release::V0_2, Dir::new());
+    Release::V0_2
+        .and_later()
+        .for_each(assert_registrations_kept);
+}
+
+/// From 0.3.0, the latest TTL report is only in `services.reports.json`.
+fn assert_registrations_kept(release: Release) {
+    let dir = copy(release);
     let Some(agent) = start_after_recording(release, &dir) else {
         return;
     };
@@ -151,29 +165,93 @@ fn registrations_checks_and_saved_tags_are_kept() {
     );
 }
 
-/// Two of the three recorded voters form a majority only if both keep their ids and logs.
+#[test]
+fn an_announced_restart_is_resumed() {
+    for release in Release::V0_3.and_later() {
+        let dir = copy(release);
+        let Some(clock) = clock_after_recording(release) else {
+            return;
+        };
+        let agent = start_second(&dir, &tools::with_fake_clock(&clock), &[]);
+        for (path, file) in [
+            ("/v1/agent/services", "n2-registrations.json"),
+            ("/v1/self/checks", "n2-checks.json"),
+        ] {
+            assert_contains(&get_json(&agent, path), &recorded(release, file), path);
+        }
+        agent.wait_for("the maintenance window", |table| {
+            member(table, "n2")["maintenance"]["reason"] == "kernel upgrade"
+        });
+    }
+}
+
+/// `n1` retains an event from before the first start of `n2`, and others that `n2` already has.
+#[test]
+fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
+    for release in Release::V0_3.and_later() {
+        let dir = copy(release);
+        let Some(clock) = clock_after_recording(release) else {
+            return;
+        };
+        let wrapper = tools::with_fake_clock(&clock);
+        let first = start(&dir, &wrapper, &[]);
+        let second = start_second(&dir, &wrapper, &["--join", &first.gossip]);
+        support::all_alive([&first, &second]);
+        tools::clean(&first.command(&["event", "deploy", "upgraded"]));
+        let payloads = |agent: &Agent| {
+            poll("the new event", || {
+                let events = user_events(agent);
+                let all = Vec::from_iter(events.iter().map(|it| it["payload"].clone()));
+                all.contains(&"upgraded".into()).then_some(all)
+            })
+        };
+        assert_eq!(payloads(&first), ["early", "from-n2", "250", "upgraded"]);
+        assert_eq!(payloads(&second), ["from-n2", "250", "upgraded"]);
+    }
+}
+
+#[test]
+fn scoped_tokens_keep_their_rights() {
+    for release in Release::V0_3.and_later() {
+        let dir = copy(release);
+        let tokens = dir.path("copy/tokens");
+        let flags = [
+            "--http-token-file",
+            &tokens,
+            "--http-reads",
+            "authenticated",
+        ];
+        let agent = start_second(&dir, &[], &flags);
+        let requests = recorded(release, "scopes.json");
+        assert!(requests[0].is_object(), "{requests}");
+        for request in requests.as_array().unwrap() {
+            let [token, method, path, body] =
+                ["token", "method", "path", "body"].map(|key| request[key].as_str().unwrap());
+            let headers = [JSON, ("Authorization", &format!("Bearer {token}"))];
+            let body = Some(body).filter(|body| !body.is_empty());
+            let answer = agent.client().send(method, path, &headers, body).unwrap();
+            assert_eq!(answer.status, request["status"], "{request}: {answer:?}");
+        }
+    }
+}
+
 #[cfg(feature = "locks")]
 #[test]
 fn voters_and_a_held_lock_are_kept() {
+    Release::V0_2.and_later().for_each(assert_lock_kept);
+}
+
+/// Two of the three recorded voters form a majority only if both keep their ids and logs. From
+/// 0.3.0, that includes verifying the checksum of every row.
+#[cfg(feature = "locks")]
+fn assert_lock_kept(release: Release) {
     use serde_json::json;
 
     use support::locks::Api;
 
-    let (release, dir) = (Release::V0_2, Dir::new());
-    let first = start(release, &dir, &[], &["--voter"]);
-    let (data, key) = (dir.path("copy/data-n2"), dir.path("copy/gossip.key"));
-    let _second = Agent::start(
-        "n2",
-        &[
-            "--voter",
-            "--data-dir",
-            &data,
-            "--key-file",
-            &key,
-            "--join",
-            &first.gossip,
-        ],
-    );
+    let dir = copy(release);
+    let first = start(&dir, &[], &["--voter"]);
+    let _second = start_second(&dir, &[], &["--voter", "--join", &first.gossip]);
     let (api, path) = (Api::new(&first.http), "/v1/locks/backup");
     let held = recorded(release, "lock.json");
     assert_contains(&api.get(path), &held, "lock");

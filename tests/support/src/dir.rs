@@ -1,6 +1,7 @@
 //! Temporary directories.
 
 use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -45,6 +46,14 @@ impl Dir {
         write_file(&path, text, mode);
         path
     }
+
+    /// Copies the file or directory `from` to `name`, for its owner only, and returns the new path.
+    pub fn copy_private(&self, from: &str, name: &str) -> String {
+        let path = self.path(name);
+        copy_private(from.as_ref(), path.as_ref())
+            .unwrap_or_else(|error| panic!("cannot copy {from} to {path}: {error}"));
+        path
+    }
 }
 
 impl Default for Dir {
@@ -63,4 +72,19 @@ pub(crate) fn write_file(path: &str, text: &str, mode: u32) {
     fs::write(path, text)
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)))
         .unwrap_or_else(|error| panic!("cannot write {path}: {error}"));
+}
+
+fn copy_private(from: &Path, to: &Path) -> io::Result<()> {
+    let mode = if from.is_dir() {
+        fs::create_dir(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            copy_private(&from.join(&name), &to.join(&name))?;
+        }
+        0o700
+    } else {
+        fs::copy(from, to)?;
+        0o600
+    };
+    fs::set_permissions(to, Permissions::from_mode(mode))
 }
