@@ -124,7 +124,7 @@ enum Command {
     Ring(ring::Arguments),
     /// Join a cluster through one or more of its members
     Join(join::Arguments),
-    /// Remove a failed or departed member from the cluster
+    /// Remove failed or departed members from the cluster
     Forget(forget::Arguments),
     /// Leave the cluster gracefully and stop the agent
     Leave(leave::Arguments),

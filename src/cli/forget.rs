@@ -1,11 +1,17 @@
-//! `rumord forget`: removes a member from the cluster.
+//! `rumord forget`: removes members from the cluster, by name or by filter.
 
-use std::thread;
+mod batch;
+mod filters;
+mod report;
+
 use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use clap::Args;
 
-use super::api::read;
+use self::batch::Batch;
+use self::filters::Filters;
+use super::api::{Member, read};
 use super::client::{Answer, Client, Target, member_path};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
@@ -15,27 +21,36 @@ use crate::api::Forgetting;
 /// Request timeout.
 const FORGET_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const EXAMPLES: &str = "\
+A member that may still be running is probed first, and is kept if it responds. Filters select only \
+members that are dead or have left, and a member must match all of them.
+
+Examples:
+  rumord forget n3 --wait
+  rumord forget --status dead --older-than 1h --tag pool=spot --dry-run";
 
 /// Arguments of `rumord forget`.
 #[derive(Args, Debug)]
-#[command(after_help = "\
-A member that may still be running is probed first, and is kept if it responds.
-
-Example: rumord forget n3 --wait")]
+#[command(after_help = EXAMPLES)]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Member name
-    #[arg(value_name = "NAME")]
-    name: String,
-    /// Remove it without a probe, even if this node is isolated. A member that is still running
-    /// drops out of the cluster until it restarts or rejoins
+    /// Member name. Omit it to select members with filters
+    #[arg(value_name = "NAME", conflicts_with = "Filters")]
+    name: Option<String>,
+    #[command(flatten)]
+    filters: Filters,
+    /// List the selected members without removing them
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove without a probe, even if this node is isolated. A member that is still running comes
+    /// back by itself
     #[arg(long)]
     force: bool,
-    /// Wait until all alive members have removed it, or the removal is refused
+    /// Wait until all alive members have confirmed the removal, or it is refused
     #[arg(long)]
     wait: bool,
-    /// Timeout for --wait, such as 30s or 5m
+    /// Timeout for --wait, such as 30s or 5m. With filters, the longest time without progress
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     #[arg(value_parser = super::input::duration)]
     timeout: Duration,
@@ -44,13 +59,43 @@ pub(super) struct Arguments {
     format: Format,
 }
 
-/// Removes the member and reports the progress.
+/// Removes or lists the selected members.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
+    let members = match &arguments.name {
+        Some(name) if arguments.dry_run => vec![removable(&client, name)?],
+        Some(name) => return remove_one(&client, name, arguments),
+        None => arguments.filters.select(&client)?,
+    };
+    let mut batch = Batch::new(members);
+    let result = match arguments.dry_run {
+        true => Ok(()),
+        false => batch.remove(&client, arguments),
+    };
+    // A failure may follow some removals, so those are reported too.
+    let printed = report::print(&batch, arguments);
+    result.and(printed)
+}
+
+/// The member called `name`, unless it is the agent itself.
+fn removable(client: &Client, name: &str) -> Result<Member, Failure> {
+    let member: Member = client.get(&member_path(name)?)?;
+    if member.local {
+        let name = escape(&member.name);
+        let message = format!("{name} is this node itself; use `rumord leave` instead");
+        return Err(Failure::new(EXIT_FAILED, message));
+    }
+    Ok(member)
+}
+
+/// Removes one member and reports the progress.
+fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), Failure> {
+    let mut force = arguments.force;
     let started = Instant::now();
     let progress = Progress::start("contacting members");
     loop {
-        let answer = request_removal(&client, arguments)?;
+        // A second forced request would remove a member that has come back.
+        let answer = request_removal(client, name, mem::take(&mut force))?.done()?;
         let removal: Forgetting = read(&answer.body)?;
         if !arguments.wait || removal.complete == Some(true) {
             drop(progress);
@@ -68,10 +113,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-fn request_removal(client: &Client, arguments: &Arguments) -> Result<Answer, Failure> {
-    let query = if arguments.force { "?force=true" } else { "" };
-    let path = member_path(&arguments.name)? + query;
-    client.delete(&path, FORGET_WAIT)?.done()
+/// Starts a removal or reads its progress. Returns the response whatever its status.
+fn request_removal(client: &Client, name: &str, force: bool) -> Result<Answer, Failure> {
+    let query = if force { "?force=true" } else { "" };
+    client.delete(&(member_path(name)? + query), FORGET_WAIT)
 }
 
 fn describe(removal: &Forgetting) -> String {

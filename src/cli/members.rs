@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use self::patterns::Patterns;
+pub(super) use self::patterns::Patterns;
 use super::api::{self, blocking};
 use super::client::{Client, Patience, Target};
 use super::output::{ListFormat, escape, print_stderr, refresh};
@@ -60,7 +60,7 @@ pub(super) struct Arguments {
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
-enum Status {
+pub(super) enum Status {
     Alive,
     #[value(alias = "suspected")]
     Suspect,
@@ -137,16 +137,7 @@ impl Arguments {
     }
 
     fn filter(&self, tags: &[TagFilter<'_>]) -> Vec<(&'static str, String)> {
-        let mut filter = Vec::new();
-        for status in self.status.iter().filter_map(ValueEnum::to_possible_value) {
-            filter.push(("status", status.get_name().to_owned()));
-        }
-        for tag in tags {
-            // For a pattern, the agent selects the members that have the key.
-            let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
-            let parameter = tag.parameter().or(key.map(String::from));
-            filter.extend(parameter.map(|parameter| ("tag", parameter)));
-        }
+        let mut filter = parameters(&self.status, tags);
         filter.extend(
             self.service
                 .iter()
@@ -154,6 +145,24 @@ impl Arguments {
         );
         filter
     }
+}
+
+/// The part of a filter that the agent applies. [`Patterns`] applies the rest.
+pub(super) fn parameters(
+    statuses: &[Status],
+    tags: &[TagFilter<'_>],
+) -> Vec<(&'static str, String)> {
+    let mut filter = Vec::new();
+    for status in statuses.iter().filter_map(ValueEnum::to_possible_value) {
+        filter.push(("status", status.get_name().to_owned()));
+    }
+    for tag in tags {
+        // For a pattern, the agent selects the members that have the key.
+        let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
+        let parameter = tag.parameter().or(key.map(String::from));
+        filter.extend(parameter.map(|parameter| ("tag", parameter)));
+    }
+    filter
 }
 
 fn read(client: &Client, filter: &[(&str, String)], after: u64) -> Result<Value, Failure> {

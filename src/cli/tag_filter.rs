@@ -1,4 +1,4 @@
-//! The `--tag` filter of `members`, `ring` and `query`.
+//! The `--tag` filter of `members`, `forget`, `ring` and `query`.
 
 use super::output::escape;
 use super::{EXIT_USAGE, Failure, input};

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::cli::tag_filter::{Condition, TagFilter};
 use crate::cli::{EXIT_USAGE, Failure};
 
-pub(super) struct Patterns<'a> {
+pub(in crate::cli) struct Patterns<'a> {
     name: Option<Regex>,
     /// For each filter, the keys and patterns of which one must match.
     tags: Vec<Vec<(&'a str, Regex)>>,
@@ -14,7 +14,7 @@ pub(super) struct Patterns<'a> {
 
 impl<'a> Patterns<'a> {
     /// Compiles `name`, and those of `tags` that the agent cannot apply.
-    pub(super) fn new(name: Option<&str>, tags: &[TagFilter<'a>]) -> Result<Self, Failure> {
+    pub(in crate::cli) fn new(name: Option<&str>, tags: &[TagFilter<'a>]) -> Result<Self, Failure> {
         let tags = tags.iter().filter(|tag| tag.parameter().is_none());
         Ok(Patterns {
             name: name.map(|name| compile("--name", name, true)).transpose()?,
@@ -23,7 +23,7 @@ impl<'a> Patterns<'a> {
     }
 
     /// Removes the members that do not match from `table`.
-    pub(super) fn apply(&self, mut table: Value) -> Value {
+    pub(in crate::cli) fn apply(&self, mut table: Value) -> Value {
         if let Some(Value::Array(members)) = table.get_mut("members") {
             members.retain(|member| self.matches(member));
         }

@@ -48,8 +48,8 @@ pub(crate) fn forget_doc() -> Operation {
         .description(
             "A member that is dead or has left is removed immediately. Any other member \
                       is probed first and removed only if it does not answer. Repeat the request \
-                      on any node to see the progress. A removed member can return only with a \
-                      new generation.",
+                      on any node to see the progress. A removed member that is still running \
+                      returns by itself, with a new generation.",
         )
         .path(
             "name",
