@@ -5,6 +5,7 @@
 mod busy_cluster;
 mod events;
 mod exits;
+mod forget;
 mod interfaces;
 #[cfg(feature = "locks")]
 mod lock_command;

@@ -11,6 +11,7 @@
 mod addresses;
 mod capture;
 mod chaos;
+mod claims;
 mod cluster;
 mod corruption;
 mod cuts;
@@ -83,6 +84,9 @@ fn slow_cases() -> Vec<Case> {
 
 fn quick_cases() -> Vec<Case> {
     cases![
+        claims::members_forgotten_across_a_partition_come_back_and_keep_serving,
+        claims::a_machine_reverted_to_a_snapshot_is_back_within_seconds,
+        claims::a_machine_reverted_after_it_was_declared_dead_is_back_within_seconds,
         layouts::container_bridges,
         layouts::container_bridges_without_a_default_route,
         layouts::mesh_vpn,

@@ -1,9 +1,14 @@
 //! Name conflicts: their reports and their resolution.
 
-use std::fs;
+use std::thread;
+use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::Value;
-use support::{Agent, Dir, count, member, poll};
+use support::tools::clean;
+use support::{Agent, Dir, all_alive, member, poll};
+
+use super::store::await_saved_peers;
 
 fn own(agent: &Agent) -> Value {
     let answer = agent.get("/v1/self").unwrap();
@@ -24,42 +29,113 @@ fn assert_names_both(text: &str, one: &Agent, other: &Agent) {
     }
 }
 
-/// docker-archive/classicswarm#1114, weaveworks/weave#2767: a machine was cloned with its identity.
-/// The copy starts later. The original reports the conflict and can rejoin once the copy is
-/// stopped.
-#[test]
-fn a_cloned_data_directory_silences_the_original() {
-    let dir = Dir::new();
-    let other = Agent::start("n2", &[]);
-    let join = ["--join", other.gossip.as_str()];
-    let start = |data: &str| Agent::start("n1", &[&join[..], &["--data-dir", data]].concat());
-    let original = start(&dir.path("a"));
-    other.wait_for("two alive", |table| count(table, "alive") == 2);
-    fs::create_dir_all(dir.path("b")).unwrap();
-    for file in fs::read_dir(dir.path("a")).unwrap() {
-        let file = file.unwrap();
-        fs::copy(file.path(), dir.as_ref().join("b").join(file.file_name())).unwrap();
+/// Starts `n1`, which offers `web`, on the data directory `data`.
+fn start_on(data: &str, flags: &[&str]) -> Agent {
+    Agent::start(
+        "n1",
+        &[&["--data-dir", data, "--service", "web=80"], flags].concat(),
+    )
+}
+
+/// Copies the data directory of a running agent.
+fn clone_disk(agent: &Agent, dir: &Dir) -> String {
+    await_saved_peers(agent, dir, 2);
+    agent.signal(Signal::STOP);
+    let copy = dir.copy_private(&dir.path("n1"), "copy");
+    agent.signal(Signal::CONT);
+    copy
+}
+
+/// Starts `n2` and `n3`, and `n1` with its data in `dir`.
+fn start_three(dir: &Dir, flags: &[&str]) -> (Agent, [Agent; 2]) {
+    let seed = Agent::start("n2", flags);
+    let flags = [flags, &["--join", &seed.gossip]].concat();
+    let (peer, agent) = (
+        Agent::start("n3", &flags),
+        start_on(&dir.path("n1"), &flags),
+    );
+    all_alive([&agent, &seed, &peer]);
+    (agent, [seed, peer])
+}
+
+/// Waits until `peers` list `n1` as alive at the address of `holder`.
+fn wait_for_holder(peers: &[Agent], holder: &Agent) {
+    for peer in peers {
+        peer.wait_for("the holder of the name", |table| {
+            let row = member(table, "n1");
+            row["address"] == holder.gossip.as_str() && row["status"] == "alive"
+        });
     }
-    let mut copy = start(&dir.path("b"));
-    other.wait_for("the copy", |table| {
-        member(table, "n1")["address"] == copy.gossip.as_str()
-    });
-    assert_eq!(wait_for_conflict(&original, &copy)["silent"], true);
-    assert_eq!(wait_for_conflict(&copy, &original)["silent"], false);
-    let readiness = original.wait_for_status("/readyz", 503);
+}
+
+/// Boots a copy of a running member's disk. The original must keep its name and traffic throughout.
+fn boot_copy(has_seed: bool) -> (Agent, Agent, [Agent; 2], Dir) {
+    let dir = Dir::new();
+    let (original, peers) = start_three(&dir, &[]);
+    let generation = own(&original)["generation"].take();
+    let join = ["--join", &peers[0].gossip];
+    let copy = start_on(
+        &clone_disk(&original, &dir),
+        if has_seed { &join } else { &[] },
+    );
+    assert_eq!(wait_for_conflict(&copy, &original)["silent"], true);
+    assert_eq!(wait_for_conflict(&original, &copy)["silent"], false);
+    let readiness = copy.wait_for_status("/readyz", 503);
     assert_names_both(&readiness.body, &original, &copy);
     assert!(readiness.body.contains("data-dir"), "{}", readiness.body);
-    let verbose = copy.get("/readyz?verbose").unwrap();
+    assert_eq!(own(&copy)["readiness"], "conflict");
+
+    // The copy's record would have spread by then.
+    thread::sleep(Duration::from_secs(3));
+    let verbose = original.get("/readyz?verbose").unwrap();
     assert_eq!(verbose.status, 200, "{}", verbose.body);
     assert_names_both(&verbose.body, &original, &copy);
-    assert_eq!(own(&original)["readiness"], "conflict");
-    copy.kill();
-    other.wait_for("n1 dead", |table| count(table, "dead") == 1);
-    let joined = original.command(&["join", &other.gossip]);
-    assert!(joined.status.success(), "{joined:?}");
-    original.wait_for_status("/readyz", 200);
-    let table = other.wait_for("two alive", |table| count(table, "alive") == 2);
-    assert_eq!(member(&table, "n1")["address"], original.gossip.as_str());
+    wait_for_holder(&peers, &original);
+    for peer in &peers {
+        assert_eq!(peer.json("/v1/members/n1")["generation"], generation);
+        let instance = &peer.json("/v1/catalog/service/web")[0];
+        assert_eq!(
+            instance["Address"],
+            original.gossip.split(':').next().unwrap()
+        );
+    }
+    (original, copy, peers, dir)
+}
+
+/// docker-archive/classicswarm#1114, weaveworks/weave#2767: a machine was cloned with its identity.
+#[test]
+fn a_cloned_data_directory_gets_the_name_only_once_the_original_is_gone() {
+    let (mut original, copy, peers, _dir) = boot_copy(true);
+    original.kill();
+    peers[0].wait_for("the end of the original", |table| {
+        let row = member(table, "n1");
+        row["status"] == "dead" || row["address"] == copy.gossip.as_str()
+    });
+    clean(&copy.command(&["join", &peers[0].gossip]));
+    copy.wait_for_status("/readyz", 200);
+    wait_for_holder(&peers, &copy);
+}
+
+#[test]
+fn a_clone_that_finds_the_cluster_through_saved_peers_does_not_take_the_name() {
+    boot_copy(false);
+}
+
+#[test]
+fn a_member_that_has_moved_takes_its_name_along_at_once() {
+    // The old address refuses connections, or is silent.
+    for end in [Signal::KILL, Signal::STOP] {
+        let dir = Dir::new();
+        let (old, peers) = start_three(&dir, &["--pause-tolerance", "5m"]);
+        let copy = clone_disk(&old, &dir);
+        old.signal(end);
+        let moved = start_on(&copy, &["--join", &peers[0].gossip]);
+        let started = Instant::now();
+        wait_for_holder(&peers, &moved);
+        moved.wait_for_status("/readyz", 200);
+        let took = started.elapsed();
+        assert!(took < Duration::from_secs(8), "moved after {took:?}");
+    }
 }
 
 /// grafana/agent#3919, grafana/ckit PR#17: a name conflict at the join hung the node.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::event_log::{await_kinds, events, head};
 use support::watches::{accepted_watches, await_watches, explain, knows_exit};
-use support::{Agent, Cluster, Dir, key_file, keygen, member, poll};
+use support::{Agent, Cluster, Dir, count, key_file, keygen, member, poll};
 
 /// No member is declared dead within a test.
 const PATIENT: [&str; 2] = ["--pause-tolerance", "5m"];
@@ -123,4 +123,40 @@ fn an_agent_with_the_setting_off_neither_holds_nor_accepts_watches() {
         member(table, "off")["status"] == "suspect"
     });
     assert!(!knows_exit(&first, "off"));
+}
+
+/// The owners of a key of the service `web`, with all replicas.
+fn owners(agent: &Agent) -> usize {
+    let ring = agent.client().json("/v1/ring/key?n=3&service=web");
+    ring.map_or(0, |ring| ring["owners"].as_array().unwrap().len())
+}
+
+/// Ends or stops both peers of a member, and returns it once it lists them as dead.
+fn lose_both_peers(signal: Signal) -> (Agent, Vec<Agent>) {
+    let (survivor, peers) = cluster(2, &["--service", "web=80"]);
+    poll("three owners", || (owners(&survivor) == 3).then_some(()));
+    peers.iter().for_each(|peer| peer.signal(signal));
+    survivor.wait_for("both dead", |table| count(table, "dead") == 2);
+    (survivor, peers)
+}
+
+#[test]
+fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
+    let (survivor, _peers) = lose_both_peers(Signal::KILL);
+    let targets = survivor.wait_for_status("/v1/sd/prometheus", 200).json();
+    assert_eq!(targets.as_array().unwrap().len(), 1, "{targets:#}");
+    poll("one owner", || (owners(&survivor) == 1).then_some(()));
+    let readiness = survivor.wait_for_status("/readyz?verbose", 200).body;
+    assert!(!readiness.contains("isolated"), "{readiness}");
+    assert_eq!(survivor.json("/v1/services?passing")["complete"], true);
+}
+
+#[test]
+fn the_survivor_of_two_silent_peers_is_isolated() {
+    let (survivor, _peers) = lose_both_peers(Signal::STOP);
+    survivor.wait_for_status("/v1/sd/prometheus", 503);
+    // Further probes and connection attempts must not change that.
+    std::thread::sleep(Duration::from_secs(6));
+    assert_eq!(survivor.get("/v1/sd/prometheus").unwrap().status, 503);
+    assert_eq!(owners(&survivor), 3);
 }

@@ -1,11 +1,13 @@
-//! Permanent removal of members with `rumord forget`.
+//! Removal of members with `rumord forget`.
+
+mod filters;
 
 use std::process::Output;
 
 use rustix::process::Signal;
 use serde_json::Value;
 use support::tools::{clean, failed};
-use support::{Agent, Dir, count, member, three};
+use support::{Agent, Cluster, Dir, count, member, three};
 
 /// Runs `rumord forget` against `agent`.
 fn forget(agent: &Agent, arguments: &[&str]) -> Output {
@@ -104,7 +106,7 @@ fn a_running_member_is_probed_and_not_forgotten() {
 /// valkey-io/valkey PR#4090: a node that was removed while paused was never told, and kept acting
 /// as a member.
 #[test]
-fn a_member_forgotten_while_paused_reports_it_and_can_rejoin() {
+fn a_member_forgotten_while_paused_stays_forgotten_until_it_resumes() {
     let dir = Dir::new();
     let data = dir.path("n3");
     let first = Agent::start("n1", &[]);
@@ -118,24 +120,16 @@ fn a_member_forgotten_while_paused_reports_it_and_can_rejoin() {
         agent.wait_for("n3 dead", is_dead);
     }
     done(&first, &["n3", "--wait"]);
-    third.signal(Signal::CONT);
-    let answer = third.wait_for_status("/readyz?verbose", 503);
-    for words in ["[-]membership", "removed from the cluster", "rumord join"] {
-        assert!(answer.body.contains(words), "{}", answer.body);
-    }
-    let own: Value = serde_json::from_str(&third.get("/v1/self").unwrap().body).unwrap();
-    assert_eq!(own["readiness"], "forgotten");
     for agent in [&first, &second] {
-        assert!(!is_listed(&agent.members(0).unwrap()));
+        agent.wait_for("no n3", |table| !is_listed(table));
     }
-    let body = format!("{{\"addresses\": [\"{}\"]}}", first.gossip);
-    let joined = third.post("/v1/join", &body).unwrap();
-    assert_eq!(joined.status, 200, "{}", joined.body);
-    third.wait_for_status("/readyz", 200);
+    third.signal(Signal::CONT);
     for agent in [&first, &second, &third] {
-        let table = agent.wait_for("three alive", |table| count(table, "alive") == 3);
-        assert!(life(&table) > life(&before), "{table:#}");
+        agent.wait_for("a new generation", |table| {
+            count(table, "alive") == 3 && life(table) > life(&before)
+        });
     }
+    third.wait_for_status("/readyz", 200);
     for agent in [&first, &second] {
         let explanation = agent.json("/v1/members/n3/explain");
         assert_ne!(explanation["verdict"]["status"], "dead", "{explanation:#}");
@@ -159,7 +153,8 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
     survivor.wait_for("the service", |table| {
         member(table, "n2")["services"][0]["port"] == 80
     });
-    drop([second, third]);
+    second.signal(Signal::STOP);
+    third.signal(Signal::STOP);
     survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
     survivor.wait_for_status("/v1/sd/prometheus", 503);
     assert!(refused(&survivor, &["n2"]).contains("--force"));
@@ -173,10 +168,29 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
 }
 
 #[test]
-fn a_running_member_forgotten_by_force_can_rejoin() {
-    let [first, _second, third] = three("lan");
-    done(&first, &["n3", "--force", "--wait"]);
-    third.wait_for_status("/readyz", 503);
-    assert!(third.command(&["join", &first.gossip]).status.success());
-    first.wait_for("n3 back", |table| count(table, "alive") == 3);
+fn a_running_member_forgotten_by_force_comes_back_with_its_services() {
+    let agents: [_; 3] = Cluster::new(&["--service", "web=80"]).start();
+    let generation = |table: &Value| member(table, "n3")["generation"].as_u64();
+    for _ in 0..2 {
+        let before = generation(&agents[0].json("/v1/members"));
+        done(&agents[0], &["n3", "--force"]);
+        for agent in &agents {
+            agent.wait_for("n3 back", |table| {
+                count(table, "alive") == 3
+                    && generation(table) > before
+                    && member(table, "n3")["services"][0]["name"] == "web"
+            });
+        }
+        agents[2].wait_for_status("/readyz", 200);
+    }
+}
+
+#[test]
+fn waiting_for_a_forced_removal_does_not_repeat_it() {
+    let agents = three("lan");
+    // The removal cannot be confirmed before n3 is back.
+    agents[1].signal(Signal::STOP);
+    let error = refused(&agents[0], &["n3", "--force", "--wait"]);
+    assert!(error.contains("n3 is still running"), "{error}");
+    assert_eq!(events(&agents[0], "member-forgotten"), 1.0);
 }

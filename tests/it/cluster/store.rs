@@ -13,14 +13,19 @@ fn node_id(agent: &Agent) -> Value {
     agent.json("/v1/self")["node_id"].clone()
 }
 
+/// Waits until the data directory of `agent`, which is in `dir` under its name, holds `peers` members.
+pub(super) fn await_saved_peers(agent: &Agent, dir: &Dir, peers: usize) {
+    poll("the members are stored", || {
+        let stored = stored(agent, dir, "count(*) from member");
+        stored.filter(|&stored| usize::try_from(stored) == Ok(peers))
+    });
+}
+
 /// Starts `size` members, kills all once they have stored each other, and returns their addresses.
 fn power_cut(cluster: &Cluster, size: usize) -> Vec<String> {
     let mut agents = cluster.start_many(size);
     for agent in &agents {
-        poll("the members are stored", || {
-            let stored = stored(agent, &cluster.dir, "count(*) from member");
-            stored.filter(|&stored| usize::try_from(stored) == Ok(size - 1))
-        });
+        await_saved_peers(agent, &cluster.dir, size - 1);
     }
     agents.iter_mut().for_each(Agent::kill);
     agents.iter().map(|agent| agent.gossip.clone()).collect()

@@ -1,5 +1,6 @@
 //! Discovery on an agent that has lost all its peers.
 
+use rustix::process::Signal;
 use support::tools::{clean, has, run};
 
 use super::{offer, offering};
@@ -11,7 +12,8 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
     // Only the peers keep the tag `green`.
     let untagged = agent.put("/v1/self/services/web", r#"{"port": 80}"#);
     assert_eq!(untagged.unwrap().status, 200);
-    drop(agents);
+    // Refused connections would show that the network works.
+    agents.iter().for_each(|peer| peer.signal(Signal::STOP));
 
     let passing = "/v1/health/service/web?passing&tag=green";
     agent.wait_for_status(passing, 503);
