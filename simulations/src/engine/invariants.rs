@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Generation, NameHash, NodeId, Record, Standing, Status};
-use rumord::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
+use rumord::protocol::{Direction, Event, EventKind, MemberEvent, Transport};
 use rumord::time::Instant;
 use rumord::wire::{
     self, Ack, Carrier, ClusterTag, Message, MessageKind, News, Ping, PingReq, SEALING_BYTES,
@@ -54,7 +54,7 @@ struct Seen {
 }
 
 /// Meters the probes of one process against its budget.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct ProbeMeter {
     sent: u64,
     /// The local time at which they would all have been sent at the sustained rate.
@@ -145,13 +145,12 @@ impl Checker {
         now: Instant,
         process: &Process,
         event: &Event,
-        config: &Config,
     ) -> Result<(), Violation> {
         let Event::Member(event) = event else {
             return Ok(());
         };
         self.invariant_nobody_accuses_itself(now, process, event)?;
-        self.invariant_no_verdict_within_the_tolerance(now, process, event, config)
+        self.invariant_no_verdict_within_the_tolerance(now, process, event)
     }
 
     /// Reports a violation found by the [`EventStore`](crate::engine::store::EventStore), unless
@@ -176,6 +175,12 @@ impl Checker {
     /// Records that a corrupted packet was delivered, which disables checks that compare nodes.
     pub fn note_damaged(&mut self) {
         self.damaged += 1;
+    }
+
+    /// Continues the probe meter of `original` for a copy of its memory.
+    pub(crate) fn inherit_probes(&mut self, copy: ProcessId, original: ProcessId) {
+        let meter = self.probes.get(&original).copied().unwrap_or_default();
+        self.probes.insert(copy, meter);
     }
 
     /// Keeps a violation.
@@ -322,13 +327,12 @@ impl Checker {
         now: Instant,
         process: &Process,
         event: &MemberEvent,
-        config: &Config,
     ) -> Result<(), Violation> {
         let Some(evidence) = &event.evidence else {
             return Ok(());
         };
         let verdict = event.kind == EventKind::MemberDead && evidence.rule == "own";
-        if verdict && evidence.silence < config.pause_tolerance {
+        if verdict && evidence.silence < process.pause_tolerance {
             let detail = format!("{event:?}");
             return broken("no-verdict-within-the-tolerance", now, process, detail);
         }

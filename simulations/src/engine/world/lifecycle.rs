@@ -152,7 +152,9 @@ impl World {
         } else {
             Bootstrap::Join
         };
-        let (config, seed) = (self.options.config.clone(), self.nodes_rng.next_u64());
+        let preset = self.presets.configs.get(identity.name.as_str());
+        let config = preset.unwrap_or(&self.options.config).clone();
+        let (pause_tolerance, seed) = (config.pause_tolerance, self.nodes_rng.next_u64());
         let made = Node::new(identity.clone(), config, bootstrap, seed, clock.origin);
         let mut node = match made {
             Ok(node) => node,
@@ -171,6 +173,7 @@ impl World {
             joins: join.to_vec(),
             condition: Condition::Running,
             node,
+            pause_tolerance,
             clock,
             wall_ahead: 0,
             lateness: Lateness::None,
@@ -268,10 +271,21 @@ impl World {
         join: Vec<SocketAddr>,
     ) -> ProcessId {
         let old = &self.processes[id.0];
+        assert!(!old.is_up(), "{} has not stopped", old.name);
+        self.start_after(id, restart, join)
+    }
+
+    /// Starts a later run of the process `id`, which may still be running.
+    pub(super) fn start_after(
+        &mut self,
+        id: ProcessId,
+        restart: Restart,
+        join: Vec<SocketAddr>,
+    ) -> ProcessId {
+        let old = &self.processes[id.0];
         let same_host = restart.address == AddressChoice::Kept;
         let wall_ahead = if same_host { old.wall_ahead } else { 0 };
         let wall = self.wall_clock(wall_ahead).as_secs();
-        assert!(!old.is_up(), "{} has not stopped", old.name);
         let last = old.node.state().generation.0;
         let start = Start {
             name: old.name.clone(),
@@ -314,6 +328,13 @@ impl World {
         self.trace
             .note(self.now, process, "join", format_args!("{addresses:?}"));
         self.feed(id, Input::Join { addresses });
+    }
+
+    /// Replaces the join addresses of a process, as a reload does.
+    pub fn set_seeds(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
+        self.processes[id.0].joins = addresses.to_vec();
+        self.join(id, addresses);
+        self.execute(id, Command::RetainSeeds(addresses));
     }
 
     /// Makes a process wait for convergence for `length`, gossiping its progress every `pause`.
