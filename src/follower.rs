@@ -11,7 +11,7 @@
 //! - If an agent exits, returns an error or is silent for 15 s, the follower tries the next one,
 //!   round robin.
 //! - An isolated agent reports all other members as dead. Its table is used only if no other agent
-//!   responds.
+//!   responds. The table of an agent that is not ready or is reconnecting is never used.
 //! - While no agent responds, the last table is kept and [`Follower::is_current`] returns false.
 //!   [`Follower::last_error`] gives the reason.
 //!

@@ -23,6 +23,10 @@ shared_with_followers! {
         #[serde(default)]
         #[schema(required)]
         pub(crate) counts: Counts,
+        /// Present and true while running members may be missing, because this node is not ready or
+        /// is reconnecting.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) incomplete: bool,
         pub(crate) members: Vec<Member<'a>>,
     }
 

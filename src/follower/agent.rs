@@ -46,6 +46,9 @@ pub enum AgentError {
     /// The agent is isolated, so another may have a better view.
     #[error("the agent has lost contact with all other members")]
     Isolated,
+    /// The agent is not ready or is reconnecting, so its table may lack running members.
+    #[error("the agent does not know the whole cluster at the moment")]
+    Incomplete,
 }
 
 impl AgentError {
@@ -148,7 +151,7 @@ impl Agent {
         let body = within(WAIT + TIMEOUT, collect)
             .await
             .map_err(AgentError::of)?;
-        read(&body.to_bytes(), &self.address).map_err(AgentError::Table)
+        read(&body.to_bytes(), &self.address)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Status, Tags};
@@ -109,9 +110,16 @@ impl View {
 }
 
 /// Parses a response from the agent at `source`.
-pub(super) fn read(body: &[u8], source: &str) -> Result<View, String> {
+pub(super) fn read(body: &[u8], source: &str) -> Result<View, AgentError> {
     let received: api::Table<'_> =
-        serde_json::from_slice(body).map_err(|error| error.to_string())?;
+        serde_json::from_slice(body).map_err(|error| AgentError::Table(error.to_string()))?;
+    if received.incomplete {
+        return Err(AgentError::Incomplete);
+    }
+    view(received, source).map_err(AgentError::Table)
+}
+
+fn view(received: api::Table<'_>, source: &str) -> Result<View, String> {
     let members = received.members.into_iter().map(member);
     Ok(View {
         cluster: received.cluster.into_owned(),
@@ -195,7 +203,14 @@ mod tests {
         ];
         for (body, what) in wrong {
             let error = read(body.as_bytes(), "here").expect_err(what);
-            assert!(error.contains(what), "{error}");
+            assert!(error.to_string().contains(what), "{error}");
         }
+    }
+
+    #[test]
+    fn an_incomplete_table_is_not_used() {
+        let body = BODY.replacen('{', r#"{"incomplete": true,"#, 1);
+        let error = read(body.as_bytes(), "here").unwrap_err();
+        assert_eq!(error, AgentError::Incomplete);
     }
 }

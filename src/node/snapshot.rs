@@ -69,6 +69,13 @@ impl Snapshot {
             .count()
     }
 
+    /// Whether the node can be expected to list every running member: it is ready, and no longer
+    /// looking for its cluster.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.node.readiness == Readiness::Ready && !self.node.returning
+    }
+
     /// Number of pairs for which UDP fails, entirely or for large datagrams.
     #[must_use]
     pub fn unreached_by_datagram(&self) -> usize {

@@ -241,7 +241,7 @@ impl Node {
     pub fn state(&self) -> NodeState {
         NodeState {
             ready: self.cx.life == Life::Ready,
-            returning: self.subsystems.lifecycle.is_returning(&self.cx),
+            returning: self.subsystems.lifecycle.is_returning(),
             leaving: self.cx.life == Life::Leaving,
             forgotten: false,
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
@@ -339,7 +339,7 @@ impl Node {
     #[must_use]
     pub fn has_converged(&self) -> bool {
         let belongs = self.cx.life == Life::Ready
-            && !self.subsystems.lifecycle.is_returning(&self.cx)
+            && !self.subsystems.lifecycle.is_returning()
             && !self.subsystems.membership.is_isolated();
         self.subsystems.piggyback.gossip.all_agree() && belongs
     }
@@ -442,7 +442,7 @@ impl Node {
     /// then its table may lack running members.
     #[must_use]
     pub fn is_returning(&self) -> bool {
-        self.subsystems.lifecycle.is_returning(&self.cx)
+        self.subsystems.lifecycle.is_returning()
     }
 
     /// The cached former members that the table does not list, ordered by name hash.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Generation, NameHash, NodeId, Record, Standing, Status};
-use rumord::protocol::{Direction, Event, EventKind, MemberEvent, Transport};
+use rumord::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
 use rumord::time::Instant;
 use rumord::wire::{
     self, Ack, Carrier, ClusterTag, Message, MessageKind, News, Ping, PingReq, SEALING_BYTES,
@@ -145,12 +145,13 @@ impl Checker {
         now: Instant,
         process: &Process,
         event: &Event,
+        config: &Config,
     ) -> Result<(), Violation> {
         let Event::Member(event) = event else {
             return Ok(());
         };
         self.invariant_nobody_accuses_itself(now, process, event)?;
-        self.invariant_no_verdict_within_the_tolerance(now, process, event)
+        self.invariant_no_verdict_within_the_tolerance(now, process, event, config)
     }
 
     /// Reports a violation found by the [`EventStore`](crate::engine::store::EventStore), unless
@@ -327,12 +328,13 @@ impl Checker {
         now: Instant,
         process: &Process,
         event: &MemberEvent,
+        config: &Config,
     ) -> Result<(), Violation> {
         let Some(evidence) = &event.evidence else {
             return Ok(());
         };
         let verdict = event.kind == EventKind::MemberDead && evidence.rule == "own";
-        if verdict && evidence.silence < process.pause_tolerance {
+        if verdict && evidence.silence < config.pause_tolerance {
             let detail = format!("{event:?}");
             return broken("no-verdict-within-the-tolerance", now, process, detail);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::member::{Delivery, Generation, NodeId, NodeName};
-use rumord::protocol::{Event, ExchangeId, Node, StreamId, Transmit};
+use rumord::protocol::{Config, Event, ExchangeId, Node, StreamId, Transmit};
 use rumord::time::Instant;
 
 use crate::engine::cipher::Cipher;
@@ -150,8 +150,8 @@ pub struct Process {
     pub condition: Condition,
     /// The core. A stopped process keeps its final state.
     pub node: Node,
-    /// The pause tolerance with which it started.
-    pub pause_tolerance: Duration,
+    /// The parameters with which it started.
+    pub(crate) config: Config,
     /// The monotonic clock.
     pub clock: Clock,
     /// The signed offset of its wall clock, in seconds.

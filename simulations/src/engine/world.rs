@@ -406,7 +406,9 @@ impl World {
             self.note_unobtainable(id, first, *last);
         }
         let process = &mut self.processes[id.0];
-        let sound = self.checker.inspect_event(self.now, process, &event);
+        let sound = self
+            .checker
+            .inspect_event(self.now, process, &event, &process.config);
         if let Event::KeyringChanged(ring) = &event {
             process.cipher.set_ring(ring);
         }

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Scope};
 use crate::member::{PackedServices, Tags};
-use crate::node::{MemberView, Readiness, ServiceCache, Snapshot};
+use crate::node::{MemberView, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -55,7 +55,7 @@ impl Views {
             let changed =
                 Arc::make_mut(&mut state.directory).update(&snapshot.members, snapshot.index);
             let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
-            if is_complete(&snapshot) {
+            if snapshot.is_complete() {
                 changed
                     .iter()
                     .filter_map(|scope| state.watchers.get(scope))
@@ -81,7 +81,7 @@ impl Views {
 impl View {
     /// Whether the node can be expected to know the whole cluster.
     pub(crate) fn is_complete(&self) -> bool {
-        is_complete(&self.snapshot)
+        self.snapshot.is_complete()
     }
 
     /// Every member with its tags and services.
@@ -89,8 +89,4 @@ impl View {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);
         members.map(|(member, row)| (member, &row.tags, &*row.services))
     }
-}
-
-fn is_complete(snapshot: &Snapshot) -> bool {
-    snapshot.node.readiness == Readiness::Ready && !snapshot.node.returning
 }

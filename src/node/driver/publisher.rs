@@ -207,7 +207,6 @@ impl Publisher {
         let changed = core.revision() != self.revision;
         let turned = readiness(&state) != readiness(&self.shown)
             || state.isolated != self.shown.isolated
-            || state.returning != self.shown.returning
             || state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
         let turned = turned || encryption.revision() != self.encryption_revision;

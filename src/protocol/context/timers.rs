@@ -27,7 +27,7 @@ pub enum Timer {
     Forget(NameHash),
     /// The end of a dead or left ephemeral member's retention.
     Retention(NameHash),
-    /// The first probes of the peers of an earlier run.
+    /// Extra probes of the peers of an earlier run, when the search for them begins and ends.
     Return,
     /// The next retry or timeout of a query.
     Queries,

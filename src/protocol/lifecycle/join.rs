@@ -75,7 +75,7 @@ impl Lifecycle {
 
     /// A node without a table needs only one, so it tries seeds in turn. Others try all at once.
     fn join_concurrency(&self, cx: &Context) -> Concurrency {
-        if matches!(cx.life, Life::Joining | Life::Silent) || self.is_returning(cx) {
+        if matches!(cx.life, Life::Joining | Life::Silent) || self.is_returning() {
             Concurrency::Sequential
         } else {
             Concurrency::Parallel

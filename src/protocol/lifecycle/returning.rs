@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Lifecycle;
 use crate::member::{NameHash, Remembered};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, Life, Timer};
 use crate::protocol::outbox::ExchangeId;
 use crate::time::Instant;
 use crate::wire::{Extension, Gossip};
@@ -56,44 +56,56 @@ impl Return {
 
 impl Lifecycle {
     /// Whether the table may lack running members that this node is still looking for.
-    pub fn is_returning(&self, cx: &Context) -> bool {
-        self.open_return(cx).is_some()
+    pub fn is_returning(&self) -> bool {
+        self.returning.is_some()
     }
 
-    fn open_return(&self, cx: &Context) -> Option<&Return> {
-        self.returning.as_ref().filter(|it| it.is_open(cx))
+    /// Ends the search once there is nobody left to wait for. Runs after every command.
+    pub fn review_return(&mut self, cx: &mut Context) {
+        if self.returning.as_ref().is_some_and(|it| !it.is_open(cx)) {
+            self.set_return(cx, None);
+        }
+    }
+
+    /// Replaces the search. Its beginning and end change what readers of the table may assume.
+    fn set_return(&mut self, cx: &mut Context, search: Option<Return>) {
+        if self.returning.is_some() != search.is_some() {
+            cx.table.note_seen_change();
+        }
+        self.returning = search;
     }
 
     /// Whether this node should ask a member for its table.
     pub(super) fn needs_table(&self, cx: &Context) -> bool {
         let is_waiting = |it: &Return| it.settles_at.is_none();
         matches!(cx.life, Life::Joining | Life::Silent)
-            || (cx.life == Life::Ready && self.open_return(cx).is_some_and(is_waiting))
+            || (cx.life == Life::Ready && self.returning.as_ref().is_some_and(is_waiting))
     }
 
     /// Starts looking for the `peers` of an earlier run.
-    pub(super) fn expect_peers(&mut self, cx: &Context, peers: &[Remembered]) {
+    pub(super) fn expect_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
         let Some(latest) = peers.iter().map(|peer| peer.silence).min() else {
             return;
         };
         let was_active = |peer: &&Remembered| peer.silence - latest <= LOST_TOGETHER;
         let expected = peers.iter().filter(was_active).map(|peer| peer.name.hash());
-        self.returning = Some(Return::new(expected.collect(), cx.now + RETURN_PATIENCE));
+        let search = Return::new(expected.collect(), cx.now + RETURN_PATIENCE);
+        self.set_return(cx, Some(search));
     }
 
     /// Notes that a cluster has contacted this node. One that has never had a table, as after a
     /// restart without stored peers, learns from this that there is one to fetch.
-    pub fn expect_cluster(&mut self, cx: &Context) {
+    pub fn expect_cluster(&mut self, cx: &mut Context) {
         let is_alone = cx.table.active().is_empty() && cx.table.iter().nth(1).is_none();
-        if (cx.life == Life::Joining || is_alone) && !self.is_returning(cx) {
+        if (cx.life == Life::Joining || is_alone) && !self.is_returning() {
             let gives_up_at = cx.now + cx.config.pause_tolerance.min(RETURN_PATIENCE);
-            self.returning = Some(Return::new(Vec::new(), gives_up_at));
+            self.set_return(cx, Some(Return::new(Vec::new(), gives_up_at)));
         }
     }
 
     /// The mark for a table that this node sends to a joiner, if it is known to be partial.
     pub fn table_mark(&self, cx: &Context) -> Option<Extension> {
-        let search = self.open_return(cx)?;
+        let search = self.returning.as_ref()?;
         let is_partial = search.has_partial_table || search.misses_peers(cx);
         is_partial.then(|| Extension::mark(Extension::PARTIAL_TABLE))
     }
@@ -109,9 +121,9 @@ impl Lifecycle {
     }
 
     /// Updates the search after the reply to a join has been merged, and before the node is ready.
-    pub fn on_table(&mut self, cx: &Context, exchange: ExchangeId) {
+    pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId) {
         let is_partial = self.partial_replies.remove(&exchange);
-        let mut search = match self.open_return(cx) {
+        let mut search = match self.returning.as_ref() {
             Some(search) => search.clone(),
             None if cx.life == Life::Ready => return,
             None => Return::new(Vec::new(), cx.now + RETURN_PATIENCE),
@@ -120,8 +132,11 @@ impl Lifecycle {
         // The silence of former peers means something once another of them has answered.
         let has_met_peer = search.expected.iter().any(|&it| cx.table.is_active(it));
         if !is_partial || has_met_peer {
-            search.settles_at = Some(cx.now + cx.config.probe_period.mul_f64(1.5));
+            let wait = cx.config.probe_period.mul_f64(1.5);
+            search.settles_at = Some(cx.now + wait);
+            cx.timers.set(Timer::Return, cx.now, wait);
         }
-        self.returning = (is_partial || search.misses_peers(cx)).then_some(search);
+        let is_open = is_partial || search.misses_peers(cx);
+        self.set_return(cx, is_open.then_some(search));
     }
 }

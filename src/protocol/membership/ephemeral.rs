@@ -30,7 +30,7 @@ pub(super) fn arm_retention(cx: &mut Context, member: NameHash) {
     let gone = entry.filter(|it| !it.record.standing.status.is_active());
     let left = gone.and_then(|entry| {
         let retention = entry.record.current_metadata()?.ephemeral_retention()?;
-        let retention = retention.min(cx.config.dead_retention);
+        let retention = retention.min(cx.table.retention());
         Some(retention.saturating_sub(cx.now.since(entry.since)))
     });
     match left {

@@ -37,6 +37,7 @@ impl World {
             joins: old.joins.clone(),
             condition: Condition::Running,
             node: old.node.clone(),
+            config: old.config.clone(),
             clock: Clock {
                 started: self.now,
                 origin: old.clock.local(ended_at),

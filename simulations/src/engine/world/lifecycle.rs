@@ -154,8 +154,14 @@ impl World {
         };
         let preset = self.presets.configs.get(identity.name.as_str());
         let config = preset.unwrap_or(&self.options.config).clone();
-        let (pause_tolerance, seed) = (config.pause_tolerance, self.nodes_rng.next_u64());
-        let made = Node::new(identity.clone(), config, bootstrap, seed, clock.origin);
+        let seed = self.nodes_rng.next_u64();
+        let made = Node::new(
+            identity.clone(),
+            config.clone(),
+            bootstrap,
+            seed,
+            clock.origin,
+        );
         let mut node = match made {
             Ok(node) => node,
             Err(error) => panic!("{}: {error}", identity.name),
@@ -173,7 +179,7 @@ impl World {
             joins: join.to_vec(),
             condition: Condition::Running,
             node,
-            pause_tolerance,
+            config,
             clock,
             wall_ahead: 0,
             lateness: Lateness::None,

@@ -13,6 +13,7 @@ impl<'a> api::Table<'a> {
             index: snapshot.index,
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
+            incomplete: !snapshot.is_complete(),
             members: kept.map(api::Member::new).collect(),
         }
     }
