@@ -133,7 +133,6 @@ impl Subsystems {
         for member in self.piggyback.events.take_clock_requests() {
             self.prober.request_clock(cx, &mut self.piggyback, member);
         }
-        self.lifecycle.review_return(cx);
         self.arm_timers(cx);
         debug_assert!(
             !is_deadline || cx.next_deadline() > now,

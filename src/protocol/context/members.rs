@@ -33,6 +33,11 @@ impl Context {
         metadata.filter(|_| record.standing.instance() == instance)
     }
 
+    /// Whether the table has no record of any other member, not even a tombstone.
+    pub fn is_alone(&self) -> bool {
+        self.table.active().is_empty() && self.table.iter().nth(1).is_none()
+    }
+
     /// The name of a known member.
     pub fn name_of(&self, member: NameHash) -> Option<NodeName> {
         let entry = self.table.get(member)?;

@@ -337,27 +337,19 @@ fn a_node_that_stays_alone_after_a_restart_forgets_nobody() {
 }
 
 #[test]
-fn a_forgotten_node_answers_its_pending_join() {
+fn a_forgotten_node_takes_the_next_generation_and_stays_ready() {
     let mut cluster = Cluster::joined(2);
+    let before = cluster.hosts[1].node.state().generation;
     cluster.hosts[1].addresses.clear();
     cluster.run(60);
     cluster.feed(0, Input::Forget { name: &name(1) });
-    let unanswered = address(60);
-    cluster.feed(
-        1,
-        Input::Join {
-            addresses: &[unanswered],
-        },
-    );
-    cluster.in_flight.clear();
+    assert_eq!(cluster.hosts[0].node.status_of(&name(1)), None);
     cluster.hosts[1].addresses.push(address(1));
     cluster.run(10);
-    assert!(cluster.hosts[1].node.state().forgotten);
-    let refused = Event::Join {
-        address: unanswered,
-        outcome: JoinOutcome::Refused(RefusalReason::Forgotten),
-    };
-    assert!(cluster.hosts[1].events.contains(&refused));
+    let state = cluster.hosts[1].node.state();
+    assert!(state.ready);
+    assert_eq!(state.generation.0, before.0 + 1);
+    assert!(cluster.hosts[0].node.record_of(&name(1)).is_some());
 }
 
 #[test]

@@ -28,6 +28,7 @@ impl Subsystems {
             };
             self.fire(cx, timer, deadline, punctuality);
         }
+        self.lifecycle.review_return(cx);
     }
 
     /// Sets the timers that are derived from state. Runs after every command.

@@ -45,7 +45,7 @@ impl Raises {
 
 impl Lifecycle {
     /// Supersedes `claim` if it says that this name has no running process and no incarnation can
-    /// refute it. Returns whether it is such a claim.
+    /// refute it. Returns whether it is such a claim. A node without a cluster has nobody to convince.
     pub fn supersede_departure(
         &mut self,
         cx: &mut Context,
@@ -57,7 +57,7 @@ impl Lifecycle {
         let is_later_run = claim.instance() > own.instance();
         let is_final =
             claim.status == Status::Left || (claim.status == Status::Dead && is_later_run);
-        if cx.life != Life::Ready || !is_final || claim <= own {
+        if cx.life != Life::Ready || !is_final || claim <= own || cx.is_alone() {
             return false;
         }
         if self.raise_past(cx, gossip, membership, claim.generation) && claim.forgotten {

@@ -83,11 +83,15 @@ impl Lifecycle {
     }
 
     /// Joins through the sender of a ping for this name, if the node needs a table or the cluster
-    /// lists a later run at its address.
+    /// lists a later run at its address. Only a joining node resorts to the source address, which
+    /// can be forged.
     pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
-            self.ask_member(cx, from);
+            let source = (cx.life == Life::Joining).then_some(from);
+            if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
+                self.ask_member(cx, address);
+            }
         }
     }
 

@@ -104,7 +104,7 @@ impl Lifecycle {
         leaving
             .unconfirmed
             .retain(|&member| cx.table.is_active(member));
-        let waits = joining && cx.now.since(leaving.since) < ADMISSION_WAIT;
+        let waits = joining && !leaving.silent && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
             self.complete_leave(cx);
             return;

@@ -60,7 +60,7 @@ impl Lifecycle {
         self.returning.is_some()
     }
 
-    /// Ends the search once there is nobody left to wait for. Runs after every command.
+    /// Ends the search once there is nobody left to wait for. Runs after every deadline.
     pub fn review_return(&mut self, cx: &mut Context) {
         if self.returning.as_ref().is_some_and(|it| !it.is_open(cx)) {
             self.set_return(cx, None);
@@ -96,8 +96,7 @@ impl Lifecycle {
     /// Notes that a cluster has contacted this node. One that has never had a table, as after a
     /// restart without stored peers, learns from this that there is one to fetch.
     pub fn expect_cluster(&mut self, cx: &mut Context) {
-        let is_alone = cx.table.active().is_empty() && cx.table.iter().nth(1).is_none();
-        if (cx.life == Life::Joining || is_alone) && !self.is_returning() {
+        if (cx.life == Life::Joining || cx.is_alone()) && !self.is_returning() {
             let gives_up_at = cx.now + cx.config.pause_tolerance.min(RETURN_PATIENCE);
             self.set_return(cx, Some(Return::new(Vec::new(), gives_up_at)));
         }

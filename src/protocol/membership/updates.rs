@@ -210,7 +210,7 @@ impl Membership {
     ) -> bool {
         let (own, claim) = (cx.own_standing(), incoming.standing);
         let other_instance = claim.instance() != own.instance();
-        let accused = !other_instance && claim.status != Status::Left && claim > own;
+        let accused = !other_instance && !claim.forgotten && claim > own;
         if !accused || matches!(cx.life, Life::Leaving | Life::Silent) {
             return false;
         }
