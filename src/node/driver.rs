@@ -200,7 +200,8 @@ impl Driver {
             self.joins.renew_list(now, joined);
         }
         if let Some(seeds) = self.joins.take_changed_seeds() {
-            self.execute(Command::RetainSeeds(&seeds));
+            let notifications = self.core.call(now, Command::RetainSeeds(&seeds));
+            self.route(notifications);
         }
         if now >= self.core.node().next_deadline() {
             let queued = self.core.transmits().len();
