@@ -151,7 +151,8 @@ impl Removal {
             return Ok(None);
         }
         // The others need no force, and without it the agent keeps one that returns just now.
-        let force = force && self.stage == Stage::Selected && current.is_some_and(is_stored);
+        let is_unconfirmed = |it: &Member| is_stored(it) || it.isolated_verdict;
+        let force = force && self.stage == Stage::Selected && current.is_some_and(is_unconfirmed);
         let answer = request_removal(client, &self.member.name, force)?;
         match answer.status {
             // Its retention has ended, as it does on every member.

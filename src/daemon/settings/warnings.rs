@@ -111,7 +111,7 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
 
 /// The program with which a shell command begins, unless that takes a shell to tell.
 fn first_program(command: &str) -> Option<&str> {
-    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if set source trap ulimit umask unset until while";
+    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if read set source trap ulimit umask unset until while";
     let word = command.split_whitespace().next()?;
     let is_plain = word
         .chars()

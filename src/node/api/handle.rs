@@ -201,7 +201,7 @@ impl Node {
 
     /// Joins through `addresses` and waits until each has responded or failed. Each is
     /// `host[:port]` or an SRV name, which starts with `_`. Failed addresses are retried in the
-    /// background until they succeed, or until the next [`set_join`](Self::set_join).
+    /// background. All stay join addresses until the next [`set_join`](Self::set_join).
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.

@@ -17,7 +17,7 @@ use crate::time::Instant;
 const RESOLVE_SOON: Duration = Duration::from_secs(5);
 const RESOLVE_LATER: Duration = Duration::from_secs(30);
 
-/// The maximum number of addresses from join commands that are retried.
+/// The maximum number of addresses from join requests that stay seeds.
 const REQUESTED_MAX: usize = 256;
 
 /// The result of joining through one address.
@@ -75,7 +75,7 @@ pub(in crate::node) struct Joins {
     listed: usize,
     /// The socket addresses already passed to the core, per list entry.
     submitted: SortedMap<String, SortedSet<SocketAddr>>,
-    /// The socket addresses of join commands that have not succeeded, oldest first.
+    /// The socket addresses of the join requests since the list was last replaced, oldest first.
     requested: Vec<SocketAddr>,
     /// Whether an address may have ceased to be a seed.
     has_changed: bool,
@@ -107,7 +107,8 @@ impl Joins {
         }
     }
 
-    /// Replaces the join list and gives up failed join commands. Late results for removed entries are ignored.
+    /// Replaces the join list, and the addresses of earlier join requests. Late results for removed
+    /// entries are ignored.
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
         self.renew_at = Some(Instant::ORIGIN);
@@ -312,10 +313,6 @@ impl Joins {
 
     /// Records the outcome of joining through `address`.
     pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
-        if matches!(outcome, JoinOutcome::Joined { .. } | JoinOutcome::Itself) {
-            self.requested.retain(|&held| held != address);
-            self.has_changed = true;
-        }
         for open in self
             .pending
             .iter_mut()
@@ -471,7 +468,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn seeds_are_the_latest_answers_and_the_commands_that_have_not_succeeded() {
+    async fn seeds_are_the_latest_answers_and_the_commands_since_the_list_was_set() {
         let mut joins = Joins::new(vec!["n1".into()], Family::V4);
         joins.take(found(Requester::List, "n1", &[1]));
         joins.take(found(Requester::List, "n1", &[2]));
@@ -481,9 +478,10 @@ mod tests {
         joins.take(found(Requester::Command(1), "x", &[3, 4]));
         joins.settle(address(3), &JoinOutcome::Unreachable);
         joins.settle(address(4), &JoinOutcome::Joined { members: 2 });
+        joins.take(found(Requester::List, "n1", &[2]));
         assert_eq!(
             joins.take_changed_seeds(),
-            Some(vec![address(2), address(3)])
+            Some([2, 3, 4].map(address).into())
         );
         assert_eq!(joins.take_changed_seeds(), None);
         joins.set_list(Vec::new());

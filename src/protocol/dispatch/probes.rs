@@ -79,7 +79,7 @@ impl Subsystems {
     /// Handles an ack received over UDP.
     pub(super) fn on_ack(&mut self, cx: &mut Context, ack: &Ack) {
         let Some(probe) = self.prober.pending_probe(ack.seq) else {
-            if !self.lifecycle.on_rival_ack(cx, ack) {
+            if !self.lifecycle.on_rival_reply(cx, ack.seq, &ack.sender) {
                 cx.reject(Rejection::Unsolicited);
             }
             return;
@@ -228,6 +228,12 @@ impl Subsystems {
 
     /// Handles the reply of another member or generation at a probed address.
     pub(super) fn on_wrong_target(&mut self, cx: &mut Context, answer: &WrongTarget) {
+        if self
+            .lifecycle
+            .on_rival_reply(cx, answer.seq, &answer.sender)
+        {
+            return;
+        }
         let probe = self.prober.pending_probe(answer.seq);
         let Some(probe) = probe.filter(|probe| !probe.is_for(&answer.sender)) else {
             return cx.reject(Rejection::Unsolicited);

@@ -81,6 +81,7 @@ impl Subsystems {
                 lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
             }
             Timer::Retention(member) => {
+                lifecycle.before_forgetting(cx, member);
                 membership.on_retention_timer(cx, &mut piggyback.gossip, prober, member)
             }
             Timer::Return => lifecycle.probe_cached_peers(cx, prober),
@@ -133,6 +134,7 @@ impl Subsystems {
         membership.expire_returns(cx);
         self.watches.on_period(cx);
         lifecycle.retry_lost_seeds(cx);
+        lifecycle.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {

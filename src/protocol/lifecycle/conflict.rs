@@ -5,6 +5,10 @@
 //! loses the merge falls silent. It notifies its rival, so that both report the conflict, and
 //! asks a member to admit it again. That succeeds at once if the rival does not answer, as when it
 //! was a later run of a host that has been reverted to a snapshot.
+//!
+//! A refused copy of a data directory looks like a member that has moved, so members would give the
+//! original little time to answer. It therefore pings the original itself, and asks again only after
+//! a silence that no pause or restart explains.
 
 use std::cmp::Ordering;
 use std::net::SocketAddr;
@@ -21,8 +25,8 @@ use crate::protocol::probe::Prober;
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 use crate::wire::{
-    Ack, Extension, Fingerprint, Flags, Gossip, Heartbeats, Holders, Message, Ping, ProbeSeq,
-    RecordUpdate, Target, Update,
+    Extension, Fingerprint, Flags, Gossip, Heartbeats, Holders, Message, Ping, ProbeSeq,
+    RecordUpdate, Sender, Target, Update,
 };
 
 /// The minimum interval between conflict reports and notifications of the rival.
@@ -53,6 +57,7 @@ pub(super) struct Conflict {
     reported_at: Option<Instant>,
     /// The ping that notified the rival.
     asked: Option<ProbeSeq>,
+    asked_at: Instant,
     /// The earliest time at which this node asks a member for admission again.
     pub(super) return_at: Instant,
 }
@@ -130,6 +135,32 @@ impl Lifecycle {
         self.on_rival(cx, prober, membership, holder, Ordering::Greater);
     }
 
+    /// Whether this node yields to a process with the same data directory at another address.
+    fn yields_to_copy(&self, cx: &Context) -> bool {
+        self.conflict.rival.is_some_and(|rival| {
+            let is_elsewhere =
+                rival.address.is_some() && rival.address != cx.address_of(cx.local.hash);
+            rival.prevails && rival.node_id == cx.local.node_id && is_elsewhere
+        })
+    }
+
+    /// Pings a prevailing copy while this node waits for it to stop. Runs once per period.
+    pub fn watch_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
+        let is_due = cx.now.since(self.conflict.asked_at) >= cx.config.pause_tolerance / 2;
+        if is_due && self.yields_to_copy(cx) && cx.life != Life::Leaving {
+            self.notify_rival(cx, prober);
+        }
+    }
+
+    /// Postpones all further attempts to join, if a prevailing copy has just shown signs of life.
+    pub(super) fn wait_for_copy(&mut self, cx: &Context) {
+        if self.yields_to_copy(cx) {
+            let tolerance = cx.config.pause_tolerance;
+            self.conflict.return_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
+            self.seeds.postpone_retries(self.conflict.return_at);
+        }
+    }
+
     /// Records a rival, and falls silent if it ranks higher.
     fn on_rival(
         &mut self,
@@ -190,7 +221,7 @@ impl Lifecycle {
             extensions: yields.into_iter().collect::<Vec<_>>().into(),
         };
         let seq = prober.next_seq();
-        self.conflict.asked = Some(seq);
+        (self.conflict.asked, self.conflict.asked_at) = (Some(seq), cx.now);
         let ping = Ping {
             sender: cx.sender(),
             seq,
@@ -226,7 +257,9 @@ impl Lifecycle {
         };
         let yields = |extension: &Extension| extension.tag == Extension::YIELDS;
         let sound = cx.check_record(&incoming).is_ok();
-        if sound && ping.gossip.extensions.iter().any(yields) && !cx.is_silent() {
+        if sound && ping.gossip.extensions.iter().any(yields) {
+            // If this node had yielded too, nobody holds the name, and admission decides again.
+            self.conflict.return_at = self.conflict.return_at.min(cx.now);
             self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);
         } else if let Some(order) = self.rank(cx, &incoming).filter(|_| sound) {
             // A node without admission yields to an admitted one regardless of generations.
@@ -237,12 +270,14 @@ impl Lifecycle {
         true
     }
 
-    /// Handles the rival's ack, or returns `false` if `ack` is something else.
-    pub fn on_rival_ack(&mut self, cx: &Context, ack: &Ack) -> bool {
-        let answers = self.conflict.asked == Some(ack.seq) && ack.sender.member == cx.local.hash;
-        if answers {
-            self.conflict.asked = None;
-            self.conflict.met_at = cx.now;
+    /// Handles the rival's reply to a ping, or returns `false` if it is something else. A rival that
+    /// has restarted replies with its new generation.
+    pub fn on_rival_reply(&mut self, cx: &Context, seq: ProbeSeq, sender: &Sender) -> bool {
+        let answers = self.conflict.asked == Some(seq) && sender.member == cx.local.hash;
+        if let Some(rival) = self.conflict.rival.as_mut().filter(|_| answers) {
+            rival.generation = sender.generation;
+            (self.conflict.asked, self.conflict.met_at) = (None, cx.now);
+            self.wait_for_copy(cx);
         }
         answers
     }

@@ -336,6 +336,7 @@ impl Lifecycle {
         member: NameHash,
     ) {
         let stored = self.stored_record(cx, member);
+        self.before_forgetting(cx, member);
         membership.declare_forgotten(cx, gossip, prober, member, stored);
         self.start_confirming(cx, member);
     }

@@ -76,7 +76,7 @@ impl Lifecycle {
         (address, asked): (SocketAddr, SocketAddr),
         generation: Generation,
     ) {
-        if self.has_moved(cx) && generation == cx.local.generation {
+        if self.admitted && self.has_moved(cx) && generation == cx.local.generation {
             return self.retry_after_move(cx, address, asked);
         }
         self.rejoin_past(cx, gossip, membership, address, generation);

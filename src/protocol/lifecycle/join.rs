@@ -115,7 +115,8 @@ impl Lifecycle {
         }
     }
 
-    /// Retries seeds whose member is no longer active, since the cluster may return there.
+    /// Retries seeds whose member is no longer active, since the cluster may return there, and
+    /// balancers that are due for a recheck.
     pub fn retry_lost_seeds(&mut self, cx: &mut Context) {
         while let Some(address) = self.lost_address(cx) {
             let pause = cx.config.join_retry.max(Duration::from_secs(1));
@@ -126,6 +127,9 @@ impl Lifecycle {
     }
 
     fn lost_address(&self, cx: &Context) -> Option<SocketAddr> {
+        if let Some(address) = self.seeds.due_recheck(cx.now) {
+            return Some(address);
+        }
         let mut joined = self.seeds.joined();
         let lost = joined.find(|(_, contact)| !cx.has_active_at(contact.address, contact.member));
         lost.map(|(address, _)| address)
@@ -157,7 +161,9 @@ impl Lifecycle {
             member,
             address: cx.address_of(member).unwrap_or(address),
         };
-        let is_first = self.seeds.on_admitted(address, contact, cx.now);
+        let is_first = self
+            .seeds
+            .on_admitted(address, contact, cx.now, &mut cx.rngs.join);
         self.clock_ahead = false;
         self.admitted = true;
         self.end_conflict(cx);
@@ -241,6 +247,9 @@ impl Lifecycle {
             _ => RefusalReason::Unavailable,
         };
         self.on_join_refused(cx, address, reason);
+        if reason == RefusalReason::NameConflict {
+            self.wait_for_copy(cx);
+        }
     }
 
     /// Handles a join that was routed to this node. If all seeds lead here, it founds the cluster.

@@ -66,9 +66,10 @@ impl PeerCache {
         &mut self,
         now: Instant,
         retention: Duration,
-        is_replaced: impl Fn(NameHash) -> bool,
+        is_replaced: impl Fn(NameHash, bool) -> bool,
     ) -> usize {
-        self.held.retain(|&member, _| !is_replaced(member));
+        self.held
+            .retain(|&member, held| !is_replaced(member, held.member.stored));
         let mut hidden = Vec::new();
         for (&member, held) in &mut self.held {
             let silence = held.silence(now);
@@ -201,14 +202,14 @@ mod tests {
         }
         let revision = cache.revision();
         let shown = |cache: &PeerCache, now| cache.iter(now).filter(|(_, m)| m.stored).count();
-        cache.tidy(start, 24 * HOUR, |_| false);
+        cache.tidy(start, 24 * HOUR, |_, _| false);
         assert_eq!(
             (shown(&cache, start), cache.iter(start).count()),
             (240, 300)
         );
         assert_eq!(cache.revision(), revision + 60);
         let later = start + 24 * HOUR;
-        let dropped = cache.tidy(later, 24 * HOUR, |_| false);
+        let dropped = cache.tidy(later, 24 * HOUR, |_, _| false);
         assert_eq!(dropped, 300 - ADDRESSES_MAX);
         assert_eq!(shown(&cache, later), 0);
         assert_eq!(cache.iter(later).count(), ADDRESSES_MAX);
@@ -221,7 +222,7 @@ mod tests {
         let mut cache = PeerCache::default();
         cache.remember(member(1, HOUR, true), Instant::ORIGIN);
         let hash = member(1, HOUR, true).name.hash();
-        cache.tidy(Instant::ORIGIN, 24 * HOUR, |member| member == hash);
+        cache.tidy(Instant::ORIGIN, 24 * HOUR, |member, _| member == hash);
         assert!(cache.is_empty());
         assert_eq!(cache.get(hash), None);
     }

@@ -110,29 +110,29 @@ impl Lifecycle {
 
     /// Caches the addresses of dead members whose retention is ending.
     fn cache_expiring_members(&mut self, cx: &Context) {
-        if cx.table.dead().is_empty() {
-            return;
-        }
-        let retention = cx.table.retention();
         for &member in cx.table.dead() {
-            let Some(entry) = cx.table.get(member) else {
-                continue;
-            };
-            let record = &entry.record;
-            let silence = cx.now.since(entry.since);
-            let over = silence >= retention && record.standing.status == Status::Dead;
-            let (true, Some(metadata)) = (over, record.current_metadata()) else {
-                continue;
-            };
-            let remembered = Remembered {
-                name: record.name.clone(),
-                address: metadata.address,
-                node_id: record.standing.node_id,
-                generation: record.standing.generation,
-                silence,
-                stored: false,
-            };
-            self.peer_cache.remember(remembered, cx.now);
+            let entry = cx.table.get(member);
+            if entry.is_some_and(|it| cx.now.since(it.since) >= cx.table.retention()) {
+                self.cache_dead_member(cx, member);
+            }
+        }
+    }
+
+    /// Keeps the address of a dead member that this node is about to forget, if the node may be on
+    /// the smaller side of a partition. Two sides that forget each other would never meet otherwise.
+    pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
+        if cx.table.iter().count() >= 2 * cx.table.size() {
+            self.cache_dead_member(cx, member);
+        }
+    }
+
+    /// Caches the address of `member` if it is dead, since it may only be cut off.
+    fn cache_dead_member(&mut self, cx: &Context, member: NameHash) {
+        if let Some(entry) = cx.table.get(member)
+            && entry.record.standing.status == Status::Dead
+            && let Some(peer) = peer(cx, member, cx.now.since(entry.since), false)
+        {
+            self.peer_cache.remember(peer, cx.now);
         }
     }
 
@@ -142,11 +142,14 @@ impl Lifecycle {
         }
         let (table, retention, now) = (&cx.table, cx.table.retention(), cx.now);
         self.peer_cache.note_active(|it| table.is_active(it));
-        let is_replaced = |member| {
+        let is_replaced = |member, is_stored| {
             let about_to_go = |since| now.since(since) >= retention;
             table.get(member).is_some_and(|entry| {
                 let active = entry.record.standing.status.is_active();
-                entry.is_forgotten() || (entry.listed && (active || !about_to_go(entry.since)))
+                if entry.is_forgotten() {
+                    return is_stored || !entry.listed;
+                }
+                entry.listed && (active || !about_to_go(entry.since))
             })
         };
         let dropped = self.peer_cache.tidy(now, retention, is_replaced);
@@ -206,16 +209,21 @@ fn is_missing(cx: &Context, member: NameHash) -> bool {
 
 /// The active members, as peers that were last seen `silence` ago.
 pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
-    let peer = |&member: &NameHash| {
-        let record = &cx.table.get(member)?.record;
-        Some(Remembered {
-            name: record.name.clone(),
-            address: cx.address_of(member)?,
-            node_id: record.standing.node_id,
-            generation: record.standing.generation,
-            silence,
-            stored: true,
-        })
-    };
-    cx.table.active().iter().filter_map(peer).collect()
+    let active = cx.table.active().iter();
+    active
+        .filter_map(|&member| peer(cx, member, silence, true))
+        .collect()
+}
+
+/// The cache entry for a listed member.
+fn peer(cx: &Context, member: NameHash, silence: Duration, stored: bool) -> Option<Remembered> {
+    let record = &cx.table.get(member)?.record;
+    Some(Remembered {
+        name: record.name.clone(),
+        address: cx.address_of(member)?,
+        node_id: record.standing.node_id,
+        generation: record.standing.generation,
+        silence,
+        stored,
+    })
 }

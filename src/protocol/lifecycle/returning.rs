@@ -44,8 +44,12 @@ impl Return {
         let has_ended =
             cx.now >= self.gives_up_at || self.settles_at.is_some_and(|at| cx.now >= at);
         let has_nobody_to_find =
-            cx.table.active().is_empty() && !self.expected.is_empty() && !self.misses_peers(cx);
+            !self.expected.is_empty() && !self.misses_peers(cx) && !self.has_met_peer(cx);
         !has_ended && !has_nobody_to_find
+    }
+
+    fn has_met_peer(&self, cx: &Context) -> bool {
+        self.expected.iter().any(|&it| cx.table.is_active(it))
     }
 
     fn misses_peers(&self, cx: &Context) -> bool {
@@ -127,10 +131,13 @@ impl Lifecycle {
             None if cx.life == Life::Ready => return,
             None => Return::new(Vec::new(), cx.now + RETURN_PATIENCE),
         };
+        if search.expected.is_empty() && !search.has_partial_table {
+            // A node that gave up before its source would pass the partial table back as whole.
+            search.gives_up_at = cx.now + RETURN_PATIENCE;
+        }
         search.has_partial_table = is_partial;
         // The silence of former peers means something once another of them has answered.
-        let has_met_peer = search.expected.iter().any(|&it| cx.table.is_active(it));
-        if !is_partial || has_met_peer {
+        if !is_partial || search.has_met_peer(cx) {
             let wait = cx.config.probe_period.mul_f64(1.5);
             search.settles_at = Some(cx.now + wait);
             cx.timers.set(Timer::Return, cx.now, wait);

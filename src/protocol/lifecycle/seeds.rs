@@ -24,9 +24,12 @@ const DISCOVERED_MAX: usize = 4;
 /// An address that is not the responder's own may be a balancer. It counts as leading only to this
 /// node after this many such answers in a row.
 const SELF_ANSWERS: u8 = 8;
-/// The admissions required through such an address. With only one, nodes that start together could
-/// pair off and stay apart.
+/// Nodes that start together behind a balancer can pair off and stay apart. Such an address is
+/// therefore joined through this many times, at intervals of up to [`ADMISSION_JITTER`]. It is then
+/// rechecked whenever its age has doubled, and first after [`RECHECK_MIN`].
 const INDIRECT_ADMISSIONS: u8 = 2;
+const ADMISSION_JITTER: Duration = Duration::from_millis(100);
+const RECHECK_MIN: Duration = Duration::from_secs(60);
 
 /// The maximum number of redirects followed before the seed itself is retried.
 const REDIRECTS_MAX: u8 = 16;
@@ -74,6 +77,7 @@ struct JoinAddress {
     self_answers: u8,
     /// The admissions since the seed was last settled.
     admissions: u8,
+    recheck_at: Option<Instant>,
     /// The remaining redirect targets.
     others: Vec<SocketAddr>,
     /// The number of redirects followed in this attempt.
@@ -228,10 +232,7 @@ impl Seeds {
     /// Sets the state of `address` and resets its backoff. A discovered seed is dropped.
     pub fn settle(&mut self, address: SocketAddr, state: JoinState) {
         if let Some(held) = self.permanent(address) {
-            *held = JoinAddress {
-                state,
-                ..JoinAddress::new(held.silent_since, Origin::Listed)
-            };
+            held.settle(state);
         }
     }
 
@@ -251,19 +252,41 @@ impl Seeds {
     }
 
     /// Records an admission by `contact`. Returns whether it is the first through `address`.
-    pub fn on_admitted(&mut self, address: SocketAddr, contact: Contact, now: Instant) -> bool {
+    pub fn on_admitted(
+        &mut self,
+        address: SocketAddr,
+        contact: Contact,
+        now: Instant,
+        rng: &mut Xoshiro256PlusPlus,
+    ) -> bool {
         let Some(held) = self.permanent(address) else {
             return true;
         };
-        held.self_answers = 0;
-        held.admissions += 1;
-        let admissions = held.admissions;
-        if contact.address == address || admissions >= INDIRECT_ADMISSIONS {
-            self.settle(address, JoinState::Joined(contact));
-        } else {
-            self.repeat(address, now);
+        let (admissions, is_direct) = (held.admissions + 1, contact.address == address);
+        held.settle(JoinState::Joined(contact));
+        if !is_direct && admissions < INDIRECT_ADMISSIONS {
+            held.admissions = admissions;
+            held.state = JoinState::Waiting(now + ADMISSION_JITTER.mul_f64(rng.random()));
+        } else if !is_direct {
+            held.recheck_at = Some(now + now.since(held.silent_since).max(RECHECK_MIN));
         }
         admissions == 1
+    }
+
+    /// A settled balancer that should be joined through again.
+    pub fn due_recheck(&self, now: Instant) -> Option<SocketAddr> {
+        let is_due = |held: &JoinAddress| held.recheck_at.is_some_and(|at| at <= now);
+        let mut due = self.addresses.iter().filter(|(_, held)| is_due(held));
+        due.next().map(|(&address, _)| address)
+    }
+
+    /// Delays the retries of failed seeds until `until`.
+    pub fn postpone_retries(&mut self, until: Instant) {
+        for held in self.addresses.values_mut().filter(|held| held.tries > 0) {
+            if let JoinState::Waiting(at) = &mut held.state {
+                *at = until.max(*at);
+            }
+        }
     }
 
     /// Records that `address` led to this node. Returns whether that has just become conclusive.
@@ -337,6 +360,13 @@ impl Seeds {
 }
 
 impl JoinAddress {
+    fn settle(&mut self, state: JoinState) {
+        *self = JoinAddress {
+            state,
+            ..JoinAddress::new(self.silent_since, Origin::Listed)
+        };
+    }
+
     fn new(now: Instant, origin: Origin) -> Self {
         JoinAddress {
             state: JoinState::Waiting(now),
@@ -346,6 +376,7 @@ impl JoinAddress {
             is_forced: origin == Origin::Requested,
             self_answers: 0,
             admissions: 0,
+            recheck_at: None,
             others: Vec::new(),
             redirects: 0,
         }
@@ -425,10 +456,14 @@ mod tests {
             address: local(2),
         };
         for admission in 1..=INDIRECT_ADMISSIONS {
-            assert_eq!(taken(&mut seeds, later, Parallel), Some(local(1)));
-            assert_eq!(seeds.on_admitted(local(1), contact, later), admission == 1);
+            let due = seeds.next_due(Parallel).unwrap();
+            assert_eq!(taken(&mut seeds, due, Parallel), Some(local(1)));
+            let is_first = seeds.on_admitted(local(1), contact, due, &mut rng());
+            assert_eq!(is_first, admission == 1);
         }
         assert_eq!(seeds.next_due(Parallel), None);
+        assert_eq!(seeds.due_recheck(later + RECHECK_MIN / 2), None);
+        assert_eq!(seeds.due_recheck(later + 2 * RECHECK_MIN), Some(local(1)));
     }
 
     #[test]
@@ -442,7 +477,7 @@ mod tests {
             member: NameHash::MIN,
             address: local(2),
         };
-        seeds.on_admitted(local(2), contact, now);
+        seeds.on_admitted(local(2), contact, now, &mut rng());
         assert!(seeds.addresses.is_empty());
     }
 

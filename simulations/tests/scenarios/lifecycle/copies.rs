@@ -26,6 +26,31 @@ fn a_clone_never_takes_the_name_of_its_running_original() {
 }
 
 #[test]
+fn a_refused_clone_waits_out_pauses_and_restarts_of_the_original() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 5);
+        let mut original = nodes[2];
+        let clone = world.boot_clone(original, vec![world.address(nodes[0])]);
+        world.run_for(seconds(3.0));
+        for _ in 0..10 {
+            world.pause(original, seconds(4.0));
+            world.run_for(seconds(11.3));
+            world.announce_restart(original, seconds(1.0));
+            world.run_for(seconds(0.5));
+            world.crash(original);
+            world.run_for(seconds(8.0));
+            original = world.restart(original, Restart::default());
+            world.run_for(seconds(7.0));
+            assert!(!world.process(clone).node.state().ready, "seed {seed}");
+            assert!(world.process(original).node.state().ready, "seed {seed}");
+        }
+        world.crash(original);
+        let is_ready = |world: &World| world.process(clone).node.state().ready;
+        assert!(world.run_until(seconds(20.0), is_ready).is_some(), "{seed}");
+    }
+}
+
+#[test]
 fn a_member_moves_away_from_a_silent_host_within_two_seconds() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);

@@ -312,12 +312,15 @@ fn a_joiner_with_the_forgotten_generation_takes_the_next() {
 }
 
 /// A cleanup job on the small side of a partition forgets all members that it shows as dead. The
-/// large side does the same in half of the runs.
+/// large side does the same in half of the runs. No seed helps them to meet again.
 #[test]
 fn running_members_outlast_a_cleanup_across_a_partition() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 7);
         bury(&mut world, nodes[6]);
+        for &id in &nodes[..6] {
+            world.command(id, Command::RetainSeeds(&[]));
+        }
         let (small, large) = (&nodes[..2], &nodes[2..6]);
         let rules = world.partition(small);
         world.run_for(seconds(30.0));
@@ -372,6 +375,25 @@ fn an_ephemeral_member_is_forgotten_after_its_retention_and_returns_if_it_runs()
         world.run_for(seconds(15.0));
         assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
         assert_eq!(world.status(nodes[0], ordinary), Some(Status::Dead));
+    }
+}
+
+#[test]
+fn ephemeral_members_that_have_forgotten_each_other_meet_again_without_a_seed() {
+    for seed in 1..=10 {
+        let (mut world, nodes) = settled(seed, 5);
+        for &id in &nodes {
+            world.command(id, Command::RetainSeeds(&[]));
+            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "3"));
+        }
+        world.run_for(seconds(2.0));
+        let rules = world.partition(&nodes[..2]);
+        world.run_for(seconds(60.0));
+        assert_eq!(views(&world, nodes[0], &nodes[2..]), [None; 3]);
+        assert_eq!(views(&world, nodes[2], &nodes[..2]), [None; 2]);
+        rules.into_iter().for_each(|rule| world.lift(rule));
+        let healed = world.run_until(seconds(15.0), World::all_alive);
+        assert!(healed.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
 

@@ -67,10 +67,12 @@ fn a_newcomer_does_not_complete_the_table_of_a_node_that_is_cut_off() {
     let rules = world.partition(&nodes[1..]);
     let back = world.restart_through(nodes[0], Restart::default(), Vec::new());
     let new = world.start(Start::named("new").joining([world.address(back)]));
+    let join = [back, new].map(|id| world.address(id));
+    let second = world.start(Start::named("second").joining(join));
     world.run_for(seconds(20.0));
-    assert!(!serves(&world, back) && !serves(&world, new));
+    assert!([back, new, second].iter().all(|&id| !serves(&world, id)));
     rules.into_iter().for_each(|rule| world.lift(rule));
-    assert_serve_whole(&mut world, &[back, new], &nodes[1..], 5.0);
+    assert_serve_whole(&mut world, &[back, new, second], &nodes[1..], 5.0);
 }
 
 #[test]
