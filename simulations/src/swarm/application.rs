@@ -22,7 +22,7 @@ pub(super) const CATALOG_INVARIANT: &str = "catalogs-match-accepted-changes";
 #[derive(Default)]
 pub(super) struct Application {
     pub catalog: Catalog,
-    queries: Queries,
+    pub queries: Queries,
     /// The processes that wait for a refresh of coordinates.
     refreshing: BTreeSet<ProcessId>,
 }

@@ -120,6 +120,7 @@ impl Run<'_> {
         self.stop(slot);
         if let Some(copy) = self.world.revert_to(snapshot) {
             self.application.catalog.inherit(copy, snapshot);
+            self.application.queries.inherit(copy, snapshot);
             self.seeds[slot].clone_from(&self.world.process(copy).joins);
             self.slots[slot] = Some(copy);
             self.coverage.count("fleet", "revert");

@@ -26,6 +26,7 @@ pub struct Queries {
     pub missed: usize,
 }
 
+#[derive(Clone)]
 struct Query {
     payload: Vec<u8>,
     awaited: BTreeSet<NodeName>,
@@ -70,6 +71,15 @@ impl Queries {
             self.open.insert((origin, id), Query { payload, awaited });
         }
         id.is_some()
+    }
+
+    /// Gives a copy of a process's memory the open queries of its `original`.
+    pub fn inherit(&mut self, copy: ProcessId, original: ProcessId) {
+        let open = self.open.range((original, 0)..=(original, u64::MAX));
+        let open: Vec<_> = open
+            .map(|(&(_, id), it)| ((copy, id), it.clone()))
+            .collect();
+        self.open.extend(open);
     }
 
     /// Checks a notification of the process `at`.

@@ -79,9 +79,12 @@ impl Lifecycle {
         self.returning = search;
     }
 
-    /// Whether this node should ask a member for its table.
+    /// Whether this node should ask a member for its table. One that awaits former peers does not ask
+    /// newcomers, which may know only what it has told them.
     pub(super) fn needs_table(&self, cx: &Context) -> bool {
-        let is_waiting = |it: &Return| it.settles_at.is_none();
+        let is_waiting = |it: &Return| {
+            it.settles_at.is_none() && (it.expected.is_empty() || it.has_met_peer(cx))
+        };
         matches!(cx.life, Life::Joining | Life::Silent)
             || (cx.life == Life::Ready && self.returning.as_ref().is_some_and(is_waiting))
     }
