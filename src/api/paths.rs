@@ -60,8 +60,8 @@ pub(crate) struct Path {
     /// Seconds by which the member's clock is ahead of this node's. Null if unknown.
     #[schema(required)]
     pub(crate) clock_ahead_s: Option<i32>,
-    /// The member's values of those settings. Empty if its version is older than 0.4, or if TCP
+    /// The member's values of those settings. Absent if its version is older than 0.4, or if TCP
     /// failed.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
 }

@@ -139,7 +139,7 @@ impl Subsystems {
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
             membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
-            prober.on_period(cx, piggyback);
+            prober.on_period(cx, piggyback, membership.is_isolated());
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);
             membership.step_quarantine(cx, piggyback, prober);

@@ -31,9 +31,15 @@ const SETTLE: Duration = Duration::from_millis(20);
 const DISTRUST_PERIODS: u32 = RINGS as u32;
 
 impl Prober {
-    /// Sends the probe of this period, if the schedule has one.
-    pub fn on_period(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
-        let chosen = match cx.config.schedule {
+    /// Sends the probe of this period, if the schedule has one. Slots rely on other observers, so an
+    /// isolated node goes round all members itself.
+    pub fn on_period(&mut self, cx: &mut Context, piggyback: &mut Piggyback, is_isolated: bool) {
+        let schedule = if is_isolated {
+            Schedule::RoundRobin
+        } else {
+            cx.config.schedule
+        };
+        let chosen = match schedule {
             Schedule::RoundRobin => self
                 .round_robin
                 .next(cx.table.active(), &mut cx.rngs.schedule),
