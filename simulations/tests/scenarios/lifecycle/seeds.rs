@@ -97,6 +97,23 @@ fn a_first_node_without_stored_peers_fetches_the_table_when_it_is_contacted() {
 }
 
 #[test]
+fn an_isolated_survivor_finds_a_restarted_member_that_has_no_live_seed() {
+    for seed in 1..=10 {
+        let (mut world, nodes) = settled(seed, 20);
+        nodes[..19].iter().for_each(|&id| world.fail_host(id));
+        world.run_for(seconds(30.0));
+        assert!(world.process(nodes[19]).node.state().isolated);
+        let start = Start {
+            address: Some(world.address(nodes[1])),
+            ..Start::named("n2").joining([world.address(nodes[0])])
+        };
+        let back = world.start(start);
+        let joined = world.run_until(seconds(40.0), |world| serves(world, back));
+        assert!(joined.is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn another_cluster_at_the_address_of_a_withdrawn_seed_stays_apart() {
     for has_left in [true, false] {
         let (mut world, nodes) = settled(1, 4);
