@@ -128,7 +128,7 @@ impl AntiEntropy {
         );
         let known = cx
             .target(sender.member)
-            .is_some_and(|target| target.generation >= sender.generation);
+            .is_some_and(|target| target.generation == sender.generation);
         if asked && !known && self.trigger.compared(cx.now, Comparison::Missed) {
             self.start(cx, prober, probe.target.member, Path::Streams);
         }

@@ -63,12 +63,19 @@ impl Context {
             .is_some_and(|entry| entry.record.standing.status == Status::Suspect)
     }
 
-    /// The advertised address of `member`, from its metadata or a pending announcement.
+    /// The advertised address of `member`, from its metadata or a pending announcement. An active
+    /// member with neither keeps that of its earlier generation, so that it can still be probed.
     pub fn address_of(&self, member: NameHash) -> Option<SocketAddr> {
         let record = &self.table.get(member)?.record;
         let said = record.current_metadata();
         let announced = || self.announced.address(member, record.standing.instance());
-        said.map(|metadata| metadata.address).or_else(announced)
+        let earlier = || {
+            let metadata = record.metadata.as_ref()?;
+            let is_same_node = metadata.node_id == record.standing.node_id;
+            (is_same_node && record.standing.status.is_active()).then_some(metadata.address)
+        };
+        let address = said.map(|metadata| metadata.address);
+        address.or_else(announced).or_else(earlier)
     }
 
     /// Whether an active member has `address`. The member `probably` is checked first.

@@ -397,6 +397,21 @@ fn ephemeral_members_that_have_forgotten_each_other_meet_again_without_a_seed() 
     }
 }
 
+/// Nobody can fetch the metadata of the new generation, which holds the member's address.
+#[test]
+fn a_member_that_crashes_just_after_its_return_is_declared_dead() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 5);
+        let tags = [("large".into(), "x".repeat(5000))].into();
+        world.describe(nodes[2], &MetadataChange::Tags(tags));
+        world.run_for(seconds(5.0));
+        world.command(nodes[0], Command::ForceForget(&name(&world, nodes[2])));
+        let is_back = |world: &World| world.status(nodes[0], nodes[2]).is_some();
+        assert!(world.run_until(seconds(5.0), is_back).is_some());
+        bury(&mut world, nodes[2]);
+    }
+}
+
 /// prometheus/alertmanager#2775, habitat-sh/habitat#5436: members that were gone for good were
 /// contacted for hours.
 #[test]

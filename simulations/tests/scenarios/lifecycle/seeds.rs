@@ -1,8 +1,8 @@
 //! Lost, withdrawn and incomplete seeds.
 
-use rumord::member::Status;
+use rumord::member::{Generation, Status};
 use rumord::protocol::Command;
-use rumord_sim::engine::world::NodeIdChoice;
+use rumord_sim::engine::world::{GenerationChoice, NodeIdChoice};
 use rumord_sim::{ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
@@ -111,6 +111,23 @@ fn an_isolated_survivor_finds_a_restarted_member_that_has_no_live_seed() {
         let joined = world.run_until(seconds(40.0), |world| serves(world, back));
         assert!(joined.is_some(), "seed {seed}");
     }
+}
+
+#[test]
+fn a_first_node_with_an_earlier_generation_is_found_without_being_a_seed() {
+    let (mut world, nodes) = settled(1, 5);
+    for &id in &nodes {
+        world.command(id, Command::RetainSeeds(&[]));
+    }
+    world.crash(nodes[0]);
+    world.run_for(seconds(20.0));
+    let behind = Restart {
+        generation: GenerationChoice::Exactly(Generation(world.process(nodes[0]).generation.0 - 9)),
+        node_id: NodeIdChoice::Fresh,
+        ..Restart::default()
+    };
+    world.restart_through(nodes[0], behind, Vec::new());
+    assert!(world.run_until(seconds(10.0), World::all_alive).is_some());
 }
 
 #[test]
