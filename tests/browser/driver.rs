@@ -11,6 +11,9 @@ use support::{Dir, Process, tools};
 /// Browsers run one at a time, because each has several busy processes.
 static BROWSERS: Slots = Slots::new(1);
 
+/// Chromedriver picks a port that is free on `::1`, and exits if that is in use on `127.0.0.1`.
+const STARTS_MAX: usize = 10;
+
 /// A running chromedriver, and the browser of its one session.
 pub struct Driver {
     _process: Process,
@@ -31,9 +34,13 @@ impl Driver {
             .arg("--port=0")
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
-        let mut process = Process::spawn_logged("chromedriver", &mut command);
+        let mut attempts = (0..STARTS_MAX).filter_map(|_| {
+            let mut process = Process::spawn_logged("chromedriver", &mut command);
+            port_of(&mut process).map(|port| (process, port))
+        });
+        let (process, port) = attempts.next().expect("chromedriver must print its port");
         let mut driver = Driver {
-            client: Client::new(&format!("127.0.0.1:{}", port_of(&mut process))),
+            client: Client::new(&format!("127.0.0.1:{port}")),
             _process: process,
             session: "/session".into(),
             profile: Dir::new(),
@@ -69,15 +76,14 @@ impl Drop for Driver {
     }
 }
 
-/// Reads the driver's port from its output.
-fn port_of(child: &mut Child) -> u16 {
+/// Reads the driver's port from its output. `None` if it has exited.
+fn port_of(child: &mut Child) -> Option<u16> {
     let stdout = child.stdout.take().unwrap();
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    let port = lines.find_map(|line| {
+    lines.find_map(|line| {
         let (_, port) = line.split_once("started successfully on port ")?;
         port.trim_end_matches('.').parse().ok()
-    });
-    port.expect("chromedriver must print its port")
+    })
 }
 
 fn capabilities(profile: &std::path::Path) -> Value {
