@@ -2,5 +2,5 @@
 
 pub(super) mod encryption;
 pub mod key_text;
-mod nonces;
+pub(super) mod nonces;
 pub(super) mod rejected_sources;

@@ -153,7 +153,7 @@ impl Sealer {
     }
 
     /// Encrypts `frame` with the key `wanted` if installed, or else the primary key. Each frame
-    /// needs a fresh random nonce.
+    /// needs its own unpredictable nonce.
     #[must_use]
     pub fn seal(
         &self,

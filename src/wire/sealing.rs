@@ -9,8 +9,8 @@
 //! ```
 //!
 //! The cipher is XChaCha20-Poly1305 (RFC 8439 with the extended nonce of draft-irtf-cfrg-xchacha).
-//! Random 192-bit nonces make it safe for all nodes to share a key. The associated data is the
-//! header, the transport and the cluster name. The key byte, never 0, only speeds up key lookup.
+//! Pseudorandom 192-bit nonces make it safe for all nodes to share a key. The associated data is
+//! the header, the transport and the cluster name. The key byte, never 0, only speeds up key lookup.
 
 use std::ops::Range;
 

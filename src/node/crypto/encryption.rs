@@ -232,15 +232,15 @@ impl Encryption {
         if !self.sealer.seals() {
             return Some(frame);
         }
-        let Some(nonce) = self.nonces.draw() else {
-            tracing::error!("cannot encrypt a message: the random number generator failed");
-            return None;
-        };
-        self.added.add((Direction::Sent, by), SEALING_BYTES as u64);
         let carrier = match by {
             Transport::Datagram => Carrier::Datagram,
             Transport::Stream => Carrier::Stream,
         };
+        let Some(nonce) = self.nonces.draw(carrier, &frame) else {
+            tracing::error!("cannot encrypt a message: the random number generator failed");
+            return None;
+        };
+        self.added.add((Direction::Sent, by), SEALING_BYTES as u64);
         Some(self.sealer.seal(carrier, key, nonce, frame))
     }
 

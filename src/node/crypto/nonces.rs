@@ -1,26 +1,53 @@
-//! Encryption nonces from the system's random number generator.
+//! Encryption nonces that depend on the message.
+//!
+//! A virtual machine that is reverted or forked repeats its counters, and possibly the kernel's
+//! random numbers. Each nonce is therefore a keyed hash of its message, so it can recur only with
+//! the same message, which reveals nothing new.
 
-use std::collections::VecDeque;
+use std::fmt;
+use std::hash::Hasher;
 
-use crate::wire::NONCE_BYTES;
+use siphasher::sip128::{Hasher128, SipHasher24};
 
-/// Nonces fetched at a time. One system call per nonce would cost more than the encryption.
-const BATCH: usize = 64;
+use crate::wire::{Carrier, NONCE_BYTES};
 
-/// A buffer of unused nonces.
-#[derive(Debug, Default)]
-pub(in crate::node) struct Nonces(VecDeque<[u8; NONCE_BYTES]>);
+/// A source of nonces.
+#[derive(Default)]
+#[cfg_attr(test, derive(Clone))]
+pub(in crate::node) struct Nonces {
+    /// The random key of the hash, and a random suffix that separates senders. Drawn at first use.
+    secrets: Option<[u8; NONCE_BYTES]>,
+    /// Keeps observers from recognising repeated messages.
+    count: u64,
+}
 
 impl Nonces {
-    /// A fresh nonce; `None` if the random number generator fails.
-    pub(in crate::node) fn draw(&mut self) -> Option<[u8; NONCE_BYTES]> {
-        if self.0.is_empty() {
-            let mut bytes = [0; BATCH * NONCE_BYTES];
-            getrandom::fill(&mut bytes).ok()?;
-            let (nonces, _) = bytes.as_chunks::<NONCE_BYTES>();
-            self.0.extend(nonces);
+    /// The nonce for `frame`; `None` if the random number generator fails.
+    pub(in crate::node) fn draw(
+        &mut self,
+        carrier: Carrier,
+        frame: &[u8],
+    ) -> Option<[u8; NONCE_BYTES]> {
+        if self.secrets.is_none() {
+            let mut secrets = [0; NONCE_BYTES];
+            getrandom::fill(&mut secrets).ok()?;
+            self.secrets = Some(secrets);
         }
-        self.0.pop_front()
+        let mut nonce = self.secrets?;
+        let key = nonce.first_chunk_mut()?;
+        let mut hasher = SipHasher24::new_with_key(key);
+        self.count += 1;
+        hasher.write_u64(self.count);
+        hasher.write_u8(carrier as u8);
+        hasher.write(frame);
+        *key = hasher.finish128().as_bytes();
+        Some(nonce)
+    }
+}
+
+impl fmt::Debug for Nonces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Nonces").finish_non_exhaustive()
     }
 }
 
@@ -31,9 +58,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nonces_are_unique() {
-        let mut nonces = Nonces::default();
-        let drawn: BTreeSet<_> = (0..1000).filter_map(|_| nonces.draw()).collect();
-        assert_eq!(drawn.len(), 1000);
+    fn copies_of_a_source_use_no_nonce_for_two_messages() {
+        let mut original = Nonces::default();
+        let mut drawn = BTreeSet::from([original.draw(Carrier::Stream, b"ping").unwrap()]);
+        let copies = [
+            (original.clone(), Carrier::Stream, b"ping"),
+            (original.clone(), Carrier::Stream, b"pong"),
+            (original, Carrier::Datagram, b"ping"),
+            (Nonces::default(), Carrier::Stream, b"ping"),
+        ];
+        for (mut copy, carrier, frame) in copies {
+            for _ in 0..1000 {
+                assert!(drawn.insert(copy.draw(carrier, frame).unwrap()));
+            }
+        }
     }
 }

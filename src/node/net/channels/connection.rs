@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::{Channels, Nonce};
+use crate::node::crypto::nonces::Nonces;
 use crate::node::net::stream::{read_frame, write_frame};
 use crate::wire::Carrier;
 
@@ -70,6 +71,7 @@ pub(crate) struct Channel {
     prefix: Vec<u8>,
     /// The number of data frames in both directions.
     position: u64,
+    frame_nonces: Nonces,
 }
 
 impl Channel {
@@ -79,6 +81,7 @@ impl Channel {
             channels,
             socket: BufReader::with_capacity(1024, socket),
             position: 0,
+            frame_nonces: Nonces::default(),
         }
     }
 
@@ -128,10 +131,12 @@ impl Channel {
 
     async fn write(&mut self, body: &[u8]) -> io::Result<()> {
         let frame = [&self.prefix[..], body].concat();
+        let nonce = self.frame_nonces.draw(Carrier::Stream, &frame);
+        let nonce = nonce.ok_or_else(|| io::Error::other("the random number generator failed"))?;
         let frame = self
             .channels
             .sealer()
-            .seal(Carrier::Stream, None, random()?, frame);
+            .seal(Carrier::Stream, None, nonce, frame);
         write_frame(&mut self.socket, &frame).await
     }
 
