@@ -47,7 +47,7 @@ impl Membership {
             Purpose::Relayed { .. } | Purpose::Stream(_) => {
                 self.count_probe(cx, probe, outcome);
                 self.record_silent_relay(probe);
-                self.ping_silent_relay(cx, piggyback, prober, probe.purpose);
+                self.ping_silent_relay(cx, piggyback, prober, probe);
             }
             _ => self.record_probe(cx, probe, outcome),
         }

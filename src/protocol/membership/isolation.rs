@@ -7,7 +7,7 @@ use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::{EventKind, Evidence};
-use crate::protocol::probe::{Priority, Prober, Purpose};
+use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
@@ -56,26 +56,32 @@ impl Membership {
         self.emit_isolation(cx, "contact-regained");
     }
 
-    /// Pings a silent relay directly while isolated. Relays serve only members they know, and a
-    /// node whose clock was years behind may know none yet still be reachable.
+    /// Pings a silent relay directly if that may end a stalemate:
+    ///
+    /// - Relays serve only members they know, and an isolated node whose clock was years behind may
+    ///   know none yet still be reachable.
+    /// - After a mass failure, dead relays look like packet loss and hold up the verdicts. A missed
+    ///   ping puts the relay under suspicion, so it is not asked again.
     pub(super) fn ping_silent_relay(
         &self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
-        purpose: Purpose,
+        probe: &Probe,
     ) {
-        if let Purpose::Relayed { relay, .. } = purpose
-            && self.isolated
-        {
-            prober.ping_at_priority(
-                cx,
-                piggyback,
-                relay,
-                Purpose::Scheduled,
-                Priority::Confirmation,
-            );
-        }
+        let Purpose::Relayed { relay, .. } = probe.purpose else {
+            return;
+        };
+        let member = probe.target.member;
+        let is_held_up = |it: &Suspicion| it.silent_share(&self.conditions(cx, member)) > 0.5;
+        let priority = match self.suspicions.get(&member) {
+            _ if self.isolated => Priority::Confirmation,
+            Some(suspicion) if is_held_up(suspicion) && !self.suspicions.contains_key(&relay) => {
+                Priority::Detection
+            }
+            _ => return,
+        };
+        prober.ping_at_priority(cx, piggyback, relay, Purpose::Scheduled, priority);
     }
 
     /// The time since which `member` has had the status shown to readers.
