@@ -40,6 +40,8 @@ pub use crypto::key_text;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
+#[cfg(feature = "store")]
+pub(crate) use driver::clock::uptime;
 pub use driver::publisher::sampling::SampleGuard;
 pub use driver::results::{
     DescribeError, Described, Expected, LeaveReport, MetadataVersion, RegisterError,
@@ -55,7 +57,7 @@ pub use events::log::{
 pub use events::marks::{MARK_GENERATIONS_MAX, Marks};
 pub use events::memory_store::MemoryStore;
 pub use events::store::{
-    AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Restored, Store,
+    AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Restored, Store, StoredAges,
 };
 pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};

@@ -56,7 +56,7 @@ use table::Entry;
 
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
 pub use command::{
-    Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery,
+    Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery, Renumbering,
 };
 pub use config::{Config, ConfigError, Schedule, Spreading};
 pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};

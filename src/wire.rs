@@ -51,6 +51,7 @@ pub use event::{
     AckHolders, AckSet, EVENT_HEADS_MAX, EVENT_SPANS_MAX, EVENTS_PER_MESSAGE_MAX, EventAcks,
     EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, ToldEvent, ToldWhat,
 };
+pub(crate) use event::{Ahead, EVENT_AGES_MAX, EventAges, SeriesAges};
 pub use exchange::{
     Advice, Bucket, DIGEST_BUCKETS, DIGEST_IDS_MAX, Delta, Difference, Digest, IDS_MAX, Place,
     Summary,
@@ -226,6 +227,11 @@ pub fn told_event_bytes(told: &ToldEvent) -> usize {
 #[must_use]
 pub fn event_bytes(event: &UserEvent) -> usize {
     codec::encoded_bytes(event)
+}
+
+/// Bytes that `ages` add to a message.
+pub(crate) fn event_ages_bytes(ages: &EventAges) -> usize {
+    codec::encoded_bytes(ages)
 }
 
 /// Bytes that `set` adds to a message.

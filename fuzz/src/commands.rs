@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, ExchangeId, WatchEnd};
+use rumord::protocol::{Command, ExchangeId, Input, WatchEnd};
 
 use super::choices::{Choices, put_piece};
-use super::cluster::{address, name};
+use super::cluster::{address, event, name};
 
 /// A command, chosen by a byte modulo the number of commands.
 #[derive(Clone, Copy)]
@@ -41,10 +41,16 @@ pub enum Opcode {
     RetainSeeds,
     /// Refuses the stream with the number.
     RefuseExchange,
+    /// Publishes the text under a small sequence number, which may have been used before.
+    Publish,
+    /// The number is the age of node 1's first event in seconds.
+    RestoreEventAges,
+    /// The number is the count of events.
+    ExpectEvents,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 14] = [
+pub const OPCODES: [Opcode; 17] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -59,6 +65,9 @@ pub const OPCODES: [Opcode; 14] = [
     Opcode::SetFirstStart,
     Opcode::RetainSeeds,
     Opcode::RefuseExchange,
+    Opcode::Publish,
+    Opcode::RestoreEventAges,
+    Opcode::ExpectEvents,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -105,6 +114,18 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
         }),
         Opcode::RetainSeeds => execute(Command::RetainSeeds(&[address(number.into())])),
         Opcode::RefuseExchange => execute(Command::ExchangeRefused(ExchangeId(number.into()))),
+        Opcode::Publish => {
+            let events = &[event(node, u64::from(number % 3) + 1, payload.to_vec())];
+            execute(Input::Publish { events }.into());
+        }
+        Opcode::RestoreEventAges => {
+            let age = Duration::from_secs(number.into());
+            execute(Command::RestoreEventAges(&[(
+                event(1, 1, Vec::new()).event_ref(),
+                age,
+            )]));
+        }
+        Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),
         }),

@@ -107,6 +107,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let mut starts = OPCODES.map(|opcode| command(opcode, b"error")).to_vec();
     starts.push(command(commands::Opcode::Query, &[7; 1500]));
+    let publish = |text| {
+        [
+            command(commands::Opcode::Publish, text),
+            vec![Step::Advance as u8, 50],
+        ]
+    };
+    starts.push([publish(b"once"), publish(b"again")].concat().concat());
     starts.push(vec![Step::Crash as u8, 2]);
     let mut overwrite = vec![Step::Overwrite as u8, 0, 30];
     put_piece(&mut overwrite, &[1]);

@@ -25,6 +25,7 @@ mod queries;
 mod reports;
 mod run;
 mod shrink;
+mod snapshot;
 mod turnover;
 mod verdicts;
 

@@ -35,10 +35,18 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let LeaveResult {
         acknowledged,
         expected,
+        events_not_handed_over,
     } = read(&answer.body)?;
     show(arguments.format, &answer.body, |_| {
         format!("left the cluster; acknowledged by {acknowledged} of {expected} members\n")
     })?;
+    if let Some(events) = events_not_handed_over {
+        let message = format!(
+            "{events} of this node's events were not handed over within \
+             leave_timeout; they may be lost unless it returns with its data directory"
+        );
+        return Err(Failure::new(EXIT_FAILED, message));
+    }
     if acknowledged < expected {
         let message = format!(
             "{} of {expected} members did not acknowledge; they will learn of the leave through \

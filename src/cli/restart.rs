@@ -51,6 +51,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let LeaveResult {
         acknowledged,
         expected,
+        ..
     } = read(&answer.body)?;
     progress.set_message("waiting for the agent to return");
     await_return(&client, before.generation, arguments.timeout)?;

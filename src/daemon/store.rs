@@ -36,6 +36,7 @@ mod parking;
 mod retention;
 mod routine_rows;
 mod rows;
+mod stamps;
 #[cfg(feature = "daemon")]
 mod standalone;
 mod writer;
@@ -57,20 +58,22 @@ use super::telemetry::Metrics;
 use crate::member::{EventRange, Generation, Keyring, NodeId, NodeName, UserEvent};
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
-    StoreCondition,
+    StoreCondition, StoredAges,
 };
+use crate::protocol::Renumbering;
 
 pub use error::StoreError;
 pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Verdict};
 #[cfg(feature = "status")]
 pub(in crate::daemon) use pages::Unreadable;
 
-use batch::{Incoming, Task, Waiting};
+use batch::{Incoming, Job, Task, Waiting};
 use generation::next_generation;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
 use lock::lock;
 use rows::Identity;
+use stamps::Stamps;
 use writer::{Medium, Writer};
 
 /// Capacity of the writer's queue. When it is full, requests are refused and wake-ups are dropped.
@@ -84,6 +87,7 @@ pub struct SqliteStore {
     generation: Generation,
     first_second: FirstSecond,
     restored: Mutex<Restored>,
+    stamps: Mutex<Stamps>,
     /// Gaps logged by earlier runs.
     gaps: Vec<EventRange>,
     /// The origins of the events of earlier runs, and when the last of each was stored.
@@ -186,6 +190,7 @@ impl SqliteStore {
         shared.progress().oldest = retention::oldest_id(&connection)?;
         let gaps = event_rows::read_gaps(&connection)?;
         let origins = event_rows::read_origins(&connection)?;
+        let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
@@ -198,6 +203,7 @@ impl SqliteStore {
             generation: Generation(generation),
             first_second,
             restored: Mutex::new(restored),
+            stamps,
             gaps,
             origins,
             requests: Some(requests),
@@ -323,6 +329,30 @@ impl SqliteStore {
         self.stuck.store(true, Ordering::Relaxed);
     }
 
+    fn raise_generation(
+        &self,
+        generation: Generation,
+        renumbering: Option<Renumbering>,
+    ) -> io::Result<()> {
+        let (done, wait) = sync_channel(1);
+        let request = Request::Generation {
+            generation: generation.0,
+            renumbering: renumbering.map(Box::new),
+            done,
+        };
+        let ended = || io::Error::other("the store's writer thread has stopped");
+        // The protocol does not queue behind clients. The next start raises the generation again.
+        let queued = self.requests.as_ref().ok_or_else(ended)?.try_send(request);
+        if let Err(TrySendError::Full(_)) = queued {
+            return Err(io::Error::other("the store is overloaded"));
+        }
+        match wait.recv_timeout(TIMEOUT) {
+            Ok(result) => result.map_err(io::Error::other),
+            Err(RecvTimeoutError::Timeout) => Err(io::ErrorKind::TimedOut.into()),
+            Err(RecvTimeoutError::Disconnected) => Err(ended()),
+        }
+    }
+
     fn wake_writer(&self) {
         if let Some(requests) = &self.requests {
             // With a full queue the writer is already awake.
@@ -356,6 +386,21 @@ impl Store for SqliteStore {
         let cutoff = self.retention_cutoff();
         let retained = self.origins.iter().filter(|(_, stored)| *stored >= cutoff);
         retained.map(|(origin, _)| origin.clone()).collect()
+    }
+
+    fn load_ages(&self) -> StoredAges {
+        let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *stamps).into_ages()
+    }
+
+    fn record_first_start(&self) {
+        let now = stamps::now();
+        let job: Job = Box::new(move |transaction, _| {
+            stamps::write_first_start(transaction, now)?;
+            Ok(Box::new(|| ()))
+        });
+        // The queue has room at startup.
+        let _ = self.submit(Task::Job(job), Waiting::Nobody);
     }
 
     fn read_events(&self, ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {
@@ -410,22 +455,11 @@ impl Store for SqliteStore {
 
     /// Never lowers the stored generation.
     fn persist_generation(&self, generation: Generation) -> io::Result<()> {
-        let (done, wait) = sync_channel(1);
-        let request = Request::Generation {
-            generation: generation.0,
-            done,
-        };
-        let ended = || io::Error::other("the store's writer thread has stopped");
-        // The protocol does not queue behind clients. The next start raises the generation again.
-        let queued = self.requests.as_ref().ok_or_else(ended)?.try_send(request);
-        if let Err(TrySendError::Full(_)) = queued {
-            return Err(io::Error::other("the store is overloaded"));
-        }
-        match wait.recv_timeout(TIMEOUT) {
-            Ok(result) => result.map_err(io::Error::other),
-            Err(RecvTimeoutError::Timeout) => Err(io::ErrorKind::TimedOut.into()),
-            Err(RecvTimeoutError::Disconnected) => Err(ended()),
-        }
+        self.raise_generation(generation, None)
+    }
+
+    fn persist_renumbering(&self, renumbering: &Renumbering) -> io::Result<()> {
+        self.raise_generation(renumbering.next_generation(), Some(*renumbering))
     }
 
     fn persist_keyring(&self, ring: &Keyring) -> io::Result<()> {

@@ -18,6 +18,10 @@ pub enum Capability {
     Queries,
     /// The peer orders events across their origin's generations and exchanges gap reports.
     EventGaps,
+    /// The peer understands the ages of events.
+    EventAges,
+    /// The peer takes a new generation when it is told that it was reverted to a snapshot.
+    Reverts,
 }
 
 impl Capability {
@@ -29,13 +33,14 @@ impl Capability {
             | Capability::Queries
             | Capability::Checksum
             | Capability::EventGaps => 2,
+            Capability::EventAges | Capability::Reverts => 3,
         }
     }
 }
 
 impl WireRange {
     /// The versions that this build understands and advertises.
-    pub const CURRENT: WireRange = WireRange { min: 1, max: 2 };
+    pub const CURRENT: WireRange = WireRange { min: 1, max: 3 };
 
     /// Whether a peer that advertises this range has `capability`.
     #[must_use]

@@ -43,7 +43,7 @@ use crate::node::net::advertise::Advertised;
 use crate::node::net::stream::StreamInput;
 use crate::node::options::{Observer, Options};
 use crate::node::queries::responder::{Answer, Responders};
-use crate::protocol::{Command, Coordinates, Input, Node, Notification};
+use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumbering};
 use crate::time::Instant;
 use clock::{Clock, WallClock};
 use events::{EventPipeline, EventsRead, StoreInput};
@@ -110,6 +110,8 @@ pub(super) struct Driver {
     store: Arc<dyn Store>,
     probe_period: Duration,
     leave_timeout: Duration,
+    /// The renumbering to persist with the generation that the core has just taken.
+    renumbering: Option<Renumbering>,
     stopped: bool,
 }
 
@@ -132,6 +134,7 @@ impl Driver {
             store: options.store,
             probe_period: options.config.probe_period,
             leave_timeout: options.leave_timeout,
+            renumbering: None,
             stopped: false,
         }
     }
@@ -316,6 +319,9 @@ impl Driver {
             self.on_events_read(read);
         }
         self.events.count_backlog(self.core.node());
+        if self.events.backlog().is_closed() {
+            self.expect_last_events();
+        }
         while let Some(answer) = self.queries.queued_answer() {
             self.on_query_answer(answer);
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox, ProbeLoad};
 use crate::member::{
-    Attribute, Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply,
-    ServiceChange, ServiceError, UserEvent,
+    Attribute, Coordinate, EventRange, EventRef, Generation, MetadataError, NodeName, QueryError,
+    QueryReply, ServiceChange, ServiceError, UserEvent,
 };
 use crate::wire::QueryHeader;
 
@@ -46,7 +46,7 @@ pub enum Command<'a> {
     /// [`Event::LeaveCompleted`](super::Event::LeaveCompleted), after which the caller stops the
     /// node.
     AnnounceRestart {
-        /// The maximum wait for acks. It is limited to a quarter of the grace period.
+        /// The maximum wait for acks. The announcement is limited to a quarter of the grace period.
         timeout: Duration,
     },
     /// Turns on exit detection. The caller must then execute every [`Notification::Watch`], and
@@ -94,16 +94,22 @@ pub enum Command<'a> {
     /// Names the origins of the unexpired events in the attached store. Their events are offered to
     /// peers even if the table does not list them.
     OfferEventsOf(&'a [NodeName]),
-    /// Sets the time of this member's first start, so that it skips the earlier events of origins
-    /// that it meets for the first time. Pass this at startup.
+    /// Sets the time of this member's first start, so that it skips events that are known to be
+    /// older. Pass this at startup, unless the time is unknown.
     SetFirstStart {
-        /// The time on the scale of [`UserEvent::unix_ms`].
+        /// The wall-clock time, which is ignored.
         unix_ms: u64,
-        /// The time that has passed since.
+        /// The time that has passed since. Too low a value loses events.
         age: Duration,
-        /// Members that need no introduction. The marks of an earlier run add those that it knew.
+        /// Origins whose events are never skipped.
         peers: &'a [NodeName],
     },
+    /// States that stored at-least-once events, and their predecessors, are at least this old.
+    /// Other events of earlier runs count as new, so a new member may receive them.
+    RestoreEventAges(&'a [(EventRef, Duration)]),
+    /// Sets the number of accepted events that have yet to be passed to [`Input::Publish`]. A leave
+    /// or restart waits for them.
+    ExpectEvents(usize),
     /// Answers a [`Notification::ReadEvents`].
     EventsRead {
         /// The stream named in the notification.
@@ -165,10 +171,50 @@ pub enum Notification {
     MetadataFetched,
     /// The set of stalled transfers of events has changed to this.
     EventStalls(Vec<EventStall>),
-    /// Events of this origin are skipped because their timestamps precede the first start.
+    /// Events of this origin are skipped because they precede the first start.
     EarlierEventsSkipped(NodeName),
     /// This node learned that it was forgotten, and has taken a new generation.
     ForgottenWhileRunning,
+    /// A leave or restart proceeds although no other member has acknowledged this many local events.
+    EventsNotHandedOver(usize),
+    /// Peers knew a later state of this node, as after a revert to a snapshot. It has taken a new
+    /// generation, and publishes again the events whose numbers may have been used before.
+    Reverted(Renumbering),
+}
+
+/// New identities for the last at-least-once events of a local generation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Renumbering {
+    /// The first of the events. It need not exist.
+    pub first: EventRef,
+    /// The generation in which they are numbered from 1. The node continues in the next one.
+    pub to: Generation,
+}
+
+impl Renumbering {
+    /// The new identity of `event`, if it is affected.
+    #[must_use]
+    pub fn apply(&self, event: &EventRef) -> Option<EventRef> {
+        let offset = event.sequence.checked_sub(self.first.sequence)?;
+        let sequence = event.sequence;
+        (*event
+            == EventRef {
+                sequence,
+                ..self.first
+            })
+        .then_some(EventRef {
+            generation: self.to,
+            sequence: offset + 1,
+            ..*event
+        })
+    }
+
+    /// The generation in which the node continues.
+    #[must_use]
+    pub fn next_generation(&self) -> Generation {
+        Generation(self.to.0 + 1)
+    }
 }
 
 /// A transfer of at-least-once events that makes no progress.

@@ -84,19 +84,18 @@ impl Subsystems {
                     self.piggyback.events.retain_origin(cx, origin);
                 }
             }
-            Command::SetFirstStart {
-                unix_ms,
-                age,
-                peers,
-            } => {
-                self.piggyback
-                    .events
-                    .set_first_start(cx, unix_ms, age, peers);
+            Command::SetFirstStart { age, peers, .. } => {
+                self.piggyback.events.set_first_start(cx, age, peers);
             }
+            Command::RestoreEventAges(ages) => self.piggyback.events.restore_ages(cx, ages),
+            Command::ExpectEvents(count) => self.piggyback.events.expect_events(count),
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }
-            Command::AnnounceRestart { timeout } => self.depart(cx, Departure::Restart, timeout),
+            Command::AnnounceRestart { timeout } => {
+                self.lifecycle
+                    .begin_handover(cx, Departure::Restart, timeout);
+            }
             Command::RetainSeeds(addresses) => {
                 let events = &mut self.piggyback.events;
                 self.lifecycle.retain_seeds(cx, events, addresses);
@@ -129,10 +128,14 @@ impl Subsystems {
                 cx.notify(Notification::AddressSet(outcome));
             }
         }
-        self.piggyback.gossip.run_broadcasts(cx);
-        for member in self.piggyback.events.take_clock_requests() {
-            self.prober.request_clock(cx, &mut self.piggyback, member);
+        self.lifecycle
+            .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
+        if let Some((departure, timeout)) =
+            self.lifecycle.end_handover(cx, &mut self.piggyback.events)
+        {
+            self.depart(cx, departure, timeout);
         }
+        self.piggyback.gossip.run_broadcasts(cx);
         self.arm_timers(cx);
         debug_assert!(
             !is_deadline || cx.next_deadline() > now,
@@ -171,7 +174,7 @@ impl Subsystems {
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
             Input::Remember { members } => lifecycle.restore_peers(cx, members),
-            Input::Leave { timeout } => self.depart(cx, Departure::Leave, timeout),
+            Input::Leave { timeout } => lifecycle.begin_handover(cx, Departure::Leave, timeout),
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),
             Input::Stored { events } => piggyback.events.on_stored(cx, events),

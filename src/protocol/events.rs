@@ -10,7 +10,8 @@
 //! 4. `fetch` requests whatever those reveal as missing over TCP. `serve` answers from the `cache`
 //!    or from the node's store.
 //!
-//! At-most-once events are only broadcast.
+//! At-most-once events are only broadcast. An origin completes a `handover` before it leaves, and
+//! renumbers its latest events after a `revert`.
 //!
 //! # Order across generations
 //!
@@ -31,6 +32,7 @@
 //! arrives after a later series has started is delivered late rather than reported as lost.
 
 mod acks;
+mod ages;
 mod anti_entropy;
 mod at_most_once;
 mod broadcast;
@@ -41,10 +43,12 @@ mod fetch;
 mod fetch_queue;
 mod first_start;
 mod gaps;
+mod handover;
 mod pending_acks;
 mod receive;
 mod restore;
 mod retry;
+mod revert;
 mod sequencer;
 mod series;
 mod serve;
@@ -60,10 +64,10 @@ use super::config::Config;
 use super::context::{Context, Life, Timer};
 use super::outbox::{ExchangeId, StreamId};
 use super::stats::EventCount;
-use crate::member::{Capability, EventRef, Generation, NameHash, NodeName};
+use crate::member::{Capability, EventRef, NameHash, NodeName};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{EventHead, EventSpan, HEADER_BYTES};
+use crate::wire::{EventHead, EventPull, HEADER_BYTES};
 use acks::Collection;
 use anti_entropy::Checksums;
 use at_most_once::AtMostOnce;
@@ -71,11 +75,12 @@ use broadcast_queue::BroadcastQueue;
 use cache::EventCache;
 use departed::Origins;
 use fetch_queue::{FetchKey, FetchQueue};
-use first_start::FirstStart;
+use first_start::FirstStarts;
 use gaps::Gaps;
 use pending_acks::PendingAcks;
 use receive::Route;
 use retry::AckRequest;
+use revert::Reverts;
 use sequencer::{Horizon, Sequencer};
 use series::Series;
 use stalls::Stalls;
@@ -129,11 +134,10 @@ pub struct UserEvents {
     retired: BTreeMap<NameHash, Instant>,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
-    /// Whether a seed or the store has supplied the heads at which this node starts.
-    has_start: bool,
-    first_start: Option<FirstStart>,
-    /// For each known origin, the generation after which no event precedes the first start.
-    owed_after: BTreeMap<NameHash, Generation>,
+    first_starts: FirstStarts,
+    reverts: Reverts,
+    /// Local events that the caller's store has yet to publish.
+    expected: usize,
     origins: Origins,
     stalls: Stalls,
     /// Present if the caller has attached a store.
@@ -163,7 +167,7 @@ pub struct UserEvents {
     cache: EventCache,
     serve_budget: TokenBucket,
     /// Peers' fetches that are waiting for the store.
-    reads: SortedMap<StreamId, Vec<EventSpan>>,
+    reads: SortedMap<StreamId, EventPull>,
 
     repair: SyncTrigger,
     /// The peer of the running head comparison, and its deadline.
@@ -238,9 +242,9 @@ impl UserEvents {
             echo: false,
             join_heads: None,
             has_joined: false,
-            has_start: false,
-            first_start: None,
-            owed_after: BTreeMap::new(),
+            first_starts: FirstStarts::default(),
+            reverts: Reverts::default(),
+            expected: 0,
             origins: Origins::default(),
             stalls: Stalls::default(),
         }
@@ -316,7 +320,6 @@ impl UserEvents {
     pub fn tidy_events(&mut self, cx: &mut Context) {
         self.expire_retired(cx);
         self.expire_origins(cx);
-        self.review_first_start(cx);
         self.report_stalls(cx);
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
@@ -352,6 +355,7 @@ impl UserEvents {
         self.at_most_once.clear_pending(member);
         self.retire(cx, member);
         self.pending_acks.drop_member(member);
+        self.first_starts.met.remove(&member);
         self.collections.retain(|series, _| series.origin != member);
         self.ack_requests
             .retain(|series, _| series.origin != member);

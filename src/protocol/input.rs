@@ -120,9 +120,10 @@ pub enum Input<'a> {
         /// The members. Any beyond the table's limit are ignored.
         members: &'a [Remembered],
     },
-    /// Leaves the cluster gracefully.
+    /// Leaves the cluster gracefully, once another member has stored the local events.
     Leave {
-        /// The maximum time to wait for acknowledgements.
+        /// The maximum time to wait for acknowledgements. If the events use it up, the announcement
+        /// gets up to 300 ms more.
         timeout: Duration,
     },
     /// Changes the local metadata. The result is reported as

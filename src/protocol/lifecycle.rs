@@ -2,8 +2,9 @@
 //!
 //! A node [`join`]s over TCP and receives the full table. The other side runs [`admission`], which
 //! probes the current holder of a contested name first. If two processes still share a name, the
-//! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`] or because an
-//! operator makes the cluster [`forget`] it; one that is in fact running takes a new [`generation`].
+//! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`], after the
+//! [`handover`] of its events, or because an operator makes the cluster [`forget`] it; one that is in
+//! fact running takes a new [`generation`].
 //! A node that has lost all members tries to [`rejoin`] through cached addresses, and its table is
 //! incomplete while it is [`returning`].
 //!
@@ -14,6 +15,7 @@ mod admission;
 mod conflict;
 mod forget;
 mod generation;
+mod handover;
 mod join;
 mod leave;
 mod peer_cache;
@@ -34,6 +36,7 @@ use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
 use generation::Raises;
+use handover::Handover;
 use leave::Leaving;
 use peer_cache::PeerCache;
 use returning::Return;
@@ -77,6 +80,7 @@ pub struct Lifecycle {
     admissions: SortedMap<StreamId, Admission>,
     join_budget: TokenBucket,
     conflict: Conflict,
+    handover: Option<Handover>,
     leaving: Option<Leaving>,
     removals: SortedMap<NameHash, Stage>,
 }
@@ -99,6 +103,7 @@ impl Lifecycle {
             admissions: SortedMap::new(),
             join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
             conflict: Conflict::default(),
+            handover: None,
             leaving: None,
             removals: SortedMap::new(),
         }

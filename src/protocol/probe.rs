@@ -201,14 +201,13 @@ impl Prober {
     }
 
     /// Samples the wall clock piggybacked on a ping and reports a change of skew.
-    /// Returns the seconds by which it is ahead.
-    pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) -> Option<i32> {
+    pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
-        let (theirs, own) = (incoming?, cx.wall.seconds(cx.now)?);
         let member = ping.sender.member;
-        if !cx.table.is_active(member) {
-            return None;
-        }
+        let clocks = incoming.zip(cx.wall.seconds(cx.now));
+        let Some((theirs, own)) = clocks.filter(|_| cx.table.is_active(member)) else {
+            return;
+        };
         let own = (own & 0xffff) as u16;
         let ahead = self.skew.sample(cx.now, member, theirs, own);
         if let Some(findings) = self.diagnosis.of(member) {
@@ -218,6 +217,5 @@ impl Prober {
             let seconds = self.skew.seconds();
             cx.emit(Event::ClockSkew { seconds, wrong });
         }
-        Some(ahead)
     }
 }

@@ -240,9 +240,9 @@ impl Node {
     #[must_use]
     pub fn state(&self) -> NodeState {
         NodeState {
-            ready: self.cx.life == Life::Ready,
+            ready: self.cx.life == Life::Ready && !self.subsystems.lifecycle.is_handing_over(),
             returning: self.subsystems.lifecycle.is_returning(),
-            leaving: self.cx.life == Life::Leaving,
+            leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
             forgotten: false,
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
             isolated: self.subsystems.membership.is_isolated(),
@@ -491,9 +491,7 @@ impl Node {
     }
 
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up
-    /// to a mark are not needed any more, including those sent before this node joined. After
-    /// [`Command::SetFirstStart`](super::Command::SetFirstStart), a mark with sequence number 0 says
-    /// that the events of the origin's later generations are owed.
+    /// to a mark are not needed any more, including those sent before this node joined.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> + '_ {
         self.subsystems.piggyback.events.event_marks()
     }

@@ -8,6 +8,7 @@
 //!  sync       A --EventHeads--> B      checksums on ping and ack differ although both were idle
 //!             A <--EventHeads-- B      the heads where B is ahead; B fetches where A is ahead
 //!  fetch      A --EventPull---> B      (stream) the ranges that A lacks
+//!             A <--EventAges--- B      the ages of the events
 //!             A <--EventValues- B      the events, and the ranges that B still retains
 //! ```
 
@@ -19,7 +20,9 @@ use super::holders::Holders;
 use super::list::List;
 use super::message::Sender;
 use super::values::{Fingerprint, GenerationLow};
-use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent};
+use crate::member::{
+    Delivery, EventRef, Generation, NameHash, NodeId, NodeName, UserEvent, Version,
+};
 
 /// Maximum events per message.
 pub const EVENTS_PER_MESSAGE_MAX: usize = 1024;
@@ -27,6 +30,8 @@ pub const EVENTS_PER_MESSAGE_MAX: usize = 1024;
 pub const EVENT_HEADS_MAX: usize = 8192;
 /// Maximum spans per request.
 pub const EVENT_SPANS_MAX: usize = 64;
+/// Maximum ages stated for one sequence.
+pub(crate) const EVENT_AGES_MAX: usize = 128;
 
 /// The high-water mark of one event sequence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
@@ -181,4 +186,33 @@ pub struct EventValues {
     pub kept: List<EventSpan, EVENT_SPANS_MAX>,
     /// Whether this is the last frame.
     pub last: bool,
+}
+
+/// Lower bounds on ages, in milliseconds, for the events that follow. Since wire version 3.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct EventAges {
+    /// The intended recipient, and the time for which the sender has known it.
+    pub recipient: Option<(NodeId, u64)>,
+    pub series: List<SeriesAges, EVENT_SPANS_MAX>,
+    /// The sender's first event that no member has acknowledged, and a hash of its content.
+    pub unacknowledged: Option<(EventRef, u64)>,
+}
+
+/// The ages within one at-least-once sequence.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct SeriesAges {
+    pub origin: NodeName,
+    pub generation: Generation,
+    /// Sequence numbers, each with the age of the events up to it.
+    pub ages: List<(u64, u64), EVENT_AGES_MAX>,
+}
+
+/// The sender's knowledge of the recipient, where that seems newer than the recipient's own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct Ahead {
+    pub generation: Generation,
+    /// The latest known heartbeat of that generation.
+    pub version: Version,
+    /// A sequence number under which two different events have arrived.
+    pub reused: Option<u64>,
 }

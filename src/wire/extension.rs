@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::event::EventSpan;
+use super::event::{Ahead, EventSpan};
 use super::list::List;
 use super::reach::ReachReport;
 use super::{Carrier, codec};
@@ -69,26 +69,41 @@ impl Extension {
     /// of its earlier run.
     pub const PARTIAL_TABLE: u16 = 23;
 
+    /// On a push: the sender knows a later state of the recipient than the one that it has just
+    /// heard of. Since wire version 3.
+    pub const AHEAD: u16 = 26;
+
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
 
-    pub(crate) fn event_gaps(gaps: Vec<EventSpan>) -> Self {
+    fn encoded(tag: u16, content: &impl Encode) -> Self {
         let mut bytes = Vec::new();
-        codec::encode_into(&GapList::from(gaps), &mut bytes);
+        codec::encode_into(content, &mut bytes);
         Extension {
-            tag: Self::EVENT_GAPS,
+            tag,
             bytes: bytes.into(),
         }
     }
 
-    /// The ranges, if this is a well-formed gap report.
+    /// The content, if it is well-formed and has this `tag`.
+    fn decoded<T: Decode<()>>(&self, tag: u16) -> Option<T> {
+        (self.tag == tag).then(|| codec::decode(&self.bytes, Carrier::Datagram).ok())?
+    }
+
+    pub(crate) fn event_gaps(gaps: Vec<EventSpan>) -> Self {
+        Self::encoded(Self::EVENT_GAPS, &GapList::from(gaps))
+    }
+
     pub(crate) fn as_event_gaps(&self) -> Option<Vec<EventSpan>> {
-        if self.tag != Self::EVENT_GAPS {
-            return None;
-        }
-        codec::decode::<GapList>(&self.bytes, Carrier::Datagram)
-            .ok()
-            .map(List::into_vec)
+        self.decoded(Self::EVENT_GAPS).map(GapList::into_vec)
+    }
+
+    pub(crate) fn ahead(ahead: &Ahead) -> Self {
+        Self::encoded(Self::AHEAD, ahead)
+    }
+
+    pub(crate) fn as_ahead(&self) -> Option<Ahead> {
+        self.decoded(Self::AHEAD)
     }
 
     /// Creates a keyring checksum extension.
@@ -175,12 +190,7 @@ impl Extension {
         });
         let told: Vec<ReachReport> = fitting.cloned().collect();
         let count = told.len();
-        let mut bytes = Vec::new();
-        codec::encode_into(&List::<ReachReport, REPORTS_MAX>::from(told), &mut bytes);
-        let extension = Extension {
-            tag: Self::REACH,
-            bytes: bytes.into(),
-        };
+        let extension = Self::encoded(Self::REACH, &List::<ReachReport, REPORTS_MAX>::from(told));
         (count > 0).then_some((extension, count))
     }
 

@@ -1,13 +1,16 @@
-//! The message types of wire version 2. They have their own enum because
+//! The message types since wire version 2. They have their own enum because
 //! [`Message`](super::Message) is public and exhaustive.
 
 use super::coordinate::CoordinateExchange;
+use super::event::{EventAges, Events};
 use super::query::{QueryRequest, QueryStatus};
 use super::{Carrier, ClusterTag, DecodeError, codec, put_head, split_frame};
 
 const QUERY_REQUEST: u8 = 56;
 const QUERY_STATUS: u8 = 57;
 const COORDINATE: u8 = 58;
+const EVENT_AGES: u8 = 59;
+const AGED_EVENTS: u8 = 60;
 
 /// A message that a version 1 peer would drop.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +18,10 @@ pub enum MessageV2 {
     QueryRequest(QueryRequest),
     QueryStatus(QueryStatus),
     Coordinate(CoordinateExchange),
+    /// The first frame of the reply to a fetch.
+    EventAges(EventAges),
+    /// A retry with the ages of its events.
+    AgedEvents((EventAges, Events)),
 }
 
 impl MessageV2 {
@@ -24,6 +31,8 @@ impl MessageV2 {
             Self::QueryRequest(body) => frame(cluster, QUERY_REQUEST, body),
             Self::QueryStatus(body) => frame(cluster, QUERY_STATUS, body),
             Self::Coordinate(body) => frame(cluster, COORDINATE, body),
+            Self::EventAges(body) => frame(cluster, EVENT_AGES, body),
+            Self::AgedEvents(body) => frame(cluster, AGED_EVENTS, body),
         }
     }
 
@@ -37,6 +46,8 @@ impl MessageV2 {
             (QUERY_REQUEST, body) => codec::decode(body, carrier).map(Self::QueryRequest),
             (QUERY_STATUS, body) => codec::decode(body, carrier).map(Self::QueryStatus),
             (COORDINATE, body) => codec::decode(body, carrier).map(Self::Coordinate),
+            (EVENT_AGES, body) => codec::decode(body, carrier).map(Self::EventAges),
+            (AGED_EVENTS, body) => codec::decode(body, carrier).map(Self::AgedEvents),
             _ => Err(DecodeError::UnknownType),
         }
     }

@@ -486,6 +486,47 @@ fn golden_bytes_of_events() {
     encodes_as(&messages_of_events(), &expected);
 }
 
+/// The frames of wire version 3, with their names.
+fn frames_of_version_3() -> [(&'static str, Vec<u8>); 3] {
+    let [Message::Events(events), ..] = messages_of_events() else {
+        panic!("the first message holds events");
+    };
+    let series = SeriesAges {
+        origin: user_event().origin,
+        generation: SENDER_GENERATION,
+        ages: vec![(3, 60_000), (7, 250)].into(),
+    };
+    let ages = EventAges {
+        recipient: Some((NodeId(0x0102_0304_0506_0708), 1000)),
+        series: vec![series].into(),
+        unacknowledged: Some((user_event().event_ref(), 9)),
+    };
+    let ahead = Ahead {
+        generation: SENDER_GENERATION,
+        version: Version(346),
+        reused: Some(7),
+    };
+    assert_eq!(Extension::ahead(&ahead).as_ahead(), Some(ahead));
+    let news = Message::News(News {
+        sender: sender(),
+        gossip: Gossip {
+            extensions: vec![Extension::ahead(&ahead)].into(),
+            ..Gossip::default()
+        },
+    });
+    [
+        (
+            "event-ages",
+            MessageV2::EventAges(ages.clone()).encode(cluster()),
+        ),
+        (
+            "aged-events",
+            MessageV2::AgedEvents((ages, events)).encode(cluster()),
+        ),
+        ("ahead", encode(cluster(), &news)),
+    ]
+}
+
 /// The fuzzer reads its seeds from `golden.txt`, which must match these messages.
 #[test]
 fn the_golden_file_is_up_to_date() {
@@ -493,7 +534,8 @@ fn the_golden_file_is_up_to_date() {
         let bytes = hex(&encode(cluster(), message));
         format!("{} {bytes}\n", message.kind().as_str())
     };
-    let expected: String = messages().iter().map(line).collect();
+    let later = frames_of_version_3().map(|(name, frame)| format!("{name} {}\n", hex(&frame)));
+    let expected: String = messages().iter().map(line).chain(later).collect();
     let file = include_str!("golden.txt");
     assert!(
         file == expected,

@@ -3,8 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::count;
+use support::event_log::user_events;
 use support::netns::{on_all, status, v4};
+use support::{count, poll, tools};
 
 use crate::cluster::{all_alive, cluster};
 
@@ -65,4 +66,21 @@ pub fn a_partition_of_30_s_heals() {
 /// antrea-io/antrea#4491: no recovery from a partition that outlasted all retries.
 pub fn a_partition_of_120_s_heals() {
     cut_in_halves(Duration::from_secs(120));
+}
+
+pub fn an_event_outlives_a_leave_that_begins_during_an_outage() {
+    let lab = cluster(3);
+    let (origin, others) = lab.hosts.split_first().unwrap();
+    let from_origin = format!("ip saddr {} drop", v4(1));
+    on_all(others, |host| host.filter(&from_origin));
+    tools::clean(&origin.client(&["event", "deploy", "last"]));
+    thread::scope(|scope| {
+        let leave = scope.spawn(|| origin.client(&["leave"]));
+        thread::sleep(Duration::from_millis(700));
+        on_all(others, |host| host.clear_filter());
+        assert!(tools::clean(&leave.join().unwrap()).contains("acknowledged by 2 of 2"));
+    });
+    on_all(others, |host| {
+        host.ask(|agent| poll("the event", || user_events(agent).pop()))
+    });
 }

@@ -87,6 +87,7 @@ fn quick_cases() -> Vec<Case> {
         claims::members_forgotten_across_a_partition_come_back_and_keep_serving,
         claims::a_machine_reverted_to_a_snapshot_is_back_within_seconds,
         claims::a_machine_reverted_after_it_was_declared_dead_is_back_within_seconds,
+        cuts::an_event_outlives_a_leave_that_begins_during_an_outage,
         layouts::container_bridges,
         layouts::container_bridges_without_a_default_route,
         layouts::mesh_vpn,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
-use rumord::protocol::{Event, EventMark};
+use rumord::protocol::{Event, EventMark, Renumbering};
 
 use crate::engine::process_id::ProcessId;
 
@@ -40,8 +40,14 @@ pub struct EventStore {
     attached: bool,
     /// The time at which the first of its processes started, in milliseconds.
     pub(crate) first_start_ms: Option<u64>,
-    /// The longest time for which one of the earlier processes knew each member.
-    pub(crate) acquaintance: BTreeMap<NodeName, Duration>,
+    /// Whether a reboot or a revert has made the member's age unknown to it.
+    pub(crate) has_lost_age: bool,
+    /// The latest time at which each event may have been stored, in milliseconds.
+    pub(crate) stored_ms: BTreeMap<EventRef, u64>,
+    /// The local events that the last departure reported as not handed over.
+    pub(crate) not_handed_over: usize,
+    /// The member's name, once it has published.
+    local: Option<NameHash>,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
 }
@@ -52,12 +58,46 @@ impl EventStore {
         let mut store = left.cloned().unwrap_or_default();
         store.lineage.push(process);
         store.attached = false;
+        store.not_handed_over = 0;
         store
     }
 
     /// The process itself sent `event`.
-    pub(crate) fn put_own(&mut self, event: &Arc<UserEvent>) {
+    pub(crate) fn put_own(&mut self, event: &Arc<UserEvent>, now_ms: u64) {
+        self.local = Some(event.origin.hash());
+        self.stored_ms.insert(event.event_ref(), now_ms);
         self.put(event);
+    }
+
+    /// Gives local events new identities. Returns each with its old one.
+    pub(crate) fn renumber(
+        &mut self,
+        renumbering: &Renumbering,
+    ) -> Vec<(EventRef, Arc<UserEvent>)> {
+        let (first, mut renumbered) = (renumbering.first, Vec::new());
+        for (index, event) in self.events.iter_mut().enumerate() {
+            let old = event.event_ref();
+            let Some(new) = renumbering.apply(&old) else {
+                continue;
+            };
+            let copy = Arc::make_mut(event);
+            (copy.generation, copy.sequence) = (new.generation, new.sequence);
+            self.at.remove(&old);
+            self.at.insert(new, index);
+            self.last.insert(sequence(&first), first.sequence - 1);
+            self.last.insert(sequence(&new), new.sequence);
+            let stored = self.stored_ms.remove(&old);
+            self.stored_ms.extend(stored.map(|at| (new, at)));
+            renumbered.push((old, Arc::clone(event)));
+        }
+        self.has_lost_age = true;
+        renumbered
+    }
+
+    /// The ages of the stored events.
+    pub(crate) fn ages(&self, now_ms: u64) -> Vec<(EventRef, Duration)> {
+        let age = |(&event, &at): (_, &u64)| (event, Duration::from_millis(now_ms - at));
+        self.stored_ms.iter().map(age).collect()
     }
 
     fn put(&mut self, event: &Arc<UserEvent>) {
@@ -100,7 +140,9 @@ impl EventStore {
                     let detail = format!("{reference:?} after {last:?}");
                     return Err(("events-come-in-order", detail));
                 }
-                // A lower generation that was sent later follows a clock correction.
+                // A lower generation that was sent later follows a clock correction. An origin takes
+                // back the events of a discarded run after its own later ones.
+                let newest = newest.filter(|_| self.local != Some(reference.origin));
                 if newest.is_some_and(|(generation, sent)| {
                     generation > event.generation && sent >= event.unix_ms
                 }) {

@@ -33,6 +33,7 @@ use rumord::protocol::{
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
+pub use copies::Snapshot;
 pub use cpu::CpuId;
 pub use encryption::ring_key;
 pub use lifecycle::Start;
@@ -168,6 +169,10 @@ pub struct World {
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
+    /// Events whose number their origin has used again.
+    shadowed: Published,
+    /// The new identities of renumbered events.
+    renumbered: BTreeMap<EventRef, EventRef>,
     watches: Vec<watch::Watch>,
     pub(crate) versions: versions::Versions,
     trace: Trace,
@@ -204,6 +209,8 @@ impl World {
             notifications: None,
             checker: Checker::default(),
             published: Published::new(),
+            shadowed: Published::new(),
+            renumbered: BTreeMap::new(),
             watches: Vec::new(),
             versions: versions::Versions::default(),
             trace: Trace::new(options.tracing),
@@ -345,8 +352,13 @@ impl World {
         let told = !self.effects.outbox.events.is_empty();
         let stored = self.take_events(id);
         for notification in &notifications {
-            if let Notification::Watch(action) = notification {
-                self.apply_watch_action(id, action.clone());
+            match notification {
+                Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
+                Notification::Reverted(renumbering) => self.renumber(id, renumbering),
+                &Notification::EventsNotHandedOver(count) => {
+                    self.processes[id.0].store.not_handed_over = count;
+                }
+                _ => {}
             }
         }
         self.take_transmits(id);
@@ -405,12 +417,16 @@ impl World {
         if let Event::UserMissed { first, last } = &event {
             self.note_unobtainable(id, first, *last);
         }
+        let now_ms = self.now_ms();
         let process = &mut self.processes[id.0];
         let sound = self
             .checker
             .inspect_event(self.now, process, &event, &process.config);
         if let Event::KeyringChanged(ring) = &event {
             process.cipher.set_ring(ring);
+        }
+        if let Some(event) = user_event(&event) {
+            process.store.stored_ms.insert(event, now_ms);
         }
         let taken = process.store.take(&event, &self.published);
         let kept = self.checker.invariant_events(self.now, process, taken);

@@ -110,6 +110,9 @@ impl Coverage {
         match notification {
             Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
             Notification::ForgottenWhileRunning => self.count("event", "forgotten-while-running"),
+            Notification::Reverted(_) => self.count("event", "reverted"),
+            Notification::EarlierEventsSkipped(_) => self.count("event", "skipped-by-age"),
+            Notification::EventsNotHandedOver(_) => self.count("event", "not-handed-over"),
             Notification::MetadataPatched => self.count("metadata", "patched"),
             Notification::MetadataFetched => self.count("metadata", "fetched"),
             Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
@@ -135,8 +138,17 @@ impl Coverage {
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
         listed.extend(Act::ALL.map(|act| ("command", act.label())));
-        listed.extend(["other-settings", "revert", "calm-clone"].map(|word| ("fleet", word)));
-        listed.push(("event", "forgotten-while-running"));
+        listed.extend(
+            ["other-settings", "revert", "running-revert", "calm-clone"]
+                .map(|word| ("fleet", word)),
+        );
+        let events = [
+            "forgotten-while-running",
+            "reverted",
+            "skipped-by-age",
+            "not-handed-over",
+        ];
+        listed.extend(events.map(|word| ("event", word)));
         listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));
         let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
         listed.extend(outcomes.map(|word| ("query", word)));

@@ -1,12 +1,13 @@
 //! The user event workload and its delivery check.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef};
+use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, Status};
 use rumord::protocol::Event;
+use rumord::time::Instant;
 
 use super::fault::{Fault, Planned, Slot, name};
 use super::heal::latest_accepted;
@@ -16,10 +17,11 @@ use crate::rng::{Consumer, fork};
 
 /// Maximum batches per run.
 const BATCHES_MAX: usize = 8;
-/// The longest time for which an undisturbed broadcast goes on.
-const BROADCAST_TIME: Duration = Duration::from_secs(3);
-/// The time after meeting an origin for which a new member judges its events by their timestamps.
-const INTRODUCTION: Duration = Duration::from_secs(9);
+/// The longest time for which an event is under way without faults: the timeout of a fetch.
+const TRANSIT: Duration = Duration::from_secs(5);
+/// A larger payload is fetched at each hop of its broadcast.
+const DATAGRAM_PAYLOAD_BYTES: usize = 1200;
+const HOPS: u32 = 3;
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
 
@@ -50,7 +52,7 @@ impl Sending {
     /// The coverage label.
     #[must_use]
     pub fn word(&self) -> &'static str {
-        let large = usize::from(self.bytes > 1200);
+        let large = usize::from(self.bytes > DATAGRAM_PAYLOAD_BYTES);
         let place = match self.delivery {
             Delivery::AtMostOnce => 0,
             Delivery::AtLeastOnce => 2,
@@ -122,6 +124,11 @@ impl Sent {
             ready: ready.map(|process| process.id).collect(),
         }
     }
+
+    /// Whether `process`, or an earlier one with its data, was ready at the publication.
+    fn is_owed_to(&self, process: &Process) -> bool {
+        self.ready.iter().any(|&id| process.store.continues(id))
+    }
 }
 
 /// Checks delivery within the core. If any node has an event, every node that was ready at
@@ -132,70 +139,97 @@ impl Sent {
 /// Describes the unmet condition.
 pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), String> {
     for sending in sent {
-        for event in &sending.events {
-            all_have(
-                world,
-                core,
-                sending,
-                event,
-                may_be_lost(world, sent, sending, event),
-            )?;
-            sender_knows(world, core, sending, event)?;
+        for &first in &sending.events {
+            let identities: Vec<_> = world.identities(first).collect();
+            for event in &identities {
+                let may_be_lost = may_be_lost(world, sent, sending, event);
+                all_have(world, core, sending, event, may_be_lost)?;
+            }
+            sender_knows(world, core, sending, identities.last().unwrap_or(&first))?;
         }
     }
     Ok(())
 }
 
-/// Checks that no member gets an event from before its first start on meeting the origin, except from
-/// a broadcast that was still going on or that one of the `faults` held up.
+/// Checks that a member gets no event from before its first start, whatever the wall clocks show.
+/// An event whose age cannot be known is delivered:
+///
+/// - A member loses its own age when its host reboots or is reverted.
+/// - A restarted holder counts an event's age from when it stored it, or from the reboot.
+/// - The time that an event spends in transit is not counted, even if one of the `faults` holds it up.
 ///
 /// # Errors
 /// Names such an event.
 pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), String> {
-    // Members deliver what they cannot date.
-    if faults
-        .iter()
-        .any(|it| matches!(it.fault, Fault::StepClock(..)))
-    {
-        return Ok(());
-    }
-    let broadcast_end = |sent: Duration| {
-        faults
-            .iter()
-            .fold(sent + BROADCAST_TIME, |end, it| match it.fault {
-                Fault::Pause(_, length)
-                | Fault::Outage(_, length)
-                | Fault::BlockIo(_, length)
-                | Fault::Starve(_, length)
-                | Fault::SlowTimers(_, _, length)
-                | Fault::Hold(_, _, length)
-                    if it.at <= end =>
-                {
-                    end.max(it.at + length + BROADCAST_TIME)
-                }
-                _ => end,
-            })
-    };
-    for process in world.processes() {
+    for process in world.processes().filter(|it| !it.store.has_lost_age) {
         let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
-        let (earlier, mut met) = (&process.store.acquaintance, BTreeMap::new());
         for (at, event) in &process.events {
-            match event {
-                Event::Member(change) => _ = met.entry(&change.member).or_insert(*at),
-                Event::User(event)
-                    if broadcast_end(Duration::from_millis(event.unix_ms)) < first_start
-                        && earlier
-                            .get(&event.origin)
-                            .is_none_or(|&it| it < INTRODUCTION)
-                        && met
-                            .get(&event.origin)
-                            .is_none_or(|&met| at.since(met) < INTRODUCTION) =>
-                {
-                    let (name, event) = (&process.name, event.event_ref());
-                    return Err(format!("{name}, new at {first_start:?}, has {event:?}"));
-                }
-                _ => {}
+            let Event::User(event) = event else { continue };
+            let reference = event.event_ref();
+            let restored = world.processes().filter_map(|holder| {
+                let stored = Duration::from_millis(*holder.store.stored_ms.get(&reference)?);
+                let started = holder.clock.started;
+                (Instant::ORIGIN + stored <= started && started <= *at).then_some(stored)
+            });
+            let dated = restored.fold(Duration::from_millis(event.unix_ms), Duration::max);
+            let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
+            let transit = TRANSIT * if is_large { HOPS } else { 1 };
+            if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start {
+                let name = &process.name;
+                return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
             }
+        }
+    }
+    Ok(())
+}
+
+/// The longest that `faults` can have delayed messages between `from` and `to`.
+fn held_up(faults: &[Planned], from: Duration, to: Duration) -> Duration {
+    let delays = faults.iter().filter_map(|it| match it.fault {
+        Fault::Pause(_, length)
+        | Fault::Outage(_, length)
+        | Fault::BlockIo(_, length)
+        | Fault::Starve(_, length)
+        | Fault::SlowTimers(_, _, length)
+        | Fault::Hold(_, _, length) => (it.at <= to && from <= it.at + length).then_some(length),
+        _ => None,
+    });
+    delays.sum()
+}
+
+/// Checks that an origin that completed a leave or restart has reported every event that no other
+/// process has. A member that joined after an event acknowledges it without storing it.
+///
+/// # Errors
+/// Names such an origin.
+pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
+    let is_completion = |(_, event): &(_, Event)| matches!(event, Event::LeaveCompleted { .. });
+    for origin in world.processes() {
+        if !origin.events.iter().any(is_completion) {
+            continue;
+        }
+        let others = || world.processes().filter(|it| it.name != origin.name);
+        let is_listed = |process: &&Process| {
+            let standing = origin.node.record_of(&process.name).map(|it| it.standing);
+            standing.is_some_and(|it| {
+                it.node_id == process.node_id && it.status != Status::Left && !it.forgotten
+            })
+        };
+        let is_owed = |sending: &&Sent| {
+            let mut listed = others().filter(is_listed).peekable();
+            listed.peek().is_some() && listed.all(|it| sending.is_owed_to(it))
+        };
+        let own = sent.iter().filter(|it| it.sender == origin.id);
+        let events = own.filter(is_owed).flat_map(|it| &it.events);
+        let is_stored = |event: EventRef| others().any(|it| it.store.has(&event));
+        let lost =
+            events.filter(|&&it| !world.identities(it).any(is_stored) && !world.has_expired(&it));
+        let (lost, reported) = (lost.count(), origin.store.not_handed_over);
+        if lost > reported {
+            return Err(format!(
+                "{} lost {lost} events and reported {reported}",
+                origin.name
+            ));
         }
     }
     Ok(())
@@ -226,7 +260,7 @@ fn all_have(
     };
     let is_retained = !world.has_expired(event) && event.generation <= latest_accepted(world);
     for process in core() {
-        let obliged = sending.ready.iter().any(|&id| process.store.continues(id));
+        let obliged = sending.is_owed_to(process);
         let accepts = |process: &Process| match process.node.record_of(origin) {
             Some(record) if record.standing.generation >= event.generation => true,
             // A running origin with an earlier generation has had its clock set back.

@@ -344,7 +344,7 @@ impl<'a> Run<'a> {
             self.advance(healed + liveness::WITHIN)?;
             return Ok(None);
         }
-        let demand = Convergence {
+        let mut demand = Convergence {
             core: self
                 .plan
                 .core
@@ -382,6 +382,9 @@ impl<'a> Run<'a> {
         self.check_applications(&demand.core)?;
         let replays = events::none_predates_a_member(&self.world, &self.plan.faults);
         self.require("new-members-get-no-old-events", replays)?;
+        let handed_over = events::leavers_hand_over(&self.world, &self.sent);
+        self.require("leaving-hands-over-events", handed_over)?;
+        self.check_snapshot(&mut demand)?;
         self.check_clone(&demand)?;
         Ok(Some(agreed.since(healed)))
     }

@@ -1,4 +1,4 @@
-//! An origin that never returns, and a member that joins late. Independent random faults almost never
+//! Origins that never return, and a member that joins late. Independent random faults almost never
 //! produce the orders of events that make these hard.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::plan::Plan;
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
 
-/// The share of runs that end with each of the two.
+/// The share of runs that end with each of the three.
 const SHARE: f64 = 0.25;
 
 /// Appends faults to a plan, some time apart.
@@ -36,6 +36,13 @@ pub(super) fn append(plan: &mut Plan) {
         && script.rng.random_bool(SHARE)
     {
         script.departure(origin, absent, holder);
+    }
+    let core: Vec<Slot> = script.plan.core.iter().copied().collect();
+    if let Some(&origin) = core.choose(&mut script.rng)
+        && script.rng.random_bool(SHARE)
+        && core.len() > 2
+    {
+        script.hasty_leave(origin);
     }
 }
 
@@ -75,7 +82,23 @@ impl Script<'_> {
         self.plan.core.extend([absent, holder]);
     }
 
+    /// An origin publishes and leaves at once, during an outage that may outlast its leave timeout.
+    fn hasty_leave(&mut self, origin: Slot) {
+        let outage = Duration::from_millis(self.rng.random_range(1..1500));
+        self.inject(Fault::Partition([origin].into(), outage));
+        self.publish(origin);
+        self.plan.ends += Duration::from_millis(1 << self.rng.random_range(0..8));
+        self.inject(Fault::Leave(origin));
+        self.pause(2..4);
+        self.plan.core.remove(&origin);
+    }
+
     fn send(&mut self, slot: Slot) {
+        self.publish(slot);
+        self.pause(1..2);
+    }
+
+    fn publish(&mut self, slot: Slot) {
         self.plan.sendings.push(Sending {
             at: self.plan.ends,
             slot,
@@ -83,7 +106,6 @@ impl Script<'_> {
             events: self.rng.random_range(1..=6),
             bytes: if self.rng.random_bool(0.2) { 5000 } else { 50 },
         });
-        self.pause(1..2);
     }
 
     fn inject(&mut self, fault: Fault) {

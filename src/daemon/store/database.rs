@@ -13,7 +13,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags};
 use super::call_rows;
 use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
-use super::{StoreError, event_rows};
+use super::{StoreError, event_rows, stamps};
 use crate::daemon::files::{PRIVATE, rename_durably};
 use crate::node::Restored;
 
@@ -243,15 +243,17 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
 /// Migrates an older database to the current schema in one transaction.
 fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
     let found: u32 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
-    if found >= SCHEMA {
-        return Ok(());
-    }
     let transaction = connection.transaction()?;
-    transaction.execute_batch(TABLES_SINCE_2)?;
-    transaction.execute_batch(call_rows::TABLE)?;
-    transaction.pragma_update(None, "user_version", SCHEMA)?;
+    if found < SCHEMA {
+        transaction.execute_batch(TABLES_SINCE_2)?;
+        transaction.execute_batch(call_rows::TABLE)?;
+        transaction.pragma_update(None, "user_version", SCHEMA)?;
+    }
+    stamps::add_columns(&transaction)?;
     transaction.commit()?;
-    tracing::info!(from = found, to = SCHEMA, "migrated the database schema");
+    if found < SCHEMA {
+        tracing::info!(from = found, to = SCHEMA, "migrated the database schema");
+    }
     Ok(())
 }
 
@@ -269,6 +271,7 @@ fn fill(connection: &mut Connection, identity: &Identity) -> rusqlite::Result<()
     transaction.execute_batch(TABLES)?;
     transaction.execute_batch(TABLES_SINCE_2)?;
     transaction.execute_batch(call_rows::TABLE)?;
+    stamps::add_columns(&transaction)?;
     transaction.pragma_update(None, "user_version", SCHEMA)?;
     rows::write_node(&transaction, identity)?;
     transaction.commit()

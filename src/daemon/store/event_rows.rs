@@ -15,13 +15,14 @@ use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use super::super::digest::{Sum, content_of};
 use super::routine_rows::{self, IS_ROUTINE};
 use super::rows::{millis, time};
+use super::stamps;
 use crate::daemon::json::EventJson;
 use crate::member::{
     Delivery, EventKey, EventName, EventRange, EventRef, Generation, NameHash, NodeName,
     Precedence, UserEvent,
 };
 use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks};
-use crate::protocol::EventMark;
+use crate::protocol::{EventMark, Renumbering};
 
 /// How long an event's idempotency key is remembered.
 const KEY_RETENTION: Duration = Duration::from_secs(24 * 3600);
@@ -84,8 +85,8 @@ pub(super) fn write_user_event(
 ) -> rusqlite::Result<()> {
     let mut statement = transaction.prepare_cached(
         "insert or replace into user_event
-         (origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id)
-         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
+         (origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id, stamp)
+         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
     )?;
     statement.execute(params![
         event.origin.as_str(),
@@ -98,6 +99,7 @@ pub(super) fn write_user_event(
         event.unix_ms.cast_signed(),
         millis(kept),
         log_id.map(u64::cast_signed),
+        stamps::now(),
     ])?;
     Ok(())
 }
@@ -400,6 +402,29 @@ pub(super) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite
     Ok(())
 }
 
+/// Gives the events of `local` their new identities, and moves the marks of both generations.
+pub(super) fn renumber(
+    transaction: &Transaction,
+    local: &NodeName,
+    renumbering: &Renumbering,
+    last: &EventRef,
+) -> rusqlite::Result<()> {
+    let first = renumbering.first;
+    let sequence = first.sequence - 1;
+    transaction.execute(
+        "update or replace user_event set generation = ?1, sequence = sequence - ?2
+         where origin = ?3 and generation = ?4 and delivery = 1 and sequence > ?2",
+        params![
+            renumbering.to.0.cast_signed(),
+            sequence.cast_signed(),
+            local.as_str(),
+            first.generation.0.cast_signed()
+        ],
+    )?;
+    write_mark(transaction, &EventRef { sequence, ..first })?;
+    write_mark(transaction, last)
+}
+
 /// Reads all high-water marks.
 pub(super) fn read_marks(connection: &Connection) -> rusqlite::Result<Vec<EventMark>> {
     let mut statement =
@@ -482,11 +507,11 @@ const fn delivery_number(delivery: Delivery) -> i64 {
     }
 }
 
-fn unsigned(row: &Row, column: usize) -> rusqlite::Result<u64> {
+pub(super) fn unsigned(row: &Row, column: usize) -> rusqlite::Result<u64> {
     row.get::<_, i64>(column).map(i64::cast_unsigned)
 }
 
-fn parsed(row: &Row, column: usize) -> rusqlite::Result<NodeName> {
+pub(super) fn parsed(row: &Row, column: usize) -> rusqlite::Result<NodeName> {
     let text: String = row.get(column)?;
     text.parse().map_err(|error| unreadable(column, error))
 }

@@ -16,6 +16,7 @@ use crate::daemon::handlers::{Subject, Target};
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Delivery, Keyring};
 use crate::node::{Arrival, EventLog, Kept, Logged};
+use crate::protocol::Renumbering;
 
 /// Maximum tasks per transaction.
 const TASKS_MAX: usize = 512;
@@ -44,9 +45,10 @@ pub(super) enum Request {
     Task(Box<(Task, Waiting)>),
     /// Run a query between transactions.
     Read(Read),
-    /// Make a generation durable.
+    /// Make a generation durable, with the renumbering that precedes it.
     Generation {
         generation: u64,
+        renumbering: Option<Box<Renumbering>>,
         done: SyncSender<Result<(), String>>,
     },
     /// Shut down cleanly.

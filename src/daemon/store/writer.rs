@@ -29,9 +29,11 @@ use super::keys::Outcome;
 use super::parking::Parking;
 use super::retention::{self, Pruner};
 use super::rows::{self, Identity};
+use super::stamps;
 use crate::daemon::json::kind;
-use crate::member::Generation;
+use crate::member::{EventRef, Generation};
 use crate::node::{AcceptError, Durable, Kept, Marks, Reservation};
+use crate::protocol::Renumbering;
 use doubt::Doubt;
 use members::WrittenMembers;
 
@@ -170,10 +172,14 @@ impl Writer {
                 self.identity.generation = self.identity.generation.max(kept.generation.0);
                 self.kept = Some(*kept);
             }
-            Some(Request::Generation { generation, done }) => {
+            Some(Request::Generation {
+                generation,
+                renumbering,
+                done,
+            }) => {
                 self.identity.generation = self.identity.generation.max(generation);
                 // An error means that nobody waits any more.
-                let _ = done.send(self.attempt(Self::save_identity));
+                let _ = done.send(self.attempt(|it| it.save_identity(renumbering.as_deref())));
             }
             Some(Request::Read(read)) => self.read(read),
             Some(Request::Close { done }) => {
@@ -343,13 +349,35 @@ impl Writer {
         }
     }
 
-    fn save_identity(&mut self) -> rusqlite::Result<()> {
+    fn save_identity(&mut self, renumbering: Option<&Renumbering>) -> rusqlite::Result<()> {
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
+        let renumbered = renumbering.and_then(|it| {
+            let sequence = self.marks.upto(&it.first);
+            Some((
+                it,
+                it.apply(&EventRef {
+                    sequence,
+                    ..it.first
+                })?,
+            ))
+        });
         let transaction = connection.transaction()?;
         rows::write_node(&transaction, &self.identity)?;
-        transaction.commit()
+        if renumbering.is_some() {
+            // The uptime was reverted too.
+            stamps::write_first_start(&transaction, stamps::UNKNOWN)?;
+        }
+        if let Some(((renumbering, last), kept)) = renumbered.zip(self.kept.as_ref()) {
+            event_rows::renumber(&transaction, &kept.local, renumbering, &last)?;
+        }
+        transaction.commit()?;
+        if let Some((renumbering, last)) = renumbered {
+            self.marks.rewind(&renumbering.first);
+            self.marks.advance(&last);
+        }
+        Ok(())
     }
 
     /// Saves new entries and members, and deletes expired rows.

@@ -134,11 +134,15 @@ impl Node {
         if self.snapshot().node.readiness != Readiness::Ready {
             return Err(PublishError::NotReady);
         }
-        let place = self.backlog.enter(draft.payload.len());
+        let place = match self.backlog.enter(draft.payload.len()) {
+            Some(place) => place,
+            None if self.backlog.is_closed() => return Err(PublishError::NotReady),
+            None => return Err(PublishError::Full),
+        };
         let (reply, answer) = oneshot::channel();
         self.store.accept(Offer {
             draft,
-            place: place.ok_or(PublishError::Full)?,
+            place,
             reply,
         });
         Ok(answer.await.map_err(|_| Stopped)??)
@@ -238,9 +242,10 @@ impl Node {
         self.request(Driver::examine).await
     }
 
-    /// Announces the leave to all alive members, waits up to the leave timeout for their acks, and
-    /// stops the node. The sockets are closed when this returns. Concurrent calls get the same
-    /// report.
+    /// Stops accepting events, waits until another member has stored the accepted ones, announces
+    /// the leave to all alive members, and stops the node. The leave timeout limits the waits; see
+    /// [`Backlog::not_handed_over`]. The sockets are closed when this returns. Concurrent calls get
+    /// the same report.
     ///
     /// # Errors
     /// [`Stopped`] when the node had stopped already.

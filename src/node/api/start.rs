@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
@@ -19,7 +19,7 @@ use crate::node::driver::transport::Transport;
 use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
 use crate::node::events::first_second::FirstSecond;
-use crate::node::events::store::{self, Restored};
+use crate::node::events::store::{self, Restored, StoredAges};
 use crate::node::net::address::{AddressSpec, Host};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
@@ -228,7 +228,7 @@ fn core(
     rng_seed: u64,
     clock: &Clock,
 ) -> Result<protocol::Node, StartError> {
-    let now = clock.now();
+    let (ages, now) = (options.store.load_ages(), clock.now());
     let mut core = protocol::Node::new(identity, options.config.clone(), bootstrap, rng_seed, now)
         .map_err(|error| match error {
             NodeError::Config(error) => StartError::Config(error),
@@ -237,7 +237,6 @@ fn core(
     // These inputs produce no output before the first deadline.
     let mut outbox = Outbox::new();
     let is_new = !restored.has_known_others(&options.name);
-    set_first_start(&mut core, now, restored, is_new);
     // A new node that has not published starts after the events that its seed has.
     if !is_new || !restored.marks.is_empty() || !restored.user_events.is_empty() {
         let known = Input::RestoreEvents {
@@ -246,6 +245,7 @@ fn core(
         };
         core.handle(now, known, &mut outbox);
     }
+    restore_ages(&mut core, now, &ages, is_new);
     if let Some(ring) = &options.keyring {
         core.handle(now, Input::Keyring { ring }, &mut outbox);
     }
@@ -254,25 +254,21 @@ fn core(
     Ok(core)
 }
 
-/// A node counts as starting now until it has known another member. After that, its oldest log entry
-/// stands in for its first start. A trimmed log makes it seem younger than it is, so the members that
-/// it remembers then need no introduction.
-fn set_first_start(core: &mut protocol::Node, now: Instant, restored: &Restored, is_new: bool) {
-    let wall = SystemTime::now();
-    let oldest = restored.events.iter().map(|entry| entry.time).min();
-    let time = if is_new { Some(wall) } else { oldest };
-    let peers = restored.members.iter().filter(|_| restored.is_trimmed());
-    let peers: Vec<_> = peers.map(|it| it.name.clone()).collect();
-    let command = time.and_then(|time| {
-        let since_epoch = time.duration_since(UNIX_EPOCH).ok()?;
-        Some(Command::SetFirstStart {
-            unix_ms: since_epoch.as_millis().try_into().ok()?,
-            age: wall.duration_since(time).ok()?,
-            peers: &peers,
-        })
-    });
-    if let Some(command) = command {
-        core.handle_command(now, command, &mut Effects::new());
+/// A node counts as starting now until it has known another member.
+fn restore_ages(core: &mut protocol::Node, now: Instant, ages: &StoredAges, is_new: bool) {
+    let effects = &mut Effects::new();
+    core.handle_command(now, Command::RestoreEventAges(&ages.events), effects);
+    if let Some(age) = is_new.then_some(Duration::ZERO).or(ages.member) {
+        let (unix_ms, peers) = (0, &[]);
+        core.handle_command(
+            now,
+            Command::SetFirstStart {
+                unix_ms,
+                age,
+                peers,
+            },
+            effects,
+        );
     }
 }
 

@@ -74,6 +74,12 @@ impl Clock {
     }
 }
 
+/// The monotonic clock, which all processes on the host share until it reboots.
+#[cfg(feature = "store")]
+pub(crate) fn uptime() -> Duration {
+    read().since(Instant::ORIGIN)
+}
+
 #[cfg(unix)]
 fn read() -> Instant {
     use rustix::time::{ClockId, Timespec, clock_gettime};

@@ -69,6 +69,7 @@ impl EventPipeline {
     ) -> Self {
         let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
         let next_id = restored.next_event_id.unwrap_or(first_id);
+        let is_new = !restored.has_known_others(&options.name);
         let log = EventLog::new(options.generation, restored.events, Some(next_id));
         let (durable_sender, durable) = mpsc::unbounded_channel();
         options.store.follow(Kept {
@@ -78,6 +79,9 @@ impl EventPipeline {
             generation: options.generation,
             durable: durable_sender,
         });
+        if is_new {
+            options.store.record_first_start();
+        }
         EventPipeline {
             local: options.name.clone(),
             snapshot: Arc::clone(publisher.slot()),
@@ -129,6 +133,11 @@ impl EventPipeline {
     /// Updates the core's share of the backlog.
     pub(super) fn count_backlog(&self, core: &Node) {
         self.backlog.set_core(core.event_backlog());
+    }
+
+    /// The events that were offered for publication.
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
     }
 
     /// Expires old log entries and services, and has the marks reviewed. Call it periodically.

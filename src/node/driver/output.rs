@@ -20,6 +20,22 @@ impl Driver {
                     "this node was forgotten while it was running, and has rejoined; to remove \
                      it, stop it first"
                 ),
+                Notification::EventsNotHandedOver(events) => {
+                    self.events.backlog().set_not_handed_over(events);
+                    tracing::warn!(
+                        events,
+                        "stopping before another member has acknowledged this node's last events; \
+                         they may be lost unless it returns with its data directory"
+                    );
+                }
+                Notification::Reverted(renumbering) => {
+                    self.renumbering = Some(renumbering);
+                    tracing::warn!(
+                        generation = %renumbering.next_generation(),
+                        "the cluster knows a later state of this node, as after a revert to a \
+                         snapshot; taking a new generation and resending unacknowledged events"
+                    );
+                }
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {
                     self.publish_coordinates();
@@ -74,7 +90,11 @@ impl Driver {
         match event {
             Event::Join { address, outcome } => self.joins.settle(*address, outcome),
             Event::GenerationRaised(generation) => {
-                if let Err(error) = self.store.persist_generation(*generation) {
+                let persisted = match self.renumbering.take() {
+                    Some(renumbering) => self.store.persist_renumbering(&renumbering),
+                    None => self.store.persist_generation(*generation),
+                };
+                if let Err(error) = persisted {
                     tracing::error!(%generation, %error, "cannot persist the generation");
                 }
             }

@@ -38,14 +38,21 @@ impl Driver {
 
     pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
+        self.expect_last_events();
         let timeout = self.leave_timeout;
         self.execute(Input::Leave { timeout });
     }
 
     pub(in crate::node) fn announce_restart(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
+        self.expect_last_events();
         let timeout = self.leave_timeout;
         self.execute(Command::AnnounceRestart { timeout });
+    }
+
+    /// Stops accepting events, and tells the core how many are still in the store.
+    pub(super) fn expect_last_events(&mut self) {
+        self.execute(Command::ExpectEvents(self.events.backlog().close()));
     }
 
     /// Ends the loop after the next flush.

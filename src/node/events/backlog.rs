@@ -1,5 +1,5 @@
 //! Backpressure for publishers. When too many events await broadcast or acknowledgement, new ones
-//! are rejected before anything is stored.
+//! are rejected before anything is stored. A node that is leaving rejects all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -20,6 +20,8 @@ struct Waiting {
     offered: EventBacklog,
     /// Events queued in the core.
     core: EventBacklog,
+    is_closed: bool,
+    not_handed_over: usize,
 }
 
 /// An event's slot in the backlog, released on drop.
@@ -30,12 +32,12 @@ pub struct Place {
 }
 
 impl Backlog {
-    /// Reserves a slot for a payload of `bytes`. Returns `None` if the backlog is full.
+    /// Reserves a slot for a payload of `bytes`. Returns `None` if the backlog is full or closed.
     #[must_use]
     pub fn enter(&self, bytes: usize) -> Option<Place> {
         let mut waiting = self.waiting();
         let held = waiting.total();
-        let full = held.lagging || held.events >= BACKLOG_EVENTS_MAX;
+        let full = waiting.is_closed || held.lagging || held.events >= BACKLOG_EVENTS_MAX;
         if full || (held.events > 0 && held.bytes + bytes > BACKLOG_BYTES_MAX) {
             return None;
         }
@@ -52,6 +54,30 @@ impl Backlog {
     #[must_use]
     pub fn now(&self) -> EventBacklog {
         self.waiting().total()
+    }
+
+    /// Whether the node has begun to leave or restart.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.waiting().is_closed
+    }
+
+    /// After a leave or restart, the number of this node's at-least-once events that no other member
+    /// had acknowledged in time. They may be lost unless the node returns with its store.
+    #[must_use]
+    pub fn not_handed_over(&self) -> usize {
+        self.waiting().not_handed_over
+    }
+
+    pub(in crate::node) fn set_not_handed_over(&self, count: usize) {
+        self.waiting().not_handed_over = count;
+    }
+
+    /// Rejects all further events. Returns the number that have yet to reach the core.
+    pub(in crate::node) fn close(&self) -> usize {
+        let mut waiting = self.waiting();
+        waiting.is_closed = true;
+        waiting.offered.events
     }
 
     /// Updates the core's share of the backlog.

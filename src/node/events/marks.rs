@@ -68,6 +68,17 @@ impl Marks {
         }
     }
 
+    /// Moves a mark back, so that `event` and its successors count as unseen.
+    #[cfg(feature = "store")]
+    pub(crate) fn rewind(&mut self, event: &EventRef) {
+        if self.know(event) {
+            self.marks.remove(&key(event));
+            if let Some(sequence @ 1..) = event.sequence.checked_sub(1) {
+                self.advance(&EventRef { sequence, ..*event });
+            }
+        }
+    }
+
     /// The mark to evict, if adding one for `event` exceeded a limit.
     fn excess(&self, event: &EventRef) -> Option<Key> {
         if event.delivery == Delivery::AtMostOnce {

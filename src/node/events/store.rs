@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
@@ -15,12 +15,12 @@ use crate::member::{
     NodeName, Uid, UserEvent,
 };
 use crate::node::snapshot::{Remembered, Snapshot, StoreCondition};
-use crate::protocol::EventMark;
+use crate::protocol::{EventMark, Renumbering};
 
 /// Persists a node's state and orders its log. A user event is logged and broadcast only once it is
 /// durable.
 ///
-/// Methods are called from the protocol task. Only `persist_generation` and `persist_keyring` may
+/// Methods are called from the protocol task. Only those whose names begin with `persist` may
 /// block.
 pub trait Store: Send + Sync {
     /// The generation and node id for this run, if the store assigns them. The generation must be
@@ -69,6 +69,16 @@ pub trait Store: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the ages that earlier runs make known. Called once at start. Without them, the node
+    /// may receive events from before its first start, and pass old ones to new members.
+    fn load_ages(&self) -> StoredAges {
+        StoredAges::default()
+    }
+
+    /// Records the current time as the member's first start, for [`Store::load_ages`]. Called at
+    /// every start until the node has known another member.
+    fn record_first_start(&self) {}
+
     /// Reads events that a peer needs and the node no longer holds in memory.
     ///
     /// Reply with the retained events of each range in sequence order. Always include the first
@@ -85,6 +95,15 @@ pub trait Store: Send + Sync {
     /// The storage error. The node logs it and continues with the new generation, which the next
     /// start may have to raise again.
     fn persist_generation(&self, generation: Generation) -> io::Result<()>;
+
+    /// Replaces [`Store::persist_generation`] after a revert to a snapshot. In the same write, gives
+    /// the affected events their new identities and moves their old mark back before them.
+    ///
+    /// # Errors
+    /// As for `persist_generation`.
+    fn persist_renumbering(&self, renumbering: &Renumbering) -> io::Result<()> {
+        self.persist_generation(renumbering.next_generation())
+    }
 
     /// Makes the keyring durable before it returns, readable only by this process's user.
     ///
@@ -237,12 +256,16 @@ impl Restored {
             || self.marks.iter().any(|it| it.upto.origin != local.hash())
             || self.events.iter().any(is_about_other)
     }
+}
 
-    /// Whether the log has lost its first entry, whose id begins the range of a generation.
-    pub(in crate::node) fn is_trimmed(&self) -> bool {
-        let oldest = self.events.first();
-        oldest.is_some_and(|entry| entry.id % super::log::IDS_PER_GENERATION != 1)
-    }
+/// Ages measured across restarts. They must not depend on a clock that can be set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredAges {
+    /// The time since the member's first start, if it is known.
+    pub member: Option<Duration>,
+    /// At-least-once events, each with the time since it was stored.
+    pub events: Vec<(EventRef, Duration)>,
 }
 
 /// Converts stored members for the core, given the wall-clock time `now`.

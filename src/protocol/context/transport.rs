@@ -9,7 +9,9 @@ use crate::protocol::config::Spreading;
 use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
 use crate::protocol::stats::{Direction, Transport};
 use crate::time::Instant;
-use crate::wire::{self, Busy, List, Message, RefusalCode, Refused, SEALING_BYTES, Sender};
+use crate::wire::{
+    self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
+};
 
 /// The timeout of a stream that carries a table.
 pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -209,7 +211,7 @@ impl Context {
         self.answer(stream, &[Message::Busy(busy)]);
     }
 
-    fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
+    pub fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
         messages
             .iter()
             .map(|message| self.encode(message, Transport::Stream))
@@ -225,10 +227,13 @@ impl Context {
 
     /// Encodes and counts an outgoing message.
     fn encode(&mut self, message: &Message, transport: Transport) -> Vec<u8> {
-        self.stats
-            .messages
-            .add((Direction::Sent, message.kind(), transport), 1);
+        self.count_message(Direction::Sent, message.kind(), transport);
         wire::encode(self.cluster, message)
+    }
+
+    /// Counts a message, but not its bytes.
+    pub fn count_message(&mut self, direction: Direction, kind: MessageKind, by: Transport) {
+        self.stats.messages.add((direction, kind, by), 1);
     }
 
     fn count_sent(&mut self, transport: Transport, bytes: usize) {
@@ -239,8 +244,7 @@ impl Context {
 
     /// Counts an incoming message.
     pub fn count_received(&mut self, message: &Message, by: Transport, bytes: usize) {
-        let kind = message.kind();
-        self.stats.messages.add((Direction::Received, kind, by), 1);
+        self.count_message(Direction::Received, message.kind(), by);
         self.stats
             .bytes
             .add((Direction::Received, by), bytes as u64);

@@ -62,7 +62,7 @@ impl Subsystems {
             Message::Difference(answer) => {
                 self.on_difference(cx, ReplySource::Datagram(from), answer);
             }
-            Message::Events(events) => self.piggyback.events.on_events(cx, events),
+            Message::Events(events) => self.piggyback.events.on_events(cx, events, None),
             Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks),
             Message::EventHeads(heads) => {
                 self.piggyback.events.on_event_heads(
@@ -93,5 +93,6 @@ impl Subsystems {
             .on_fingerprint(cx, &news.sender, &news.gossip);
         self.piggyback.gossip.answer_holders(cx, news);
         self.piggyback.events.on_gap_report(cx, news);
+        self.piggyback.events.on_ahead(cx, news);
     }
 }

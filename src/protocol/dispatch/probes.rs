@@ -34,6 +34,7 @@ impl Subsystems {
         {
             return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Updates);
         }
+        self.piggyback.events.check_heartbeat(cx, &ping.sender);
         cx.observe_sender(&ping.sender);
         self.prober
             .record_phase(cx, ping.sender.member, ping.period, Duration::ZERO);
@@ -42,9 +43,7 @@ impl Subsystems {
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ping.sender, &ping.gossip);
-        if let Some(ahead) = self.prober.sample_clock(cx, ping) {
-            self.piggyback.events.note_clock(ping.sender.member, ahead);
-        }
+        self.prober.sample_clock(cx, ping);
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);
         let differs = ping.gossip.fingerprint.0 != cx.table.fingerprint();

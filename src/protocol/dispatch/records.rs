@@ -138,11 +138,11 @@ impl Subsystems {
     ) -> bool {
         let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            let (claim, gossip) = (incoming.record.standing, &mut self.piggyback.gossip);
+            let (claim, piggyback) = (incoming.record.standing, &mut self.piggyback);
             self.membership.record_accuser(cx, claim);
             if self
                 .lifecycle
-                .supersede_departure(cx, gossip, &mut self.membership, claim)
+                .supersede_departure(cx, piggyback, &mut self.membership, claim)
             {
                 return false;
             }
@@ -157,13 +157,17 @@ impl Subsystems {
                 &incoming.record,
             );
         }
-        self.membership.merge_peer(
+        let changed = self.membership.merge_peer(
             cx,
             &mut self.piggyback.gossip,
             &mut self.prober,
             incoming,
             source,
-        )
+        );
+        if changed {
+            self.piggyback.events.note_member(cx, member);
+        }
+        changed
     }
 
     /// Merges fetched metadata of `member`.

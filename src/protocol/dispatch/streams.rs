@@ -180,7 +180,7 @@ impl Subsystems {
                 cx.close_exchange(exchange);
                 self.lifecycle.on_superseded(
                     cx,
-                    &mut self.piggyback.gossip,
+                    &mut self.piggyback,
                     &mut self.membership,
                     (address, asked),
                     superseded.generation,

@@ -1,12 +1,12 @@
-//! Routes the message types of wire version 2, over either transport.
+//! Routes the message types since wire version 2, over either transport.
 
 use std::net::SocketAddr;
 
 use super::Subsystems;
-use crate::protocol::context::{Context, RequestSource};
+use crate::protocol::context::{Context, Exchange, RequestSource};
 use crate::protocol::outbox::{ExchangeId, StreamId};
 use crate::protocol::stats::{Direction, Rejection, Transport};
-use crate::wire::{Carrier, MessageV2};
+use crate::wire::{Carrier, MessageKind, MessageV2};
 
 impl Subsystems {
     pub(super) fn on_v2_datagram(&mut self, cx: &mut Context, from: SocketAddr, frame: &[u8]) {
@@ -18,6 +18,15 @@ impl Subsystems {
             }
             Some(MessageV2::QueryStatus(status)) => self.queries.origin.on_status(cx, status),
             Some(MessageV2::Coordinate(message)) => self.locator.on_exchange(cx, from, &message),
+            Some(MessageV2::AgedEvents((ages, events))) => {
+                cx.count_message(
+                    Direction::Received,
+                    MessageKind::Events,
+                    Transport::Datagram,
+                );
+                self.piggyback.events.on_events(cx, &events, Some(&ages));
+            }
+            Some(MessageV2::EventAges(_)) => cx.reject(Rejection::WrongTransport),
             None => {}
         }
     }
@@ -36,13 +45,21 @@ impl Subsystems {
     }
 
     pub(super) fn on_v2_reply(&mut self, cx: &mut Context, exchange: ExchangeId, frame: &[u8]) {
-        match decode(cx, frame, Transport::Stream) {
-            Some(MessageV2::QueryStatus(status)) => {
+        match (
+            decode(cx, frame, Transport::Stream),
+            cx.exchange_purpose(exchange),
+        ) {
+            (Some(MessageV2::EventAges(ages)), Some(Exchange::EventPull { member })) => {
+                self.piggyback
+                    .events
+                    .on_event_ages(cx, exchange, member, &ages);
+            }
+            (Some(MessageV2::QueryStatus(status)), _) => {
                 self.prober.on_stream_reply(cx, exchange);
                 self.queries.origin.on_status(cx, status);
             }
-            Some(_) => cx.reject(Rejection::Unsolicited),
-            None => {}
+            (Some(_), _) => cx.reject(Rejection::Unsolicited),
+            (None, _) => {}
         }
     }
 }

@@ -283,6 +283,7 @@ impl UserEvents {
         own: (Generation, u64),
         by: (NameHash, Generation),
     ) {
+        self.check_own_head(cx, &Series::new(cx.local.hash, own.0).event(own.1));
         let before = self.pending_acks.acked(own.0, by);
         match self.pending_acks.acknowledged(own, by) {
             None => cx.reject(Rejection::Event),

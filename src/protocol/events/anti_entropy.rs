@@ -248,6 +248,7 @@ impl UserEvents {
             .filter(|it| it.delivery == Delivery::AtLeastOnce)
         {
             let event = Series::of_head(head).event(head.upto);
+            self.check_own_head(cx, &event);
             wanted += usize::from(self.want(cx, &event, member, Duration::ZERO));
         }
         wanted
@@ -289,8 +290,7 @@ impl UserEvents {
             self.want_heads(cx, member, &heads);
             return;
         }
-        (self.has_joined, self.has_start) = (true, true);
-        self.note_seed(cx, member);
+        self.has_joined = true;
         for head in heads {
             let series = Series::of_head(&head);
             if may_exist(cx, series) && head.upto < SEQUENCE_MAX {

@@ -14,7 +14,9 @@ use crate::member::{Delivery, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue};
 use crate::time::Instant;
-use crate::wire::{self, Events, List, Message, ToldEvent, ToldWhat};
+use crate::wire::{
+    self, Events, Extension, Fingerprint, Gossip, List, Message, News, ToldEvent, ToldWhat,
+};
 
 /// Maximum batches per push.
 const DATAGRAMS_PER_PUSH: usize = 16;
@@ -40,7 +42,7 @@ impl UserEvents {
     pub fn on_publish(&mut self, cx: &mut Context, events: &[Arc<UserEvent>]) {
         for event in events {
             if event.origin.hash() == cx.local.hash {
-                self.publish(cx, event);
+                self.publish(cx, &self.reverts.renumber(event));
             }
         }
         self.settle_if_needed(cx);
@@ -176,6 +178,27 @@ impl UserEvents {
     pub(super) fn send_datagram(&mut self, cx: &mut Context, to: SocketAddr, message: &Message) {
         let bytes = cx.send_measured(to, message);
         self.budget.take(cx.now, bytes);
+    }
+
+    /// Pushes `extension` to `member`, without gossip.
+    pub(super) fn send_extension(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        extension: Extension,
+    ) {
+        let gossip = Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            extensions: vec![extension].into(),
+            ..Gossip::default()
+        };
+        let message = Message::News(News {
+            sender: cx.sender(),
+            gossip,
+        });
+        if let Some(to) = cx.address_of(member) {
+            self.send_datagram(cx, to, &message);
+        }
     }
 
     /// Whether the budget allows sending now.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::member::{Delivery, NameHash};
+use crate::member::{Delivery, EventRef, NameHash};
 use crate::time::Instant;
 use crate::wire::{self, ToldEvent, ToldWhat};
 
@@ -185,6 +185,15 @@ impl BroadcastQueue {
     #[must_use]
     pub fn len(&self) -> usize {
         self.first.len() + self.later.len()
+    }
+
+    /// Drops the events that `selects` accepts.
+    pub fn remove(&mut self, selects: impl Fn(&EventRef) -> bool) {
+        let stays = |item: &Broadcast| !selects(&item.told.what.event_ref());
+        self.later.retain(stays);
+        let (kept, removed): (_, VecDeque<_>) = self.first.drain(..).partition(stays);
+        self.first = kept;
+        removed.iter().for_each(|item| self.count_out(item));
     }
 
     /// Drops all forwarded events and repeats.

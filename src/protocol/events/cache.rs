@@ -140,10 +140,11 @@ impl EventCache {
         }
     }
 
-    /// Whether any at-least-once event of `origin` is cached.
-    pub fn has_origin(&self, origin: NameHash) -> bool {
-        let of_origin = (origin, Generation(0), 0)..=(origin, Generation(u64::MAX), u64::MAX);
-        self.events.range(of_origin).next().is_some()
+    /// Removes and returns the events of `span`.
+    pub fn take(&mut self, span: &EventSpan) -> Vec<Arc<UserEvent>> {
+        let events: Vec<_> = self.span(span).cloned().collect();
+        events.iter().for_each(|it| self.drop_event(key_of(it)));
+        events
     }
 
     /// Records that all alive members have acknowledged a series up to `upto`.

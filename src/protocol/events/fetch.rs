@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom;
 
 use super::departed::is_listed;
 use super::fetch_queue::{FetchKey, FetchOutcome};
-use super::receive::{Freshness, is_local, may_exist};
+use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
 use super::{UserEvents, has_ended};
@@ -15,7 +15,7 @@ use crate::protocol::context::{Context, Exchange};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::time::Instant;
-use crate::wire::{EVENT_SPANS_MAX, EventPull, EventSpan, EventValues, Message};
+use crate::wire::{EVENT_SPANS_MAX, EventAges, EventPull, EventSpan, EventValues, Message};
 
 /// Maximum concurrent fetches.
 const FETCHES_MAX: usize = 8;
@@ -166,7 +166,22 @@ impl UserEvents {
         }
     }
 
-    /// Handles one frame of the reply to a fetch.
+    /// Handles the ages that begin the reply to a fetch.
+    pub fn on_event_ages(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        member: NameHash,
+        ages: &EventAges,
+    ) {
+        if self.check_reuse(cx, ages) {
+            cx.close_exchange(exchange);
+            return self.on_event_pull_failed(cx, exchange, member);
+        }
+        self.take_ages(cx, ages);
+    }
+
+    /// Handles one frame of events in the reply to a fetch.
     pub fn on_event_values(
         &mut self,
         cx: &mut Context,
@@ -190,7 +205,7 @@ impl UserEvents {
                 continue;
             }
             cx.stats.events.add(EventCount::Pulled, 1);
-            if self.accept(cx, event, member, Freshness::Unknown) {
+            if self.accept(cx, event, member) {
                 self.forward_announced(cx, event);
             }
         }
@@ -199,14 +214,14 @@ impl UserEvents {
         }
         cx.close_exchange(exchange);
         for key in running {
-            let outcome = self.outcome_of(cx, &key, &values.kept);
+            let outcome = self.outcome_of(&key, &values.kept);
             self.finish_fetch(cx, &key, member, outcome);
         }
         self.start_fetches(cx);
     }
 
     /// Classifies a complete reply, given the ranges that the peer retains.
-    fn outcome_of(&self, cx: &Context, key: &FetchKey, retained: &[EventSpan]) -> FetchOutcome {
+    fn outcome_of(&self, key: &FetchKey, retained: &[EventSpan]) -> FetchOutcome {
         if let Some(event) = key.single_event() {
             return if self.has(&event) {
                 FetchOutcome::Complete
@@ -233,7 +248,6 @@ impl UserEvents {
             Some(span) if span.first > head + 1 => {
                 FetchOutcome::Denied(Some(span.first.min(SEQUENCE_MAX)))
             }
-            Some(_) if self.awaits_clock(cx, key.series.origin) => FetchOutcome::Busy,
             Some(_) => FetchOutcome::Failed,
         }
     }
@@ -245,6 +259,9 @@ impl UserEvents {
         member: NameHash,
         outcome: FetchOutcome,
     ) {
+        // The quorum is one of alive members, and only the latest answer of each counts.
+        self.fetches
+            .retain_denials(key, |it| it != member && cx.table.is_active(it));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
         if key.single.is_some() {
             return;

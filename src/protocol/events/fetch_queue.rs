@@ -336,6 +336,13 @@ impl FetchQueue {
         })
     }
 
+    /// Keeps only the denials of the peers that `counts` accepts.
+    pub fn retain_denials(&mut self, key: &FetchKey, counts: impl Fn(NameHash) -> bool) {
+        if let Some(wanted) = self.wanted.get_mut(key) {
+            wanted.denials.retain(|&member, _| counts(member));
+        }
+    }
+
     /// Clears the denials after a skip, because those peers may have the remaining events.
     pub fn clear_denials(&mut self, key: &FetchKey) {
         if let Some(wanted) = self.wanted.get_mut(key) {

@@ -17,7 +17,7 @@ use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::EventCount;
 use crate::time::Instant;
-use crate::wire::{EventSpan, Extension, Fingerprint, Gossip, Message, News};
+use crate::wire::{EventSpan, Extension, News};
 
 /// Members that must deny having an event before it counts as lost.
 const DENIALS_MIN: usize = 5;
@@ -62,13 +62,6 @@ impl Gaps {
             }
         }
         self.local.insert(gap, None);
-    }
-
-    /// Whether this node has a gap in the events of `origin`.
-    pub fn has_local(&self, origin: NameHash) -> bool {
-        let from = Series::new(origin, Generation(0)).span(0, 0);
-        let first = self.local.range(from..).next();
-        first.is_some_and(|(gap, _)| gap.origin == origin)
     }
 
     /// The local gaps that the current generation of `origin` has yet to confirm.
@@ -194,8 +187,10 @@ impl UserEvents {
 
     /// Whether a later series has started, so that `series` can no longer be delivered in order.
     /// This happens when an origin restarts without its store and links to too early an event.
+    /// The origin itself takes its lost events late, since it has logged the later ones first anyway.
     pub(super) fn is_overtaken(&mut self, cx: &Context, series: Series) -> bool {
-        let Some(later) = self.sequencer.started_after(series).next() else {
+        let later = self.sequencer.started_after(series).next();
+        let Some(later) = later.filter(|_| series.origin != cx.local.hash) else {
             return false;
         };
         // A higher generation than the current one predates a clock correction.
@@ -204,7 +199,7 @@ impl UserEvents {
 
     /// Gives up on `series` up to `upto`, reports the gap and delivers what was waiting.
     pub(super) fn skip(&mut self, cx: &mut Context, series: Series, upto: u64) {
-        let is_loss = !self.was_never_owed(cx, &series.event(upto));
+        let is_loss = !self.was_never_owed(cx, series);
         let Some(skipped) = self.sequencer.skip_to(series, upto, cx.now) else {
             return;
         };
@@ -240,20 +235,8 @@ impl UserEvents {
     }
 
     fn send_gaps(&mut self, cx: &mut Context, member: NameHash, gaps: Vec<EventSpan>) {
-        if gaps.is_empty() || !cx.table.is_active(member) {
-            return;
-        }
-        let gossip = Gossip {
-            fingerprint: Fingerprint(cx.table.fingerprint()),
-            extensions: vec![Extension::event_gaps(gaps)].into(),
-            ..Gossip::default()
-        };
-        let message = Message::News(News {
-            sender: cx.sender(),
-            gossip,
-        });
-        if let Some(to) = cx.address_of(member) {
-            self.send_datagram(cx, to, &message);
+        if !gaps.is_empty() && cx.table.is_active(member) {
+            self.send_extension(cx, member, Extension::event_gaps(gaps));
         }
     }
 

@@ -34,6 +34,8 @@ struct LocalSeries {
     /// The value of `asked_upto` before the last collection.
     asked_before: u64,
     acked: SortedMap<NameHash, Acked>,
+    /// The highest acknowledgement ever received.
+    acked_by_any: u64,
 }
 
 /// A running collection of acknowledgements.
@@ -136,6 +138,7 @@ impl PendingAcks {
         if upto > series.head {
             return None;
         }
+        series.acked_by_any = series.acked_by_any.max(upto);
         let fresh = Acked {
             generation: instance,
             upto: 0,
@@ -167,6 +170,13 @@ impl PendingAcks {
         acked
             .filter(|it| it.generation == instance)
             .map_or(0, |it| it.upto)
+    }
+
+    /// The highest sequence number that any member has ever acknowledged in `generation`.
+    #[must_use]
+    pub fn acked_by_any(&self, generation: Generation) -> u64 {
+        let series = self.generations.get(&generation);
+        series.map_or(0, |it| it.acked_by_any)
     }
 
     /// The sequence number that all `members` have acknowledged in `generation`.
@@ -232,6 +242,21 @@ impl PendingAcks {
     /// Stops tracking a generation.
     pub fn remove_generation(&mut self, generation: Generation) {
         self.generations.remove(&generation);
+    }
+
+    /// Withdraws the events of `generation` after `upto`.
+    pub fn rewind(&mut self, generation: Generation, upto: u64) {
+        self.collecting.take_if(|it| it.generation == generation);
+        self.remove_generation(generation);
+        if upto > 0 {
+            self.restore(generation, upto);
+        }
+    }
+
+    /// Makes every scheduled retry due by `due`.
+    pub fn hurry(&mut self, due: Instant) {
+        let retries = self.retries.values_mut();
+        retries.for_each(|retry| retry.due = retry.due.min(due));
     }
 
     /// Schedules retries from `due` on, unless they are running.

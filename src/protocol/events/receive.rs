@@ -12,7 +12,7 @@ use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
-use crate::wire::{Events, Sender, ToldEvent, ToldWhat};
+use crate::wire::{EventAges, Events, Sender, ToldEvent, ToldWhat};
 
 /// Maximum announced events waiting to be forwarded.
 pub const ANNOUNCED_MAX: usize = 256;
@@ -26,15 +26,6 @@ pub struct Route {
     hop: u8,
     /// Whether the origin collects acknowledgements along this path.
     collects: bool,
-}
-
-/// The age of an event, as far as its route shows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Freshness {
-    /// It is being broadcast, so it was published just now.
-    Live,
-    /// It was fetched or sent again.
-    Unknown,
 }
 
 /// Accepts event messages only from the current generation of an active member, and only while
@@ -72,16 +63,26 @@ pub fn is_local(cx: &Context, series: Series) -> bool {
 }
 
 impl UserEvents {
-    /// Handles a datagram of events.
-    pub fn on_events(&mut self, cx: &mut Context, events: &Events) {
+    /// Handles a datagram of events, with their `ages` if it is a retry.
+    pub fn on_events(&mut self, cx: &mut Context, events: &Events, ages: Option<&EventAges>) {
         if !accept_sender(cx, &events.sender) {
             return;
+        }
+        let reverted = self.find_reverted(cx, events, ages);
+        if reverted.is_some() && !events.asked.is_empty() {
+            return;
+        }
+        if let Some(ages) = ages {
+            self.take_ages(cx, ages);
         }
         // Requests come first because they name earlier series, which a version 1 origin does not
         // link to.
         self.on_ack_requests(cx, events);
         for told in events.told.iter() {
-            self.on_event(cx, events.sender.member, told);
+            let event = told.what.event_ref();
+            if reverted != Some(Series::of(&event)) || event.delivery == Delivery::AtMostOnce {
+                self.on_event(cx, events.sender.member, told);
+            }
         }
         if !events.asked.is_empty() {
             self.send_gap_report(cx, events.sender.member);
@@ -104,11 +105,7 @@ impl UserEvents {
         };
         match &told.what {
             ToldWhat::Whole(whole) => {
-                let freshness = match told.hop {
-                    HOP_LAST => Freshness::Unknown,
-                    _ => Freshness::Live,
-                };
-                let new = self.accept(cx, whole, sender, freshness);
+                let new = self.accept(cx, whole, sender);
                 self.forward(cx, &event, new.then_some(whole), route);
             }
             ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
@@ -186,19 +183,10 @@ impl UserEvents {
         cx: &mut Context,
         event: &Arc<UserEvent>,
         sender: NameHash,
-        freshness: Freshness,
     ) -> bool {
         self.has_joined = true;
         let reference = event.event_ref();
         let reliable = event.delivery == Delivery::AtLeastOnce;
-        let is_live = freshness == Freshness::Live || self.announced.get(&reference).is_some();
-        if reliable && !is_live && self.needs_clock(cx, event) {
-            self.want(cx, &reference, sender, cx.config.event_link * REORDER_LINKS);
-            return false;
-        }
-        if reliable && !is_live && self.skip_if_before_start(cx, event) {
-            return false;
-        }
         if reliable && self.needs_link(cx, &reference, sender) {
             let delay = cx.config.event_link;
             self.want(cx, &reference, reference.origin, delay);

@@ -1,8 +1,10 @@
 //! State that outlives a process or a membership.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::UserEvents;
+use super::pending_acks::GENERATIONS_MAX;
 use super::sequencer::SERIES_MAX;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRange, EventRef, NameHash, UserEvent};
@@ -17,10 +19,12 @@ impl UserEvents {
         events: &[Arc<UserEvent>],
         marks: &[EventMark],
     ) {
-        (self.has_joined, self.has_start) = (true, true);
+        self.has_joined = true;
         for EventMark { upto } in marks {
+            // Release 0.3.0 marked the origins that a new member knew in this way.
             if upto.sequence == 0 && upto.delivery == Delivery::AtLeastOnce {
-                self.owe_after(upto.origin, upto.generation);
+                let owed_after = &mut self.first_starts.owed_after;
+                owed_after.entry(upto.origin).or_insert(upto.generation);
                 continue;
             }
             self.restore_head(cx, upto);
@@ -39,9 +43,21 @@ impl UserEvents {
 
     fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
         self.start_after(cx, event);
-        if event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce {
+        // Generations from a clock that was ahead must not displace those that peers accept.
+        let has_room = event.generation <= cx.local.generation
+            || self.pending_acks.generations().count() < GENERATIONS_MAX;
+        if event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce && has_room {
             self.pending_acks.restore(event.generation, event.sequence);
             self.acks_revision += 1;
+        }
+    }
+
+    /// Restores the ages of the events of earlier runs.
+    pub fn restore_ages(&mut self, cx: &Context, ages: &[(EventRef, Duration)]) {
+        for (event, age) in ages {
+            if event.delivery == Delivery::AtLeastOnce && self.sequencer.has(event) {
+                self.sequencer.note_age(event, *age, cx.now);
+            }
         }
     }
 
@@ -95,7 +111,6 @@ impl UserEvents {
     /// The high-water mark of every known series, to be restored in a later run.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> {
         let marks = self.sequencer.marks().chain(self.at_most_once.marks());
-        let marks = marks.chain(self.known_origin_marks());
         marks.map(|upto| EventMark { upto })
     }
 }

@@ -4,6 +4,7 @@
 //! with the events if they are few. It repeats this until the member acknowledges, dies or leaves,
 //! and resumes when a dead member returns.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +12,14 @@ use super::broadcast_queue::Broadcast;
 use super::pending_acks::{Collecting, Unacked};
 use super::series::Series;
 use super::{DeliveryState, HOP_LAST, UserEvents, datagram_room};
-use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Status};
+use crate::member::{Capability, Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
-use crate::protocol::stats::{EventCount, Queue, Rejection};
+use crate::protocol::stats::{Direction, EventCount, Queue, Rejection, Transport};
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{self, EventHead, Events, List, Message, ToldEvent, ToldWhat};
+use crate::wire::{
+    self, EventHead, EventSpan, Events, List, Message, MessageKind, MessageV2, ToldEvent, ToldWhat,
+};
 
 /// Retries per batch and the pause between batches: 2,000 per second.
 const RETRY_BATCH: usize = 10;
@@ -34,6 +37,14 @@ pub struct AckRequest {
     answered: bool,
     /// Whether the series is too old to be tracked, and so counts as complete.
     obsolete: bool,
+}
+
+/// The events that a member probably lacks, if they are few.
+fn attached_span(cx: &Context, owed: &Unacked) -> Option<EventSpan> {
+    let first = owed.acked.max(owed.before) + 1;
+    let count = (owed.upto + 1).saturating_sub(first);
+    let span = Series::new(cx.local.hash, owed.generation).span(first, owed.upto);
+    (1..=ATTACHED_MAX).contains(&count).then_some(span)
 }
 
 impl UserEvents {
@@ -181,17 +192,22 @@ impl UserEvents {
             match to {
                 Some(to) if !owed.is_empty() && cx.life == Life::Ready => {
                     cx.stats.events.add(EventCount::Asked, 1);
-                    let message = self.retry_message(cx, &owed);
-                    self.send_datagram(cx, to, &message);
+                    self.send_retry(cx, (member, to), &owed);
                 }
                 _ => self.pending_acks.cancel_retries(member),
             }
         }
     }
 
-    /// Builds a retry. The receiver fetches any events that do not fit.
-    fn retry_message(&self, cx: &Context, owed: &[Unacked]) -> Message {
-        let mut room = datagram_room(cx);
+    /// Sends a retry. The receiver fetches any events that do not fit.
+    fn send_retry(
+        &mut self,
+        cx: &mut Context,
+        (member, to): (NameHash, SocketAddr),
+        owed: &[Unacked],
+    ) {
+        let fixed = wire::event_ages_bytes(&self.ages_for(cx, member, &[]));
+        let mut room = datagram_room(cx).saturating_sub(fixed);
         let (mut asked, mut told) = (Vec::new(), Vec::new());
         for it in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
             let head = EventHead {
@@ -203,36 +219,43 @@ impl UserEvents {
             room = room.saturating_sub(wire::event_head_bytes(&head));
             asked.push(head);
         }
-        for it in owed {
-            let events = self.attached_events(cx, it);
-            let bytes: usize = events.iter().map(wire::told_event_bytes).sum();
+        let (mut spans, takes_ages) = (Vec::new(), cx.supports(member, Capability::EventAges));
+        // Neither form of an event is safe before the member's version is known.
+        let owed = owed.iter().filter(|_| takes_ages.is_some());
+        for span in owed.filter_map(|it| attached_span(cx, it)) {
+            let events = self.attached_events(&span);
+            let ages = wire::event_ages_bytes(&self.ages_for(cx, member, &[span])) - fixed;
+            let bytes = ages + events.iter().map(wire::told_event_bytes).sum::<usize>();
             if bytes <= room {
                 room -= bytes;
                 told.extend(events);
+                spans.push(span);
             }
         }
-        Message::Events(Events {
+        let events = Events {
             sender: cx.sender(),
             asked: asked.into(),
             told: told.into(),
-        })
+        };
+        if takes_ages != Some(true) {
+            return self.send_datagram(cx, to, &Message::Events(events));
+        }
+        let ages = self.ages_for(cx, member, &spans);
+        let frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);
+        cx.count_message(Direction::Sent, MessageKind::Events, Transport::Datagram);
+        self.budget.take(cx.now, frame.len());
+        cx.send_frame(to, frame);
     }
 
-    /// The events that a member probably lacks, if they are few.
-    fn attached_events(&self, cx: &Context, owed: &Unacked) -> Vec<ToldEvent> {
-        let first = owed.acked.max(owed.before) + 1;
-        let count = (owed.upto + 1).saturating_sub(first);
+    fn attached_events(&self, span: &EventSpan) -> Vec<ToldEvent> {
         let mut items = Vec::new();
-        if (1..=ATTACHED_MAX).contains(&count) {
-            let span = Series::new(cx.local.hash, owed.generation).span(first, owed.upto);
-            for event in self.cache.span(&span) {
-                items.extend(self.link_before(event));
-                items.push(ToldEvent {
-                    hop: HOP_LAST,
-                    collects: false,
-                    what: ToldWhat::Whole(Arc::clone(event)),
-                });
-            }
+        for event in self.cache.span(span) {
+            items.extend(self.link_before(event));
+            items.push(ToldEvent {
+                hop: HOP_LAST,
+                collects: false,
+                what: ToldWhat::Whole(Arc::clone(event)),
+            });
         }
         items
     }
@@ -293,6 +316,7 @@ impl UserEvents {
 
     /// The delivery progress of an event that this node sent, in this or an earlier generation.
     pub fn delivery(&self, cx: &Context, event: &EventRef) -> Option<DeliveryState> {
+        let event = &self.reverts.resolve(event);
         let own = event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce;
         if !own || !self.sequencer.has(event) {
             return None;

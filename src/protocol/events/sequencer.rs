@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::ages::Ages;
 use super::series::{Offered, Series};
 use crate::member::{EventRef, Generation, NameHash, UserEvent};
 use crate::time::Instant;
@@ -64,6 +66,7 @@ struct Progress {
     /// Events up to here are durable or were skipped.
     stored: u64,
     buffered: BTreeMap<u64, Arc<UserEvent>>,
+    ages: Ages,
 }
 
 impl Progress {
@@ -117,6 +120,7 @@ impl Sequencer {
         if distance == 1 && !self.is_blocked(series) {
             let progress = self.track(series);
             (progress.head, progress.delivered) = (sequence, sequence);
+            progress.ages.note(sequence, Duration::ZERO, now);
             let mut released = vec![Arc::clone(event)];
             self.release(series, &mut released, now);
             return Offered::New(released);
@@ -128,6 +132,7 @@ impl Sequencer {
             return Offered::Refused;
         }
         self.expect(series, sequence);
+        self.note_age(&reference, Duration::ZERO, now);
         self.track(series)
             .buffered
             .insert(sequence, Arc::clone(event));
@@ -156,12 +161,34 @@ impl Sequencer {
         let progress = self.track(series);
         progress.head = upto;
         progress.confirm(0);
+        progress.ages.note(upto, Duration::ZERO, now);
         let mut released = Vec::new();
         self.release(series, &mut released, now);
         Some(Skipped {
             gap: head + 1..=upto,
             released,
         })
+    }
+
+    /// Moves the head of a local series back to `upto`.
+    pub fn rewind(&mut self, series: Series, upto: u64) {
+        if let Some(progress) = self.series.get_mut(&series) {
+            progress.head = progress.head.min(upto);
+            progress.stored = progress.stored.min(upto);
+            progress.ages.truncate(upto);
+            self.revision += 1;
+        }
+    }
+
+    /// Records that `event` and its predecessors are at least `age` old.
+    pub fn note_age(&mut self, event: &EventRef, age: Duration, now: Instant) {
+        let ages = &mut self.track(Series::of(event)).ages;
+        ages.note(event.sequence, age, now);
+    }
+
+    /// The known ages of the events of `series`.
+    pub fn ages(&self, series: Series) -> Option<&Ages> {
+        self.series.get(&series).map(|it| &it.ages)
     }
 
     /// Releases the events that follow the head of `series`, continuing into the origin's later

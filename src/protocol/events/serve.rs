@@ -1,20 +1,22 @@
 //! Answers peers' fetches from the cache or, for older events, from the attached store.
 //!
-//! A reply consists of an optional frame of links, then frames of events. The last frame states for
-//! each requested series the first retained event at or after the requested one, and the head. A
-//! series without such a statement means "busy, try again".
+//! A reply consists of optional frames of ages and links, then frames of events. The last frame
+//! states for each requested series the first retained event at or after the requested one, and the
+//! head. A series without such a statement means "busy, try again".
 
 use std::sync::Arc;
 
 use super::receive::accept_sender;
 use super::series::Series;
 use super::{UserEvents, is_v1};
-use crate::member::{Delivery, EventRange, EventRef, UserEvent};
+use crate::member::{Capability, Delivery, EventRange, EventRef, UserEvent};
 use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
-use crate::wire::{self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message};
+use crate::wire::{
+    self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message, MessageV2,
+};
 
 /// Maximum events and bytes per reply.
 const REPLY_EVENTS_MAX: usize = 4096;
@@ -37,11 +39,12 @@ impl UserEvents {
         let store_busy = !ranges.is_empty() && self.reads.len() >= READS_MAX;
         if store_busy || !self.serve_budget.wait(cx.now).is_zero() {
             cx.drop_for_limit(Queue::EventPull);
-            self.reply(cx, stream, &[], &[]);
+            let busy = frames(cx, Vec::new(), Vec::new(), Vec::new());
+            cx.answer(stream, &busy);
         } else if ranges.is_empty() {
-            self.reply(cx, stream, &request.wanted, &[]);
+            self.reply(cx, stream, request, &[]);
         } else {
-            self.reads.insert(stream, request.wanted.to_vec());
+            self.reads.insert(stream, request.clone());
             cx.notify(Notification::ReadEvents { stream, ranges });
         }
     }
@@ -69,7 +72,7 @@ impl UserEvents {
         events: Option<&[Arc<UserEvent>]>,
     ) {
         match (self.reads.remove(&stream), events) {
-            (Some(spans), Some(events)) => self.reply(cx, stream, &spans, events),
+            (Some(request), Some(events)) => self.reply(cx, stream, &request, events),
             (Some(_), None) => cx.answer(stream, &[]),
             (None, _) => {}
         }
@@ -79,12 +82,12 @@ impl UserEvents {
         &mut self,
         cx: &mut Context,
         stream: StreamId,
-        spans: &[EventSpan],
+        request: &EventPull,
         stored: &[Arc<UserEvent>],
     ) {
         let (mut links, mut events, mut retained) = (Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
-        for span in spans {
+        for span in request.wanted.iter() {
             let available = self.available(span, stored);
             if span.delivery == Delivery::AtLeastOnce {
                 let series = Series::of_span(span);
@@ -105,8 +108,19 @@ impl UserEvents {
             }
         }
         self.serve_budget.take(cx.now, bytes);
-        let frames = frames(cx, links, events, retained);
-        cx.answer(stream, &frames);
+        let mut encoded = Vec::from_iter(self.ages_frame(cx, request));
+        encoded.extend(cx.encode_stream(&frames(cx, links, events, retained)));
+        cx.answer_frames(stream, encoded);
+    }
+
+    /// The ages of the requested events, unless the peer is known not to understand them.
+    fn ages_frame(&self, cx: &Context, request: &EventPull) -> Option<Vec<u8>> {
+        let member = request.sender.member;
+        let mut spans = request.wanted.to_vec();
+        spans.retain(|span| span.delivery == Delivery::AtLeastOnce);
+        let is_understood = cx.supports(member, Capability::EventAges) != Some(false);
+        (is_understood && !spans.is_empty())
+            .then(|| MessageV2::EventAges(self.ages_for(cx, member, &spans)).encode(cx.cluster))
     }
 
     /// The events of `span` from the cache or from `stored`, whichever starts earlier.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::receive::Freshness;
 use super::*;
 use crate::member::{Delivery, EventName, Generation, UserEvent, WireRange};
 use crate::protocol::Event;
@@ -52,7 +51,7 @@ fn an_overtaken_event_is_a_gap_unless_version_1_peers_are_listed() {
     for (wire, expected) in [(WireRange::CURRENT, gap), (v1, Event::User(event(8, 1)))] {
         let (mut state, mut cx) = receiver(wire);
         for generation in [9, 8, 8] {
-            state.accept(&mut cx, &event(generation, 1), member(1), Freshness::Live);
+            state.accept(&mut cx, &event(generation, 1), member(1));
         }
         assert_eq!(cx.take_events(), [Event::User(event(9, 1)), expected]);
         assert_eq!(state.gaps.may_acknowledge(&cx, member(1)), wire == v1);
@@ -64,20 +63,20 @@ fn delivery_and_fetching_pause_while_the_store_is_behind() {
     let (mut state, mut cx) = receiver(WireRange::CURRENT);
     state.attach_store(&[]);
     for sequence in 1..=20_000 {
-        state.accept(&mut cx, &event(9, sequence), member(1), Freshness::Live);
+        state.accept(&mut cx, &event(9, sequence), member(1));
     }
     assert_eq!((cx.take_events().len(), state.held_count()), (8192, 0));
     assert_eq!(state.next_fetch_due(&cx), None);
     state.on_stored(&mut cx, &[series(9).event(8192)]);
     assert!(state.next_fetch_due(&cx).is_some());
-    assert!(state.accept(&mut cx, &event(9, 8193), member(1), Freshness::Live));
+    assert!(state.accept(&mut cx, &event(9, 8193), member(1)));
 }
 
 #[test]
 fn the_heads_of_a_forgotten_origin_last_twice_the_retention() {
     let (mut state, mut listed) = receiver(WireRange::CURRENT);
     for sequence in [1, 2, 5] {
-        state.accept(&mut listed, &event(9, sequence), member(1), Freshness::Live);
+        state.accept(&mut listed, &event(9, sequence), member(1));
     }
     let lifetime = 2 * listed.config.event_retention;
     state.forget_events_of(&listed, member(1));

@@ -3,7 +3,8 @@
 //! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run
 //! outranks every incarnation, so a running node answers those with a new generation. It does so
 //! alone if the claim names no running process, and otherwise only after a member has probed that
-//! process. Raises back off, so that two processes cannot outbid each other at full speed.
+//! process. A node that was reverted to a snapshot also needs one, for its events.
+//! Raises back off, so that two processes cannot outbid each other at full speed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use super::Lifecycle;
 use crate::member::{Generation, Metadata, Standing, Status, Version};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life};
-use crate::protocol::gossip::{Disseminator, Form, Urgency};
+use crate::protocol::gossip::{Form, Piggyback, Urgency};
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, RefusalReason};
 use crate::time::{Instant, doubled};
@@ -49,7 +50,7 @@ impl Lifecycle {
     pub fn supersede_departure(
         &mut self,
         cx: &mut Context,
-        gossip: &mut Disseminator,
+        piggyback: &mut Piggyback,
         membership: &mut Membership,
         claim: Standing,
     ) -> bool {
@@ -60,10 +61,22 @@ impl Lifecycle {
         if cx.life != Life::Ready || !is_final || claim <= own || cx.is_alone() {
             return false;
         }
-        if self.raise_past(cx, gossip, membership, claim.generation) && claim.forgotten {
+        if self.raise_past(cx, piggyback, membership, claim.generation) && claim.forgotten {
             cx.notify(Notification::ForgottenWhileRunning);
         }
         true
+    }
+
+    /// Takes a new generation if a peer has shown that this node was reverted to a snapshot.
+    pub fn supersede_discarded_run(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        membership: &mut Membership,
+    ) {
+        if cx.life == Life::Ready && piggyback.events.is_reverted() {
+            self.raise_past(cx, piggyback, membership, cx.local.generation);
+        }
     }
 
     /// Handles the answer to a join that the cluster already knows `generation` of this name, and
@@ -71,7 +84,7 @@ impl Lifecycle {
     pub fn on_superseded(
         &mut self,
         cx: &mut Context,
-        gossip: &mut Disseminator,
+        piggyback: &mut Piggyback,
         membership: &mut Membership,
         (address, asked): (SocketAddr, SocketAddr),
         generation: Generation,
@@ -79,14 +92,14 @@ impl Lifecycle {
         if self.admitted && self.has_moved(cx) && generation == cx.local.generation {
             return self.retry_after_move(cx, address, asked);
         }
-        self.rejoin_past(cx, gossip, membership, address, generation);
+        self.rejoin_past(cx, piggyback, membership, address, generation);
     }
 
     /// Repeats the join through `address` with a generation after `generation`.
     pub(super) fn rejoin_past(
         &mut self,
         cx: &mut Context,
-        gossip: &mut Disseminator,
+        piggyback: &mut Piggyback,
         membership: &mut Membership,
         address: SocketAddr,
         generation: Generation,
@@ -96,7 +109,9 @@ impl Lifecycle {
             cx.wall.trust(cx.now, generation);
         }
         // A lower one answers a request that was sent before the latest raise.
-        if generation < cx.local.generation || self.raise_past(cx, gossip, membership, generation) {
+        if generation < cx.local.generation
+            || self.raise_past(cx, piggyback, membership, generation)
+        {
             self.seeds.repeat(address, cx.now);
             self.try_seeds(cx);
         } else {
@@ -104,11 +119,11 @@ impl Lifecycle {
         }
     }
 
-    /// Continues with the same table and metadata as the generation after `past`, if allowed.
+    /// Continues with the same table and metadata as a generation after `past`, if allowed.
     fn raise_past(
         &mut self,
         cx: &mut Context,
-        gossip: &mut Disseminator,
+        piggyback: &mut Piggyback,
         membership: &mut Membership,
         past: Generation,
     ) -> bool {
@@ -118,7 +133,12 @@ impl Lifecycle {
         let Some(entry) = cx.table.get(cx.local.hash) else {
             return false;
         };
-        let generation = Generation(past.0 + 1);
+        let Piggyback { gossip, events, .. } = piggyback;
+        if past > cx.local.generation {
+            events.note_revert(cx, None);
+        }
+        let next = Generation(past.0 + 1);
+        let generation = Generation(next.0 + u64::from(events.is_reverted()));
         let mut record = (*entry.record).clone();
         record.standing = Standing::alive(generation, cx.local.node_id);
         record.metadata = record.metadata.map(|metadata| {
@@ -137,6 +157,7 @@ impl Lifecycle {
             lease_left: cx.lease_left(cx.local.hash),
         });
         cx.emit(Event::GenerationRaised(generation));
+        events.renumber(cx, next);
         membership.cancel_quarantine();
         if cx.life == Life::Ready {
             gossip.flush_local(cx);

@@ -214,9 +214,9 @@ impl Lifecycle {
         if refused.reason == RefusalCode::FORGOTTEN
             && let Some(tombstone) = refused.holder.iter().next()
         {
-            let (gossip, claim) = (&mut piggyback.gossip, tombstone.record.standing);
-            self.supersede_departure(cx, gossip, membership, claim);
-            return self.rejoin_past(cx, gossip, membership, address, claim.generation);
+            let claim = tombstone.record.standing;
+            self.supersede_departure(cx, piggyback, membership, claim);
+            return self.rejoin_past(cx, piggyback, membership, address, claim.generation);
         }
         let itself = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
         if refused.holder.iter().any(itself) {

@@ -14,7 +14,7 @@ use crate::time::Instant;
 use crate::wire::Extension;
 
 /// The interval between retries to members that have not acknowledged.
-const ROUND: Duration = Duration::from_millis(100);
+pub(super) const ROUND: Duration = Duration::from_millis(100);
 /// The time to wait for a pending join, whose answer names the members to notify.
 const ADMISSION_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of members contacted per round.

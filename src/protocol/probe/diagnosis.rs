@@ -62,11 +62,6 @@ impl Prober {
         }
     }
 
-    /// Asks `member` for a call-back over TCP, whose ping carries its clock in every release.
-    pub fn request_clock(&mut self, cx: &mut Context, piggyback: &mut Piggyback, member: NameHash) {
-        self.request_call_back(cx, piggyback, member, Inquiry::BackByStream);
-    }
-
     /// Sends `member` a ping-req whose target is this node.
     fn request_call_back(
         &mut self,

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::member::{Health, ServiceInstance, ServiceSet, Tags, initial_metadata, keyed_hash};
+use crate::member::{
+    Health, ServiceInstance, ServiceSet, Tags, WireRange, initial_metadata, keyed_hash,
+};
 use crate::wire::metadata_digest;
 
 /// Metadata with `count` instances, of which those in `failing` are critical.
@@ -23,6 +25,8 @@ fn services(version: u32, count: u16, failing: &[u16]) -> Metadata {
     let set = ServiceSet::new((0..count).map(instance).collect(), Vec::new());
     Metadata {
         version,
+        // The pinned bytes include it.
+        wire: WireRange { min: 1, max: 2 },
         ..initial_metadata(&Tags::new(), &set).unwrap()
     }
 }

@@ -1,4 +1,4 @@
-//! Events from before an upgrade.
+//! Events from before an upgrade, and between releases.
 
 use std::fs;
 
@@ -54,4 +54,58 @@ fn an_upgrade_replays_no_event_of_an_origin_that_left_before_a_member_joined() {
         fs::read_to_string(&log).ok()?.find("skipping events")
     });
     assert_eq!(user_events(&late).len(), 0);
+}
+
+#[test]
+fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_ages() {
+    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+        let cluster = Cluster::new(&[]).persistent();
+        let mut origin = cluster.launch(0, &[]);
+        let peer = cluster.launch_program(&old, 1, &["--join", &origin.gossip]);
+        all_alive([&origin, &peer]);
+        // The first is fetched, and the second arrives in a retry as well.
+        peer.signal(Signal::STOP);
+        for payload in ["x".repeat(5000), "small".into()] {
+            assert!(
+                origin
+                    .command(&["event", "deploy", &payload])
+                    .status
+                    .success()
+            );
+        }
+        poll("retries", || {
+            let sent = origin.metric("rumord_messages_total", &["sent", r#""events""#]);
+            (sent > 10.0).then_some(())
+        });
+        origin.signal(Signal::TERM);
+        peer.signal(Signal::CONT);
+        origin.wait_for_end();
+        assert_eq!(user_events(&peer).len(), 2);
+        assert_eq!(peer.metric("rumord_rejected_total", &["unknown-type"]), 0.0);
+    }
+}
+
+#[test]
+fn a_new_member_takes_the_events_that_a_release_supplies_without_ages() {
+    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+        let cluster = Cluster::new(&[]).persistent();
+        let origin = cluster.launch_program(&old, 0, &[]);
+        assert!(origin.command(&["event", "deploy"]).status.success());
+        let member = cluster.launch(1, &[]);
+        assert!(origin.command(&["join", &member.gossip]).status.success());
+        poll("the event", || user_events(&member).pop());
+    }
+}
+
+#[test]
+fn a_release_opens_and_extends_the_events_that_this_version_stored() {
+    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+        let cluster = Cluster::new(&[]).persistent();
+        for (earlier, program) in [binary::path(), &old, binary::path()].iter().enumerate() {
+            let mut agent = cluster.launch_program(program, 0, &[]);
+            assert_eq!(user_events(&agent).len(), earlier);
+            assert!(agent.command(&["event", "deploy"]).status.success());
+            stop(&mut agent);
+        }
+    }
 }

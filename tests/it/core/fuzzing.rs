@@ -153,12 +153,13 @@ fn seeds_cover_the_message_types_of_all_wire_versions() {
 }
 
 #[test]
-fn cluster_seeds_reach_the_features_of_wire_version_2() {
+fn cluster_seeds_reach_the_features_of_later_wire_versions() {
     let feature = |notification| match notification {
         Notification::AddressSet(Ok(_)) => Some("address"),
         Notification::CoordinateMoved(_) => Some("coordinate"),
         Notification::MetadataPatched => Some("patch"),
         Notification::QueryFinished { .. } => Some("query"),
+        Notification::Reverted(_) => Some("revert"),
         Notification::Watch(WatchAction::Confirm { .. }) => Some("watch"),
         _ => None,
     };
@@ -169,7 +170,7 @@ fn cluster_seeds_reach_the_features_of_wire_version_2() {
     let reached: BTreeSet<_> = notifications.filter_map(feature).collect();
     assert_eq!(
         reached,
-        BTreeSet::from(["address", "coordinate", "patch", "query", "watch"])
+        BTreeSet::from(["address", "coordinate", "patch", "query", "revert", "watch"])
     );
 }
 

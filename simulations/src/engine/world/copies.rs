@@ -3,10 +3,18 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rumord::time::Instant;
+
 use super::{AddressChoice, Restart, World};
 use crate::engine::cipher::Cipher;
 use crate::engine::process::{Clock, Condition, Lateness, Process, ProcessId};
 use crate::engine::store::EventStore;
+
+/// The memory and disk of a process at one time.
+pub struct Snapshot {
+    process: Process,
+    taken: Instant,
+}
 
 impl World {
     /// Boots a copy of the data directory of `id` at a new address. The original may keep running.
@@ -18,34 +26,31 @@ impl World {
         self.start_after(id, elsewhere, join)
     }
 
-    /// Resumes the memory and disk that the stopped process `id` had at its end, as after reverting
-    /// a virtual machine. Its monotonic clock continues where it stopped. Returns `None` if it had
-    /// open streams, or if its address is taken.
+    /// Resumes the memory and disk that the stopped process `id` had at its end. Returns `None` if it
+    /// had open streams, or if its address is taken.
     pub fn revert_to(&mut self, id: ProcessId) -> Option<ProcessId> {
-        let (old, copy) = (&self.processes[id.0], ProcessId(self.processes.len()));
-        let (ended_at, ring) = old.ended_at.zip(old.cipher.ring())?;
-        if old.node.state().streams > 0 || self.listeners.contains_key(&old.address) {
-            return None;
-        }
-        let mut store = EventStore::of(copy, Some(&old.store));
-        // The copied core is already attached to its store.
-        store.attach();
+        let snapshot = self.snapshot(id)?;
+        self.resume_snapshot(snapshot)
+    }
+
+    /// Copies the memory and disk of a process. Returns `None` if it has open streams.
+    #[must_use]
+    pub fn snapshot(&self, id: ProcessId) -> Option<Snapshot> {
+        let old = &self.processes[id.0];
+        let ring = old
+            .cipher
+            .ring()
+            .filter(|_| old.node.state().streams == 0)?;
         let process = Process {
-            id: copy,
             name: old.name.clone(),
             cluster: old.cluster.clone(),
             joins: old.joins.clone(),
             condition: Condition::Running,
             node: old.node.clone(),
             config: old.config.clone(),
-            clock: Clock {
-                started: self.now,
-                origin: old.clock.local(ended_at),
-                ..old.clock
-            },
             lateness: Lateness::None,
             events: Vec::new(),
-            store,
+            store: old.store.clone(),
             sent: old.sent.clone(),
             ended_at: None,
             starved_until: None,
@@ -55,6 +60,30 @@ impl World {
             unsent: Vec::new(),
             ..*old
         };
+        let taken = old.ended_at.unwrap_or(self.now);
+        Some(Snapshot { process, taken })
+    }
+
+    /// Resumes a snapshot, as after reverting a virtual machine. Its monotonic clock continues where
+    /// it stopped. Returns `None` if its address is taken.
+    pub fn resume_snapshot(&mut self, snapshot: Snapshot) -> Option<ProcessId> {
+        let Snapshot { mut process, taken } = snapshot;
+        let (id, copy) = (process.id, ProcessId(self.processes.len()));
+        if self.listeners.contains_key(&process.address) {
+            return None;
+        }
+        process.id = copy;
+        process.clock = Clock {
+            started: self.now,
+            origin: process.clock.local(taken),
+            ..process.clock
+        };
+        process.store = EventStore::of(copy, Some(&process.store));
+        // The copied core is already attached to its store.
+        process.store.attach();
+        let stood_still = self.now.since(taken).as_millis() as u64;
+        let stored = process.store.stored_ms.values_mut();
+        stored.for_each(|at| *at += stood_still);
         self.trace
             .note(self.now, Some(&process), "revert", format_args!("{id}"));
         self.checker.inherit_probes(copy, id);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Delivery, EventName, EventRange, EventRef, UserEvent};
-use rumord::protocol::{Command, Event, Input, StreamId};
+use rumord::protocol::{Command, Input, Renumbering, StreamId};
 
-use super::World;
+use super::{AddressChoice, World};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::store;
 
@@ -21,13 +21,13 @@ impl World {
         delivery: Delivery,
         bodies: Vec<Vec<u8>>,
     ) -> Vec<EventRef> {
+        let unix_ms = self.now_ms();
         let process = &mut self.processes[id.0];
         assert!(process.is_up(), "{} has stopped", process.name);
         let Ok(name) = EventName::new("deploy") else {
             return Vec::new();
         };
         let generation = process.node.state().generation;
-        let unix_ms = self.now.as_nanos() / 1_000_000;
         let sent = process.sent.entry((generation, delivery)).or_insert(0);
         let events: Vec<Arc<UserEvent>> = bodies
             .into_iter()
@@ -47,8 +47,9 @@ impl World {
             .collect();
         let references = events.iter().map(|event| event.event_ref()).collect();
         for event in &events {
-            process.store.put_own(event);
-            self.published.insert(event.event_ref(), Arc::clone(event));
+            process.store.put_own(event, unix_ms);
+            let earlier = self.published.insert(event.event_ref(), Arc::clone(event));
+            self.shadowed.extend(earlier.map(|it| (it.event_ref(), it)));
         }
         let (count, word) = (events.len(), delivery.as_str());
         let process = Some(&self.processes[id.0]);
@@ -58,21 +59,41 @@ impl World {
         references
     }
 
-    /// Restores the events in the data directory of `last`.
-    pub(super) fn restore_events(&mut self, id: ProcessId, last: ProcessId) {
-        let left = &self.processes[last.0];
+    /// Applies a renumbering to the store of a process.
+    pub(super) fn renumber(&mut self, id: ProcessId, renumbering: &Renumbering) {
+        for (old, event) in self.processes[id.0].store.renumber(renumbering) {
+            self.published.extend(self.shadowed.remove_entry(&old));
+            self.renumbered.insert(old, event.event_ref());
+            self.published.insert(event.event_ref(), event);
+        }
+    }
+
+    /// `event`, followed by the identities that renumberings gave it.
+    pub(crate) fn identities(&self, event: EventRef) -> impl Iterator<Item = EventRef> {
+        std::iter::successors(Some(event), |it| self.renumbered.get(it).copied())
+    }
+
+    /// Restores the events in the data directory of `last`. Another address means another host, whose
+    /// clock says nothing about their ages.
+    pub(super) fn restore_events(
+        &mut self,
+        id: ProcessId,
+        last: ProcessId,
+        address: AddressChoice,
+    ) {
+        let (left, now_ms) = (&self.processes[last.0], self.now_ms());
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
         let mut own = store::EventStore::of(id, Some(&left.store));
-        let end = left.ended_at.unwrap_or(self.now);
-        for (at, event) in &left.events {
-            if let Event::Member(change) = event {
-                let longest = own.acquaintance.entry(change.member.clone()).or_default();
-                *longest = end.since(*at).max(*longest);
-            }
+        if address != AddressChoice::Kept {
+            own.has_lost_age = true;
+            own.stored_ms.values_mut().for_each(|at| *at = now_ms);
         }
-        self.processes[id.0].store = own;
+        let ages = own.ages(now_ms);
+        let process = &mut self.processes[id.0];
+        process.store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
+        self.execute(id, Command::RestoreEventAges(&ages));
     }
 
     /// Tells a core about its store, unless that has been done.
@@ -80,24 +101,25 @@ impl World {
         let Some(gaps) = self.processes[id.0].store.attach().map(<[_]>::to_vec) else {
             return;
         };
-        let (now_ms, cutoff) = (self.now.as_nanos() / 1_000_000, self.retention_cutoff_ms());
+        let (now_ms, cutoff) = (self.now_ms(), self.retention_cutoff_ms());
         let process = &mut self.processes[id.0];
         let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
-        let age = Duration::from_millis(now_ms - unix_ms);
         let local = process.clock.local(self.now);
         let origins = process.store.origins(cutoff);
-        let mut commands = vec![
+        // A restarted core has been told of an empty store before, and that age must be replaced.
+        let age = match process.store.has_lost_age {
+            true => Duration::MAX,
+            false => Duration::from_millis(now_ms - unix_ms),
+        };
+        let commands = [
             Command::AttachEventStore { gaps: &gaps },
             Command::OfferEventsOf(&origins),
-        ];
-        // No event precedes the start of the world, and large clusters are spared the state.
-        if now_ms > 0 {
-            commands.push(Command::SetFirstStart {
+            Command::SetFirstStart {
                 unix_ms,
                 age,
                 peers: &[],
-            });
-        }
+            },
+        ];
         for command in commands {
             process
                 .node
@@ -150,7 +172,11 @@ impl World {
 
     fn retention_cutoff_ms(&self) -> u64 {
         let retention = self.options.config.event_retention.as_millis() as u64;
-        (self.now.as_nanos() / 1_000_000).saturating_sub(retention)
+        self.now_ms().saturating_sub(retention)
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now.as_nanos() / 1_000_000
     }
 
     /// Whether every process that is up and of the same cluster has `event`.

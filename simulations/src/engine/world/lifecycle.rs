@@ -313,7 +313,7 @@ impl World {
         let restarted = self.start(start);
         if restart.node_id == NodeIdChoice::Kept {
             self.remember(restarted, id);
-            self.restore_events(restarted, id);
+            self.restore_events(restarted, id, restart.address);
         }
         restarted
     }

@@ -82,7 +82,7 @@ pub(crate) async fn leave(
     query.allow(&[])?;
     tracing::info!("leave requested over HTTP");
     let report = app.node.leave().await.map_err(stopped)?;
-    Ok(announced(report))
+    Ok(announced(&app, report))
 }
 
 pub(crate) fn leave_doc() -> Operation {
@@ -126,6 +126,7 @@ pub(crate) fn reload_doc() -> Operation {
 
 /// Responds once the restart has been announced. The agent then stops and starts again.
 pub(crate) async fn restart(
+    State(app): State<App>,
     State(agent): State<Agent>,
     query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
@@ -140,7 +141,7 @@ pub(crate) async fn restart(
     let (reply, answer) = oneshot::channel();
     restarts.send(reply).await.map_err(|_| stopped(Stopped))?;
     let answer = answer.await.map_err(|_| stopped(Stopped))?;
-    answer.map(announced).map_err(|reason| refuse(&reason))
+    Ok(announced(&app, answer.map_err(|reason| refuse(&reason))?))
 }
 
 pub(crate) fn restart_doc() -> Operation {
@@ -161,10 +162,11 @@ pub(crate) fn restart_doc() -> Operation {
     .error(415, "The Content-Type is not application/json.")
 }
 
-fn announced(report: LeaveReport) -> Response {
+fn announced(app: &App, report: LeaveReport) -> Response {
     let answer = api::LeaveResult {
         acknowledged: report.acknowledged,
         expected: report.expected,
+        events_not_handed_over: Some(app.node.backlog().not_handed_over()).filter(|&it| it > 0),
     };
     (StatusCode::ACCEPTED, Json(answer)).into_response()
 }

@@ -1,5 +1,6 @@
 //! Events of origins that have gone, and members that come later.
 
+use std::fs;
 use std::net::TcpListener;
 
 use serde_json::Value;
@@ -125,5 +126,40 @@ fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() 
         assert_eq!(wait_for_payloads(&member, 2), ["missed", "new"]);
         // SIGKILL would leak the shared memory of libfaketime.
         terminate(&mut origin);
+    }
+}
+
+#[test]
+fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_events() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    for (offset, restarts) in [("+2h", false), ("+2h", true), ("+3s", true), ("-2h", true)] {
+        let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
+        publish(&origin, "old");
+        let (clock, data) = (dir.path("clock"), dir.path("n2"));
+        fs::write(&clock, offset).unwrap();
+        let setting = format!("FAKETIME_TIMESTAMP_FILE={clock}");
+        let wrapper = [
+            &tools::with_fake_clock(&setting)[..],
+            &["FAKETIME_NO_CACHE=1"],
+        ]
+        .concat();
+        let start = || Starting::spawn_by(&wrapper, "n2", &["--data-dir", &data]).ready();
+        let mut member = start();
+        // This acquaintance ends the time in which every start counts as the first.
+        let mut other = Agent::start("n3", &["--join", &member.gossip]);
+        all_alive([&member, &other]);
+        publish(&origin, "missed");
+        fs::write(&clock, "+0").unwrap();
+        terminate(&mut other);
+        if restarts {
+            terminate(&mut member);
+            member = start();
+        }
+        assert!(origin.command(&["join", &member.gossip]).status.success());
+        publish(&origin, "new");
+        assert_eq!(wait_for_payloads(&member, 2), ["missed", "new"], "{offset}");
+        terminate(&mut member);
     }
 }

@@ -171,8 +171,12 @@ fn place(app: &App, bytes: usize) -> Result<Place, Problem> {
     if app.node.snapshot().node.readiness != Readiness::Ready {
         return Err(not_ready());
     }
-    let place = app.node.backlog().enter(bytes);
-    place.ok_or_else(busy)
+    let backlog = app.node.backlog();
+    match backlog.enter(bytes) {
+        Some(place) => Ok(place),
+        None if backlog.is_closed() => Err(not_ready()),
+        None => Err(busy()),
+    }
 }
 
 fn busy() -> Problem {

@@ -1,0 +1,89 @@
+//! Reverts a publishing member of the converged core to a snapshot of its memory.
+
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+use rand::{Rng, RngExt};
+use rumord::member::Delivery;
+
+use super::failure::Failure;
+use super::liveness::{self, Convergence};
+use super::run::{POLL_INTERVAL, Run};
+use crate::engine::process::ProcessId;
+use crate::rng::{Consumer, fork};
+
+/// The share of runs with such a revert.
+const SHARE: f64 = 0.2;
+/// The seconds that the revert discards. Every member hears a later heartbeat within the shortest.
+const DISCARDED_SECONDS: std::ops::Range<u64> = 10..20;
+/// Starts the payloads of this check, whose second byte is their number.
+const MARKER: u8 = 0xfe;
+const INVARIANT: &str = "a-revert-loses-no-event";
+
+impl Run<'_> {
+    /// Checks that the events before and after the revert reach every other member once, in order.
+    pub(super) fn check_snapshot(&mut self, demand: &mut Convergence) -> Result<(), Failure> {
+        let rng = &mut fork(self.plan.seed.rotate_left(24), Consumer::Scenario);
+        let origin = demand.core.choose(rng).copied();
+        let origin = origin.filter(|_| rng.random_bool(SHARE));
+        let Some((origin, snapshot)) = origin.and_then(|id| Some((id, self.world.snapshot(id)?)))
+        else {
+            return Ok(());
+        };
+        let others: Vec<_> = demand
+            .core
+            .iter()
+            .copied()
+            .filter(|&id| id != origin)
+            .collect();
+        let discarded = self.publish_numbered(origin, 0, rng);
+        self.await_numbered(&others, discarded)?;
+        self.advance(self.world.now() + Duration::from_secs(rng.random_range(DISCARDED_SECONDS)))?;
+        self.world.crash(origin);
+        let Some(copy) = self.world.resume_snapshot(snapshot) else {
+            return Ok(());
+        };
+        self.application.catalog.inherit(copy, origin);
+        self.application.queries.inherit(copy, origin);
+        let mut total = discarded;
+        for _ in 0..2 {
+            total = self.publish_numbered(copy, total, rng);
+            self.advance(self.world.now() + Duration::from_millis(1 << rng.random_range(0..12)))?;
+        }
+        self.coverage.count("fleet", "running-revert");
+        demand.core = [&others[..], &[copy]].concat();
+        self.await_numbered(&others, total)
+    }
+
+    /// Publishes some events, numbered from `first`. Returns the next number.
+    fn publish_numbered(&mut self, origin: ProcessId, first: u8, rng: &mut impl Rng) -> u8 {
+        let end = first + rng.random_range(1..=6);
+        let padding = vec![0; if rng.random_bool(0.3) { 5000 } else { 0 }];
+        let bodies = (first..end).map(|number| [&[MARKER, number], &padding[..]].concat());
+        self.world
+            .publish(origin, Delivery::AtLeastOnce, bodies.collect());
+        end
+    }
+
+    /// Waits until `members` have exactly the events numbered below `end`.
+    fn await_numbered(&mut self, members: &[ProcessId], end: u8) -> Result<(), Failure> {
+        let due = self.world.now() + liveness::WITHIN;
+        for &id in members {
+            loop {
+                let process = self.world.process(id);
+                let payloads = process.store.events().iter().map(|it| &it.payload);
+                let marked = payloads.filter(|it| it.first() == Some(&MARKER));
+                let numbers: Vec<u8> = marked.map(|it| it[1]).collect();
+                if numbers.iter().copied().eq(0..end) {
+                    break;
+                }
+                if self.world.now() >= due {
+                    let detail = format!("{} has {numbers:?} of {end} events", process.name);
+                    return Err(self.failed(INVARIANT, detail));
+                }
+                self.advance(self.world.now() + POLL_INTERVAL)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! A member without a seed gets the events since its first start, and no earlier ones.
+
+use rumord::member::{Delivery, EventRef};
+use rumord_sim::{Carried, ProcessId, Restart, Start, World};
+
+use crate::support::{seconds, settled};
+
+fn publish(world: &mut World, origin: ProcessId) -> EventRef {
+    let event = world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]])[0];
+    world.run_for(seconds(1.0));
+    event
+}
+
+fn received(world: &World, member: ProcessId) -> (Vec<EventRef>, u64) {
+    let store = &world.process(member).store;
+    let events = store.events().iter().map(|it| it.event_ref());
+    (events.collect(), store.missed())
+}
+
+#[test]
+fn wall_clocks_and_restarts_do_not_change_what_is_owed() {
+    for (seed, wall_ahead) in (1..).zip([0, 7200, -7200, 30, -30]) {
+        for restarts in [false, true] {
+            let (mut world, nodes) = settled(seed, 2);
+            world.step_wall_clock(nodes[0], -wall_ahead);
+            publish(&mut world, nodes[0]);
+            let mut member = world.start(Start {
+                wall_ahead,
+                ..Start::named("new")
+            });
+            world.run_for(seconds(1.0));
+            world.correct_wall_clock(member);
+            let owed = publish(&mut world, nodes[0]);
+            let mut holder = nodes[1];
+            if restarts {
+                for id in [nodes[0], holder, member] {
+                    world.crash(id);
+                }
+                [holder, member] = [holder, member]
+                    .map(|id| world.restart_through(id, Restart::default(), Vec::new()));
+            }
+            world.join(holder, &[world.address(member)]);
+            world.run_for(seconds(60.0));
+            assert_eq!(received(&world, member), (vec![owed], 0), "{wall_ahead} s");
+        }
+    }
+}
+
+#[test]
+fn an_age_keeps_running_on_a_member_that_got_the_event_late() {
+    let (mut world, nodes) = settled(1, 2);
+    let rules = world.partition(&nodes[1..]);
+    let old = publish(&mut world, nodes[0]);
+    let member = world.start(Start::named("new"));
+    world.run_for(seconds(1.0));
+    // Only a retry can bring the event.
+    let no_streams = world.mute(nodes[1], Carried::Streams);
+    rules.into_iter().for_each(|rule| world.lift(rule));
+    assert!(
+        world
+            .run_until(seconds(5.0), |it| it.process(nodes[1]).store.has(&old))
+            .is_some()
+    );
+    world.lift(no_streams);
+    world.crash(nodes[0]);
+    world.join(nodes[1], &[world.address(member)]);
+    world.run_for(seconds(60.0));
+    assert_eq!(received(&world, member), (vec![], 0));
+}
+
+#[test]
+fn a_young_member_whose_clock_stood_still_gets_what_it_missed() {
+    for pause in [3.0, 600.0] {
+        let (mut world, nodes) = settled(1, 2);
+        let member = world.start(Start::named("new").joining([world.address(nodes[1])]));
+        world.run_for(seconds(0.5));
+        world.fail_host(member);
+        let missed = publish(&mut world, nodes[0]);
+        world.run_for(seconds(pause));
+        let resumed = world.revert_to(member).unwrap();
+        world.run_for(seconds(60.0));
+        assert_eq!(received(&world, resumed), (vec![missed], 0), "{pause} s");
+    }
+}

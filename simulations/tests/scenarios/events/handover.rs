@@ -1,0 +1,62 @@
+//! An origin hands its events over before it leaves.
+
+use rumord::member::{Delivery, Status};
+use rumord::protocol::{Command, Event, Notification};
+use rumord_sim::{ProcessId, World};
+
+use crate::support::{seconds, settled};
+
+/// Runs until `origin` has left, and stops it. Returns the number of events that it reported.
+fn finish_leave(world: &mut World, origin: ProcessId, bound: f64) -> usize {
+    let is_completion = |(_, event): &(_, Event)| matches!(event, Event::LeaveCompleted { .. });
+    let has_left = |world: &World| world.process(origin).events.iter().any(is_completion);
+    assert!(world.run_until(seconds(bound), has_left).is_some());
+    world.crash(origin);
+    let reported = world.take_notifications().into_iter().map(|it| match it.1 {
+        Notification::EventsNotHandedOver(count) => count,
+        _ => 0,
+    });
+    reported.sum()
+}
+
+#[test]
+fn a_leave_waits_out_an_outage_or_reports_the_events() {
+    for (outage, bytes, lost) in [(0.0, 10, 0), (0.7, 10, 0), (0.7, 5000, 0), (6.0, 10, 2)] {
+        for seed in 1..=10 {
+            let (mut world, nodes) = settled(seed, 3);
+            world.command(nodes[0], Command::ExpectEvents(0));
+            let rules = world.partition(&nodes[..1]);
+            let events = world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7; bytes]; 2]);
+            world.leave(nodes[0], seconds(5.0));
+            let state = world.process(nodes[0]).node.state();
+            assert!(state.leaving && !state.ready);
+            world.run_for(seconds(outage));
+            rules.into_iter().for_each(|rule| world.lift(rule));
+            assert_eq!(finish_leave(&mut world, nodes[0], 1.0), lost);
+            world.run_for(seconds(20.0));
+            assert_eq!(world.everyone_has(&events[1]), lost == 0, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_leave_is_announced_although_the_store_never_publishes_an_event() {
+    let (mut world, nodes) = settled(1, 3);
+    world.command(nodes[0], Command::ExpectEvents(1));
+    world.leave(nodes[0], seconds(5.0));
+    world.run_for(seconds(4.9));
+    assert!(world.everyone_sees(nodes[0], Status::Alive));
+    assert_eq!(finish_leave(&mut world, nodes[0], 0.2), 1);
+    assert!(world.everyone_sees(nodes[0], Status::Left));
+}
+
+#[test]
+fn the_last_member_leaves_at_once() {
+    let (mut world, nodes) = settled(1, 2);
+    for node in nodes {
+        world.command(node, Command::ExpectEvents(0));
+        world.publish(node, Delivery::AtLeastOnce, vec![vec![7]]);
+        world.leave(node, seconds(5.0));
+        assert_eq!(finish_leave(&mut world, node, 0.2), 0);
+    }
+}

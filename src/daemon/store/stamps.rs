@@ -1,0 +1,139 @@
+//! Measures ages across restarts without the wall clock.
+//!
+//! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age
+//! only within the same boot. Releases before 0.4.0 ignore the columns and leave them null, so their
+//! rows have only the local wall-clock time.
+
+use std::fs;
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime};
+
+use rusqlite::{Connection, Transaction};
+
+use super::{event_rows, rows};
+use crate::member::{Delivery, EventRef, Generation, keyed_hash};
+use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry, StoredAges, uptime};
+
+const BOOT_DOMAIN: u64 = 0x626f_6f74;
+/// A stamp that belongs to no boot.
+pub(super) const UNKNOWN: i64 = 0;
+/// Log entries come from several threads, so their times may be out of order by this much.
+const DISORDER_MAX: Duration = Duration::from_secs(1);
+
+/// `None` on systems without a boot id.
+static OFFSET: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(keyed_hash(BOOT_DOMAIN, &boot))
+});
+
+/// The stamp for the current time.
+pub(super) fn now() -> i64 {
+    let stamp = OFFSET.map(|offset| offset.wrapping_add(uptime().as_millis() as u64));
+    stamp.map_or(UNKNOWN, u64::cast_signed)
+}
+
+/// The time since `stamp`, if it is from this boot.
+fn age(stamp: i64) -> Option<Duration> {
+    let at = stamp.cast_unsigned().wrapping_sub((*OFFSET)?);
+    uptime().checked_sub(Duration::from_millis(at))
+}
+
+/// Adds the columns, unless they exist.
+pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
+    let query = "select count(*) from pragma_table_info('node') where name = 'first_start'";
+    if transaction.query_row(query, [], |row| row.get(0))? {
+        return Ok(());
+    }
+    transaction.execute_batch(
+        "alter table node add column first_start integer;
+         alter table user_event add column stamp integer;",
+    )
+}
+
+pub(super) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
+    transaction.execute("update node set first_start = ?1", [at])?;
+    Ok(())
+}
+
+/// A time in an earlier run.
+#[derive(Clone, Copy)]
+enum Recorded {
+    Stamp(i64),
+    WallClock(SystemTime),
+}
+
+impl Recorded {
+    fn age(self) -> Option<Duration> {
+        match self {
+            Recorded::Stamp(stamp) => age(stamp),
+            Recorded::WallClock(time) => time.elapsed().ok(),
+        }
+    }
+}
+
+/// The time of the first entry, unless `log` has lost it or shows that the clock was set back.
+fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
+    let first = log.first().filter(|it| it.id % IDS_PER_GENERATION == 1)?;
+    let is_steady = log.is_sorted_by(|one, next| one.time <= next.time + DISORDER_MAX);
+    is_steady.then_some(first.time)
+}
+
+/// The times that earlier runs left.
+#[derive(Default)]
+pub(super) struct Stamps {
+    first_start: Option<Recorded>,
+    events: Vec<(EventRef, Recorded)>,
+}
+
+impl Stamps {
+    /// Reads the first start and the times of the newest logged events.
+    pub(super) fn read(connection: &Connection, log: &[LogEntry]) -> rusqlite::Result<Self> {
+        let mut statement = connection.prepare(
+            "select origin, generation, sequence, stamp, kept_ms from user_event
+             where log_id is not null and delivery = 1 order by log_id desc limit ?1",
+        )?;
+        let events = statement.query_map([EVENTS_MAX as i64], |row| {
+            let event = EventRef {
+                origin: event_rows::parsed(row, 0)?.hash(),
+                generation: Generation(event_rows::unsigned(row, 1)?),
+                delivery: Delivery::AtLeastOnce,
+                sequence: event_rows::unsigned(row, 2)?,
+            };
+            let (stamp, stored): (Option<i64>, _) = (row.get(3)?, rows::time(row.get(4)?));
+            Ok((
+                event,
+                stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
+            ))
+        })?;
+        let stamp: Option<i64> =
+            connection.query_row("select first_start from node", [], |row| row.get(0))?;
+        let logged = || start_of(log).map(Recorded::WallClock);
+        Ok(Stamps {
+            events: events.collect::<rusqlite::Result<_>>()?,
+            first_start: stamp.map(Recorded::Stamp).or_else(logged),
+        })
+    }
+
+    pub(super) fn into_ages(self) -> StoredAges {
+        let oldest_first = self.events.into_iter().rev();
+        let events = oldest_first.filter_map(|(event, stored)| Some((event, stored.age()?)));
+        StoredAges {
+            events: events.collect(),
+            member: self.first_start.and_then(Recorded::age),
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stamp_from_this_boot_has_an_age() {
+        let shifted = |by: i64| now().wrapping_add(by);
+        assert!(age(shifted(-500)).is_some_and(|age| age >= Duration::from_millis(500)));
+        for other_boot in [shifted(1 << 50), shifted(-(1 << 50)), UNKNOWN] {
+            assert_eq!(age(other_boot), None);
+        }
+    }
+}

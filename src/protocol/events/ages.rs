@@ -1,0 +1,116 @@
+//! Lower bounds on the ages of a series' events.
+//!
+//! An origin knows when it published an event. A receiver knows that it existed on arrival, and
+//! learns more from the ages in fetch replies and retries. Every error makes an event look younger.
+
+use std::time::Duration;
+
+use crate::time::Instant;
+use crate::wire::EVENT_AGES_MAX;
+
+/// A reading of the monotonic clock in milliseconds. Unlike an [`Instant`], it can precede the
+/// clock's origin.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Moment(i64);
+
+impl Moment {
+    /// The moment `age` before `now`.
+    pub fn before(now: Instant, age: Duration) -> Self {
+        let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+        Moment((now.as_nanos() / 1_000_000).cast_signed() - age)
+    }
+
+    /// The milliseconds that have passed since.
+    pub fn age_ms(self, now: Instant) -> u64 {
+        let now = Moment::before(now, Duration::ZERO);
+        now.0.saturating_sub(self.0).max(0).cast_unsigned()
+    }
+}
+
+/// Checkpoints, each stating that the events up to a sequence number existed at a moment. Both
+/// ascend.
+#[derive(Clone, Debug, Default)]
+pub struct Ages(Vec<(u64, Moment)>);
+
+impl Ages {
+    /// Records that the events up to `upto` are at least `age` old.
+    pub fn note(&mut self, upto: u64, age: Duration, now: Instant) {
+        let at = Moment::before(now, age);
+        let next = self.0.partition_point(|it| it.0 < upto);
+        if self.0.get(next).is_some_and(|it| it.1 <= at) {
+            return;
+        }
+        let kept = self.0.partition_point(|it| it.1 < at);
+        let covered = self.0.partition_point(|it| it.0 <= upto);
+        self.0.splice(kept..covered, [(upto, at)]);
+        if self.0.len() > EVENT_AGES_MAX {
+            self.thin_out(now);
+        }
+    }
+
+    /// Drops the checkpoint whose events lose the smallest share of their age.
+    fn thin_out(&mut self, now: Instant) {
+        let age = |index: usize| self.0[index].1.age_ms(now);
+        let error = |&index: &usize| age(index - 1).saturating_mul(1 << 16) / age(index + 1).max(1);
+        if let Some(index) = (1..self.0.len() - 1).min_by_key(error) {
+            self.0.remove(index);
+        }
+    }
+
+    /// The checkpoints that cover the events from `first` to `last`, with ages in milliseconds.
+    pub fn covering(&self, first: u64, last: u64, now: Instant) -> Vec<(u64, u64)> {
+        let start = self.0.partition_point(|it| it.0 < first);
+        let end = self.0.partition_point(|it| it.0 < last) + 1;
+        let covering = self.0.iter().take(end).skip(start);
+        covering.map(|it| (it.0, it.1.age_ms(now))).collect()
+    }
+
+    /// The last event that is known to precede `moment`.
+    pub fn last_before(&self, moment: Moment) -> Option<u64> {
+        let older = self.0.iter().take_while(|it| it.1 < moment);
+        older.last().map(|it| it.0)
+    }
+
+    /// Drops what is known about the events after `upto`.
+    pub fn truncate(&mut self, upto: u64) {
+        self.0.retain(|it| it.0 <= upto);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seconds(count: u64) -> Duration {
+        Duration::from_secs(count)
+    }
+
+    #[test]
+    fn the_greatest_known_age_applies_and_keeps_running() {
+        let (mut ages, now) = (Ages::default(), Instant::ORIGIN + seconds(1));
+        for (upto, age) in [(9, 0), (2, 50), (5, 20), (4, 10), (7, 30), (9, 0)] {
+            ages.note(upto, seconds(age), now);
+        }
+        let later = now + seconds(1);
+        let all = [(2, 51_000), (7, 31_000), (9, 1000)];
+        assert_eq!(ages.covering(1, 20, later), all);
+        assert_eq!(ages.covering(3, 5, later), all[1..2]);
+        let last_older_than = |age| ages.last_before(Moment::before(now, seconds(age)));
+        assert_eq!([60, 40, 5].map(last_older_than), [None, Some(2), Some(7)]);
+    }
+
+    #[test]
+    fn a_long_series_understates_ages_by_less_than_a_fifth() {
+        const DAY: u64 = 86_400;
+        let mut ages = Ages::default();
+        for second in 1..=DAY {
+            ages.note(second, Duration::ZERO, Instant::ORIGIN + seconds(second));
+        }
+        assert_eq!(ages.0.len(), EVENT_AGES_MAX);
+        for event in 1..=DAY {
+            let stated = ages.covering(event, event, Instant::ORIGIN + seconds(DAY))[0].1;
+            let age = 1000 * (DAY - event);
+            assert!((age * 4 / 5..=age).contains(&stated), "{stated} of {age}");
+        }
+    }
+}

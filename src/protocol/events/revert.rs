@@ -1,0 +1,202 @@
+//! Recovers the events of an origin whose host was reverted to a snapshot of its memory.
+//!
+//! Such an origin assigns sequence numbers that its discarded run has used, and members would drop
+//! its events as duplicates. It learns of the revert when a peer is ahead of it:
+//!
+//! - The peer knows a later heartbeat, or has another event under the same number. It then refuses
+//!   the origin's events and tells the origin. Retries and fetch replies carry the hash of one event
+//!   for this comparison, since the peer would not request a number that it has.
+//! - The peer's head in the origin's series is beyond the origin's own.
+//! - The cluster lists a later run, which the lifecycle handles.
+//!
+//! The origin then takes a new generation, and publishes again the events that no member has stored.
+//! They form a series of their own in the generation before the new one, so the caller numbers the
+//! new generation from 1 as usual.
+
+use std::sync::Arc;
+
+use super::UserEvents;
+use super::receive::is_local;
+use super::series::{SEQUENCE_MAX, Series};
+use crate::member::{
+    Capability, Delivery, EventRef, Generation, NameHash, UserEvent, Version, keyed_hash,
+};
+use crate::protocol::command::{Notification, Renumbering};
+use crate::protocol::context::{Context, Life};
+use crate::wire::{Ahead, EventAges, Events, Extension, News, Sender, ToldWhat};
+
+/// Maximum renumberings remembered.
+const RENUMBERINGS_MAX: usize = 16;
+const CONTENT_DOMAIN: u64 = 8;
+
+/// The local node's knowledge of its own reverts.
+#[derive(Clone, Debug, Default)]
+pub struct Reverts {
+    /// The first event that may have reused a number, from detection until the next generation.
+    first_reused: Option<EventRef>,
+    renumberings: Vec<Renumbering>,
+}
+
+impl Reverts {
+    /// The current identity of a local `event`.
+    pub fn resolve(&self, event: &EventRef) -> EventRef {
+        let apply = |event, it: &Renumbering| it.apply(&event).unwrap_or(event);
+        self.renumberings.iter().fold(*event, apply)
+    }
+
+    /// A local `event` under its current identity.
+    pub fn renumber(&self, event: &Arc<UserEvent>) -> Arc<UserEvent> {
+        match self.resolve(&event.event_ref()) {
+            same if same.generation == event.generation => Arc::clone(event),
+            other => Arc::new(UserEvent {
+                generation: other.generation,
+                sequence: other.sequence,
+                ..UserEvent::clone(event)
+            }),
+        }
+    }
+}
+
+fn content_hash(event: &UserEvent) -> u64 {
+    keyed_hash(CONTENT_DOMAIN, &event.payload) ^ event.unix_ms
+}
+
+impl UserEvents {
+    /// Whether this node knows a later heartbeat of `sender`, which is then told. Reordering has the
+    /// same effect, so only the sender can conclude that it was reverted.
+    pub fn check_heartbeat(&mut self, cx: &mut Context, sender: &Sender) -> bool {
+        let known = cx.table.get(sender.member).map(|it| it.heartbeat());
+        known.is_some_and(|it| it.generation == sender.generation && it.version > sender.version)
+            && self.send_ahead(cx, sender.member, None)
+    }
+
+    /// The first local event that no member has acknowledged, with the hash of its content.
+    pub(super) fn first_unacknowledged(&self, cx: &Context) -> Option<(EventRef, u64)> {
+        let series = Series::new(cx.local.hash, cx.local.generation);
+        let event = series.event(self.pending_acks.acked_by_any(series.generation) + 1);
+        Some((event, content_hash(self.cache.get(&event)?)))
+    }
+
+    /// Whether `ages` name an event whose number its origin has used before. It is then told.
+    pub(super) fn check_reuse(&mut self, cx: &mut Context, ages: &EventAges) -> bool {
+        ages.unacknowledged.is_some_and(|(event, hash)| {
+            self.cache
+                .get(&event)
+                .is_some_and(|it| content_hash(it) != hash)
+                && self.send_ahead(cx, event.origin, Some(&event))
+        })
+    }
+
+    /// The series that must not be taken from `events`, because its origin may have been reverted.
+    pub(super) fn find_reverted(
+        &mut self,
+        cx: &mut Context,
+        events: &Events,
+        ages: Option<&EventAges>,
+    ) -> Option<Series> {
+        let conflict = events.told.iter().find_map(|told| match &told.what {
+            ToldWhat::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
+                let held = self.cache.get(&event.event_ref())?;
+                (held != event).then(|| event.event_ref())
+            }
+            _ => None,
+        });
+        if let Some(event) = conflict.filter(|it| self.send_ahead(cx, it.origin, Some(it))) {
+            return Some(Series::of(&event));
+        }
+        let sender = &events.sender;
+        let is_reverted =
+            ages.is_some_and(|it| self.check_reuse(cx, it)) || self.check_heartbeat(cx, sender);
+        is_reverted.then_some(Series::new(sender.member, sender.generation))
+    }
+
+    /// Tells `member` its latest known heartbeat, and the event whose number it has reused. Returns
+    /// whether it understands that.
+    fn send_ahead(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        reused: Option<&EventRef>,
+    ) -> bool {
+        let known = cx.table.get(member).map(|it| it.heartbeat());
+        let Some(known) = known.filter(|known| {
+            member != cx.local.hash
+                && cx.supports(member, Capability::Reverts) == Some(true)
+                && reused.is_none_or(|it| it.generation == known.generation)
+        }) else {
+            return false;
+        };
+        let ahead = Ahead {
+            generation: known.generation,
+            version: known.version,
+            reused: reused.map(|it| it.sequence),
+        };
+        self.send_extension(cx, member, Extension::ahead(&ahead));
+        true
+    }
+
+    /// Handles a peer's statement that it is ahead, if `news` carries one.
+    pub fn on_ahead(&mut self, cx: &Context, news: &News) {
+        let ahead = news.gossip.extensions.iter().find_map(Extension::as_ahead);
+        if let Some(ahead) = ahead.filter(|it| it.generation == cx.local.generation)
+            && (ahead.version > Version(cx.local.version) || ahead.reused.is_some())
+            && cx.is_current(&news.sender)
+        {
+            self.note_revert(cx, ahead.reused);
+        }
+    }
+
+    /// Checks a peer's claim to have the local events up to `event`.
+    pub(super) fn check_own_head(&mut self, cx: &Context, event: &EventRef) {
+        let series = Series::of(event);
+        if is_local(cx, series)
+            && event.delivery == Delivery::AtLeastOnce
+            && event.sequence > self.sequencer.head(series)
+        {
+            self.note_revert(cx, None);
+        }
+    }
+
+    /// Records that the local state is from the past. Later acknowledgements prove nothing.
+    pub fn note_revert(&mut self, cx: &Context, reused: Option<u64>) {
+        if cx.life == Life::Joining {
+            return;
+        }
+        let unstored = self.pending_acks.acked_by_any(cx.local.generation) + 1;
+        let earlier = self.reverts.first_reused.map(|it| it.sequence);
+        let known = reused.into_iter().chain(earlier).filter(|&it| it > 0);
+        let series = Series::new(cx.local.hash, cx.local.generation);
+        self.reverts.first_reused = Some(series.event(known.fold(unstored, u64::min)));
+    }
+
+    /// Whether this node must take a new generation, and reserve the one before it.
+    pub fn is_reverted(&self) -> bool {
+        self.reverts.first_reused.is_some()
+    }
+
+    /// Withdraws the events that may have reused a number, and publishes them in the `reserved`
+    /// generation.
+    pub fn renumber(&mut self, cx: &mut Context, reserved: Generation) {
+        let Some(first) = self.reverts.first_reused.take() else {
+            return;
+        };
+        let (series, kept) = (Series::of(&first), first.sequence - 1);
+        let events = self.cache.take(&series.span(first.sequence, SEQUENCE_MAX));
+        let renumbering = Renumbering {
+            first,
+            to: reserved,
+        };
+        self.sequencer.rewind(series, kept);
+        self.pending_acks.rewind(series.generation, kept);
+        self.broadcasts
+            .remove(|event| renumbering.apply(event).is_some());
+        if self.reverts.renumberings.len() >= RENUMBERINGS_MAX {
+            self.reverts.renumberings.remove(0);
+        }
+        self.reverts.renumberings.push(renumbering);
+        // The clock was reverted too, so the member is older than it seems.
+        self.first_starts.local = None;
+        cx.notify(Notification::Reverted(renumbering));
+        self.on_publish(cx, &events);
+    }
+}
