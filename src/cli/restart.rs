@@ -51,13 +51,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let LeaveResult {
         acknowledged,
         expected,
-        ..
+        events_not_handed_over,
     } = read(&answer.body)?;
     progress.set_message("waiting for the agent to return");
     await_return(&client, before.generation, arguments.timeout)?;
     drop(progress);
     show(arguments.format, &answer.body, |_| {
-        format!("restarted; acknowledged by {acknowledged} of {expected} members\n")
+        let warning = events_not_handed_over.map_or_else(String::new, |events| {
+            format!("{events} events were not handed over; only a data directory preserves them\n")
+        });
+        format!("restarted; acknowledged by {acknowledged} of {expected} members\n{warning}")
     })
 }
 

@@ -173,7 +173,10 @@ impl Subsystems {
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
-            Input::Remember { members } => lifecycle.restore_peers(cx, members),
+            Input::Remember { members } => {
+                piggyback.events.note_remembered(cx, members);
+                lifecycle.restore_peers(cx, members);
+            }
             Input::Leave { timeout } => lifecycle.begin_handover(cx, Departure::Leave, timeout),
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),

@@ -20,7 +20,7 @@ pub enum MessageV2 {
     Coordinate(CoordinateExchange),
     /// The first frame of the reply to a fetch.
     EventAges(EventAges),
-    /// A retry with the ages of its events.
+    /// An origin's broadcast or retry.
     AgedEvents((EventAges, Events)),
 }
 

@@ -14,8 +14,8 @@ use crate::rng::{Consumer, fork};
 
 /// The share of runs with such a revert.
 const SHARE: f64 = 0.2;
-/// The seconds that the revert discards. Every member hears a later heartbeat within the shortest.
-const DISCARDED_SECONDS: std::ops::Range<u64> = 10..20;
+/// The seconds that the revert discards.
+const DISCARDED_SECONDS: std::ops::Range<u64> = 0..20;
 /// Starts the payloads of this check, whose second byte is their number.
 const MARKER: u8 = 0xfe;
 const INVARIANT: &str = "a-revert-loses-no-event";

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use super::broadcast_queue::Broadcast;
 use super::series::Series;
 use super::{HOP_LAST, UserEvents, datagram_room};
-use crate::member::{Delivery, NameHash, UserEvent};
+use crate::member::{Capability, Delivery, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
-use crate::protocol::stats::{EventCount, Queue};
+use crate::protocol::stats::{Direction, EventCount, Queue, Transport};
 use crate::time::Instant;
 use crate::wire::{
-    self, Events, Extension, Fingerprint, Gossip, List, Message, News, ToldEvent, ToldWhat,
+    self, EventSpan, Events, Extension, Fingerprint, Gossip, List, Message, MessageKind, MessageV2,
+    News, ToldEvent, ToldWhat,
 };
 
 /// Maximum batches per push.
@@ -26,6 +27,8 @@ const EVENTS_PER_DATAGRAM: usize = 64;
 const ENVELOPE_BYTES: usize = 3;
 /// Upper bound of an encoded link.
 const LINK_BYTES: usize = 32;
+/// Upper bound of `EventAges` without series.
+const AGES_FIXED_BYTES: usize = 64;
 
 /// Whether `event` fits into a datagram, together with its link if it may have one.
 pub fn fits_datagram(cx: &Context, event: &UserEvent) -> bool {
@@ -133,7 +136,8 @@ impl UserEvents {
             if !self.budget.wait(cx.now).is_zero() {
                 return;
             }
-            let room = datagram_room(cx);
+            let has_own = self.is_broadcasting();
+            let room = datagram_room(cx).saturating_sub(usize::from(has_own) * AGES_FIXED_BYTES);
             let batch = self.broadcasts.take(until, room, EVENTS_PER_DATAGRAM);
             if batch.is_empty() {
                 return;
@@ -152,11 +156,14 @@ impl UserEvents {
         };
         let told: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
         let count = batch.len() as u64;
-        let message = Message::Events(Events {
+        let events = Events {
             sender: cx.sender(),
             asked: List::default(),
             told: told.into(),
-        });
+        };
+        let has_own = batch
+            .iter()
+            .any(|it| it.own && it.told.what.event_ref().delivery == Delivery::AtLeastOnce);
         for peer in cx.push_peers(round) {
             let knows = |broadcast: &Broadcast| {
                 let origin = broadcast.told.what.event_ref().origin;
@@ -167,11 +174,34 @@ impl UserEvents {
             }
             if let Some(to) = cx.address_of(peer) {
                 cx.stats.events.add(EventCount::Told, count);
-                self.send_datagram(cx, to, &message);
+                match has_own {
+                    true => self.send_own_events(cx, (peer, to), events.clone(), &[]),
+                    false => self.send_datagram(cx, to, &Message::Events(events.clone())),
+                }
             }
         }
         let gap = cx.config.push_gap;
         self.broadcasts.requeue(batch, cx.now, gap);
+    }
+
+    /// Sends this origin's `events` with the ages of `spans`, if they fit and `member` understands
+    /// them.
+    pub(super) fn send_own_events(
+        &mut self,
+        cx: &mut Context,
+        (member, to): (NameHash, SocketAddr),
+        events: Events,
+        spans: &[EventSpan],
+    ) {
+        let is_understood = cx.supports(member, Capability::EventAges) == Some(true);
+        let aged = is_understood.then(|| (self.ages_for(cx, member, spans), events.clone()));
+        let frame = aged.map(|it| MessageV2::AgedEvents(it).encode(cx.cluster));
+        let Some(frame) = frame.filter(|it| it.len() <= cx.datagram_budget()) else {
+            return self.send_datagram(cx, to, &Message::Events(events));
+        };
+        cx.count_message(Direction::Sent, MessageKind::Events, Transport::Datagram);
+        self.budget.take(cx.now, frame.len());
+        cx.send_frame(to, frame);
     }
 
     /// Sends a datagram and charges it to the event budget.

@@ -6,7 +6,8 @@
 //! older than the member. An event without an age is delivered.
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
-//! thinks. The sender of the ages therefore adds for how long it has known the member.
+//! thinks. The sender of the ages therefore adds for how long it has known the member, and no event
+//! is skipped after an earlier one of its series was delivered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use super::UserEvents;
 use super::ages::Moment;
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{Generation, NameHash, NodeId, NodeName};
+use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
 use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
-use crate::time::Instant;
+use crate::protocol::table::MEMBERS_MAX;
 use crate::wire::{EventAges, EventSpan, SeriesAges};
 
 /// Two monotonic clocks are assumed to differ in rate by at most one part in this many.
@@ -34,7 +35,7 @@ pub struct FirstStarts {
     /// For some origins, a generation after which the caller wants every event.
     pub owed_after: BTreeMap<NameHash, Generation>,
     /// The earliest time at which each member is known to have had its current node id.
-    pub met: BTreeMap<NameHash, (NodeId, Instant)>,
+    pub met: BTreeMap<NameHash, (NodeId, Moment)>,
 }
 
 impl UserEvents {
@@ -48,12 +49,29 @@ impl UserEvents {
     /// Records that the record of `member` has changed.
     pub fn note_member(&mut self, cx: &Context, member: NameHash) {
         if let Some(entry) = cx.table.get(member) {
-            let new = (entry.record.standing.node_id, entry.since);
+            let new = (
+                entry.record.standing.node_id,
+                Moment::before(entry.since, Duration::ZERO),
+            );
             let met = self.first_starts.met.entry(member).or_insert(new);
             if met.0 != new.0 {
                 *met = new;
             }
         }
+    }
+
+    /// Records when an earlier run last saw `members`.
+    pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
+        for member in members.iter().take(MEMBERS_MAX) {
+            let seen = (member.node_id, Moment::before(cx.now, member.silence));
+            self.first_starts.met.insert(member.name.hash(), seen);
+        }
+    }
+
+    /// The last event of `series` from before `member` is known to have existed.
+    pub(super) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
+        let &(_, met) = self.first_starts.met.get(&member)?;
+        self.sequencer.ages(series)?.last_before(met)
     }
 
     /// The ages of the events in `spans`, for `member`.
@@ -73,7 +91,7 @@ impl UserEvents {
             })
         });
         EventAges {
-            recipient: met.map(|&(id, since)| (id, cx.now.since(since).as_millis() as u64)),
+            recipient: met.map(|&(id, since)| (id, since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
             unacknowledged: self.first_unacknowledged(cx),
         }
@@ -100,12 +118,13 @@ impl UserEvents {
 
     fn skip_before_start(&mut self, cx: &mut Context, origin: &NodeName, series: Series) {
         let head = self.sequencer.head(series);
-        let Some(upto) = self.last_before_start(cx, series).filter(|&it| it > head) else {
+        let Some(upto) = self
+            .last_before_start(cx, series)
+            .filter(|&it| it > head && self.cache.first_of(series).is_none())
+        else {
             return;
         };
-        if head == 0 {
-            cx.notify(Notification::EarlierEventsSkipped(origin.clone()));
-        }
+        cx.notify(Notification::EarlierEventsSkipped(origin.clone()));
         while let Some((earlier, known)) = self.sequencer.first_incomplete(series.origin)
             && earlier < series
         {
@@ -186,6 +205,17 @@ mod tests {
             state.on_restore_events(&mut cx, &[], &[EventMark { upto }]);
             assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
         }
+    }
+
+    #[test]
+    fn no_event_is_skipped_after_an_earlier_one_was_delivered() {
+        let (mut state, mut cx) = newcomer(&[]);
+        state.accept(&mut cx, &event(9, 1), member(1));
+        state
+            .sequencer
+            .note_age(&series(9).event(2), Duration::from_secs(600), cx.now);
+        state.skip_before_start(&mut cx, &event(9, 1).origin, series(9));
+        assert!(state.accept(&mut cx, &event(9, 2), member(1)));
     }
 
     #[test]

@@ -2,17 +2,8 @@
 
 use super::UserEvents;
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{Generation, NameHash, Status};
+use crate::member::{Generation, NameHash, NodeName, Status};
 use crate::protocol::context::Context;
-
-/// The other members that have not left, with their generations.
-fn recipients(cx: &Context) -> impl Iterator<Item = (NameHash, Generation)> {
-    cx.table.iter().filter_map(|(member, entry)| {
-        let standing = entry.record.standing;
-        let stays = entry.is_shown() && standing.status != Status::Left;
-        (stays && member != cx.local.hash).then_some((member, standing.generation))
-    })
-}
 
 impl UserEvents {
     /// Sets the number of local events that the caller's store has yet to publish.
@@ -20,24 +11,49 @@ impl UserEvents {
         self.expected = count;
     }
 
-    /// The number of retained local events that no remaining member has acknowledged. It is zero if
-    /// no member remains.
-    pub fn count_not_handed_over(&self, cx: &Context) -> usize {
-        if recipients(cx).next().is_none() {
+    /// The number of retained local events that are owed to a member, and that none has stored.
+    /// Members that have left do not count, and those that are `awaited` after a restart do.
+    pub fn count_not_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> usize {
+        let listed = cx.table.iter().filter(|&(member, entry)| {
+            member != cx.local.hash && entry.is_shown() && entry.shown_status() != Status::Left
+        });
+        let members = listed.map(|(member, _)| member);
+        let members: Vec<_> = members.chain(awaited.iter().map(NodeName::hash)).collect();
+        if members.is_empty() {
             return 0;
         }
-        let unacknowledged = self.pending_acks.generations().map(|generation| {
-            let acked = recipients(cx).map(|by| self.pending_acks.acked(generation, by));
-            let first = acked.max().unwrap_or(0) + 1;
-            let span = Series::new(cx.local.hash, generation).span(first, SEQUENCE_MAX);
-            self.cache.span(&span).count()
-        });
-        unacknowledged.fold(self.expected, usize::saturating_add)
+        let generations = self.pending_acks.generations();
+        let counts = generations.map(|generation| self.count_unstored(cx, generation, &members));
+        counts.fold(self.expected, usize::saturating_add)
     }
 
-    /// Whether every local event was broadcast, and acknowledged if it needs that.
-    pub fn has_handed_over(&self, cx: &Context) -> bool {
-        self.broadcasts.backlog().0 == 0 && self.count_not_handed_over(cx) == 0
+    /// A member acknowledges the events from before it joined without having them, so each one
+    /// vouches only for a range.
+    fn count_unstored(&self, cx: &Context, generation: Generation, members: &[NameHash]) -> usize {
+        let series = Series::new(cx.local.hash, generation);
+        let range_of = |&member: &NameHash| {
+            let after = self.last_before_meeting(series, member).unwrap_or(0);
+            let acked = self.pending_acks.last_ack(generation, member);
+            // Until it answers, a member may be older than this node knows. Earlier runs have asked.
+            let is_current = generation == cx.local.generation;
+            (if is_current { after.min(acked) } else { after }, acked)
+        };
+        let mut ranges: Vec<_> = members.iter().map(range_of).collect();
+        ranges.push((SEQUENCE_MAX, SEQUENCE_MAX));
+        ranges.sort_unstable();
+        let (mut covered, mut count) = (ranges[0].0, 0);
+        for (after, upto) in ranges {
+            if covered < after {
+                count += self.cache.span(&series.span(covered + 1, after)).count();
+            }
+            covered = covered.max(after).max(upto);
+        }
+        count
+    }
+
+    /// Whether local events await their first broadcast.
+    pub fn is_broadcasting(&self) -> bool {
+        self.broadcasts.backlog().0 > 0
     }
 
     /// Ends the backoff of all retries.

@@ -172,6 +172,15 @@ impl PendingAcks {
             .map_or(0, |it| it.upto)
     }
 
+    /// The sequence number that a member has last acknowledged in `generation`, in any of its runs.
+    #[must_use]
+    pub fn last_ack(&self, generation: Generation, member: NameHash) -> u64 {
+        let series = self.generations.get(&generation);
+        series
+            .and_then(|it| it.acked.get(&member))
+            .map_or(0, |it| it.upto)
+    }
+
     /// The highest sequence number that any member has ever acknowledged in `generation`.
     #[must_use]
     pub fn acked_by_any(&self, generation: Generation) -> u64 {

@@ -63,12 +63,13 @@ pub fn is_local(cx: &Context, series: Series) -> bool {
 }
 
 impl UserEvents {
-    /// Handles a datagram of events, with their `ages` if it is a retry.
+    /// Handles a datagram of events, with `ages` if it comes from their origin.
     pub fn on_events(&mut self, cx: &mut Context, events: &Events, ages: Option<&EventAges>) {
         if !accept_sender(cx, &events.sender) {
             return;
         }
         let reverted = self.find_reverted(cx, events, ages);
+        // The answer to such a retry would acknowledge the discarded run's events as the new ones.
         if reverted.is_some() && !events.asked.is_empty() {
             return;
         }

@@ -14,12 +14,10 @@ use super::series::Series;
 use super::{DeliveryState, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
-use crate::protocol::stats::{Direction, EventCount, Queue, Rejection, Transport};
+use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{
-    self, EventHead, EventSpan, Events, List, Message, MessageKind, MessageV2, ToldEvent, ToldWhat,
-};
+use crate::wire::{self, EventHead, EventSpan, Events, List, ToldEvent, ToldWhat};
 
 /// Retries per batch and the pause between batches: 2,000 per second.
 const RETRY_BATCH: usize = 10;
@@ -206,8 +204,7 @@ impl UserEvents {
         (member, to): (NameHash, SocketAddr),
         owed: &[Unacked],
     ) {
-        let fixed = wire::event_ages_bytes(&self.ages_for(cx, member, &[]));
-        let mut room = datagram_room(cx).saturating_sub(fixed);
+        let mut room = datagram_room(cx);
         let (mut asked, mut told) = (Vec::new(), Vec::new());
         for it in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
             let head = EventHead {
@@ -224,7 +221,7 @@ impl UserEvents {
         let owed = owed.iter().filter(|_| takes_ages.is_some());
         for span in owed.filter_map(|it| attached_span(cx, it)) {
             let events = self.attached_events(&span);
-            let ages = wire::event_ages_bytes(&self.ages_for(cx, member, &[span])) - fixed;
+            let ages = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
             let bytes = ages + events.iter().map(wire::told_event_bytes).sum::<usize>();
             if bytes <= room {
                 room -= bytes;
@@ -237,14 +234,7 @@ impl UserEvents {
             asked: asked.into(),
             told: told.into(),
         };
-        if takes_ages != Some(true) {
-            return self.send_datagram(cx, to, &Message::Events(events));
-        }
-        let ages = self.ages_for(cx, member, &spans);
-        let frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);
-        cx.count_message(Direction::Sent, MessageKind::Events, Transport::Datagram);
-        self.budget.take(cx.now, frame.len());
-        cx.send_frame(to, frame);
+        self.send_own_events(cx, (member, to), events, &spans);
     }
 
     fn attached_events(&self, span: &EventSpan) -> Vec<ToldEvent> {

@@ -4,8 +4,8 @@
 //! its events as duplicates. It learns of the revert when a peer is ahead of it:
 //!
 //! - The peer knows a later heartbeat, or has another event under the same number. It then refuses
-//!   the origin's events and tells the origin. Retries and fetch replies carry the hash of one event
-//!   for this comparison, since the peer would not request a number that it has.
+//!   the origin's events and tells the origin. The origin's own messages carry the hash of its first
+//!   unacknowledged event for this comparison, since they need not contain a number that the peer has.
 //! - The peer's head in the origin's series is beyond the origin's own.
 //! - The cluster lists a later run, which the lifecycle handles.
 //!
@@ -14,6 +14,7 @@
 //! new generation from 1 as usual.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::UserEvents;
 use super::receive::is_local;
@@ -186,6 +187,13 @@ impl UserEvents {
             first,
             to: reserved,
         };
+        let ages = self.sequencer.ages(series);
+        let ages = ages.map(|it| it.covering(first.sequence, SEQUENCE_MAX, cx.now));
+        for (upto, age) in ages.unwrap_or_default() {
+            let event = Series::new(series.origin, reserved).event(upto - kept);
+            self.sequencer
+                .note_age(&event, Duration::from_millis(age), cx.now);
+        }
         self.sequencer.rewind(series, kept);
         self.pending_acks.rewind(series.generation, kept);
         self.broadcasts

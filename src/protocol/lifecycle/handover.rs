@@ -49,7 +49,8 @@ impl Lifecycle {
     ) -> Option<(Departure, Duration)> {
         let handover = self.handover?;
         let left = handover.until.since(cx.now);
-        if cx.life == Life::Ready && !left.is_zero() && !events.has_handed_over(cx) {
+        let count = events.count_not_handed_over(cx, &self.awaited(cx));
+        if cx.life == Life::Ready && !left.is_zero() && (count > 0 || events.is_broadcasting()) {
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
                 events.hurry_retries(cx);
@@ -57,7 +58,6 @@ impl Lifecycle {
             return None;
         }
         self.handover = None;
-        let count = events.count_not_handed_over(cx);
         if count > 0 && cx.life != Life::Leaving {
             cx.notify(Notification::EventsNotHandedOver(count));
         }

@@ -70,13 +70,19 @@ fn an_age_keeps_running_on_a_member_that_got_the_event_late() {
 
 #[test]
 fn a_young_member_whose_clock_stood_still_gets_what_it_missed() {
-    for pause in [3.0, 600.0] {
+    for (pause, origin_restarts) in [(3.0, false), (600.0, false), (600.0, true)] {
         let (mut world, nodes) = settled(1, 2);
         let member = world.start(Start::named("new").joining([world.address(nodes[1])]));
         world.run_for(seconds(0.5));
         world.fail_host(member);
+        world.run_for(seconds(pause / 2.0));
         let missed = publish(&mut world, nodes[0]);
-        world.run_for(seconds(pause));
+        world.run_for(seconds(pause / 2.0));
+        if origin_restarts {
+            world.crash(nodes[1]);
+            world.crash(nodes[0]);
+            world.restart_through(nodes[0], Restart::default(), Vec::new());
+        }
         let resumed = world.revert_to(member).unwrap();
         world.run_for(seconds(60.0));
         assert_eq!(received(&world, resumed), (vec![missed], 0), "{pause} s");

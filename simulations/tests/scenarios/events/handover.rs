@@ -2,7 +2,7 @@
 
 use rumord::member::{Delivery, Status};
 use rumord::protocol::{Command, Event, Notification};
-use rumord_sim::{ProcessId, World};
+use rumord_sim::{Carried, ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
 
@@ -59,4 +59,44 @@ fn the_last_member_leaves_at_once() {
         world.leave(node, seconds(5.0));
         assert_eq!(finish_leave(&mut world, node, 0.2), 0);
     }
+}
+
+#[test]
+fn a_member_that_joined_after_an_event_does_not_have_it() {
+    let (mut world, nodes) = settled(1, 2);
+    world.command(nodes[0], Command::ExpectEvents(0));
+    world.crash(nodes[1]);
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    world.run_for(seconds(1.0));
+    world.start(Start::named("new").joining([world.address(nodes[0])]));
+    world.run_for(seconds(8.0));
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![8]]);
+    world.leave(nodes[0], seconds(5.0));
+    assert_eq!(finish_leave(&mut world, nodes[0], 6.0), 1);
+}
+
+#[test]
+fn a_peer_of_an_earlier_run_is_owed_new_events() {
+    let (mut world, nodes) = settled(1, 2);
+    nodes.iter().for_each(|&id| world.crash(id));
+    let origin = world.restart(nodes[0], Restart::default());
+    world.command(origin, Command::ExpectEvents(0));
+    world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]]);
+    world.leave(origin, seconds(5.0));
+    assert_eq!(finish_leave(&mut world, origin, 6.0), 1);
+}
+
+#[test]
+fn an_ack_outlasts_the_restart_of_its_sender() {
+    let (mut world, nodes) = settled(1, 2);
+    world.command(nodes[0], Command::ExpectEvents(0));
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    world.run_for(seconds(1.0));
+    world.crash(nodes[1]);
+    world.mute(nodes[0], Carried::Datagrams);
+    let peer = world.restart(nodes[1], Restart::default());
+    world.run_for(seconds(1.0));
+    world.crash(peer);
+    world.leave(nodes[0], seconds(1.0));
+    assert_eq!(finish_leave(&mut world, nodes[0], 2.0), 0);
 }

@@ -71,7 +71,9 @@ fn check(revert: Revert) {
         }
         world.crash(origin);
 
-        let copy = world.resume_snapshot(snapshot).unwrap();
+        let copy = world
+            .resume_snapshot(snapshot)
+            .expect("the address is free");
         let rules = world.partition(&[copy]);
         let accepted = publish(&mut world, copy, discarded..end, bytes);
         world.run_for(seconds(revert.isolated_seconds));
@@ -124,6 +126,7 @@ fn accepted_events_arrive_if_the_discarded_run_restarted() {
 fn a_reused_number_reveals_a_revert() {
     let cases = [
         (0.05, 0.0, 1),
+        (0.05, 0.0, LARGE),
         (2.0, 4.0, 1),
         (2.0, 4.0, LARGE),
         (2.0, 60.0, LARGE),

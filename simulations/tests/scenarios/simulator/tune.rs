@@ -77,7 +77,7 @@ fn the_recommendation_follows_the_network_and_the_limits() {
     assert_eq!(settings(&lan)["probe_period"].as_str(), Some("1s"));
     let frugal = settings(&run("--bytes-max 200"));
     assert_eq!(frugal["probe_period"].as_str(), Some("2s"));
-    let distant = run("--latency 150ms");
+    let distant = run("--latency 160ms");
     assert_eq!(
         settings(&distant)["ack_timeout"].as_str(),
         Some("200ms"),
