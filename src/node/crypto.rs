@@ -2,5 +2,4 @@
 
 pub(super) mod encryption;
 pub mod key_text;
-pub(super) mod nonces;
 pub(super) mod rejected_sources;

@@ -7,6 +7,7 @@ pub(super) mod channels;
 pub(super) mod checksums;
 pub(super) mod inbound;
 pub(super) mod interfaces;
+pub(super) mod nonces;
 pub(super) mod outbound;
 pub(crate) mod packet_info;
 pub(super) mod rate_limit;

@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::nonces::Nonces;
 use super::rejected_sources::{RejectedSources, Strangeness, Stranger};
 use crate::member::{KeyId, Keyring, NodeName};
+use crate::node::net::nonces::Nonces;
 use crate::protocol::{Counts, Direction, Rejection, Stats, StreamId, Transport};
 use crate::wire::{
     self, Carrier, ClusterTag, DecodeError, List, Message, RefusalCode, Refused, SEALING_BYTES,

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::{Channels, Nonce};
-use crate::node::crypto::nonces::Nonces;
+use crate::node::net::nonces::Nonces;
 use crate::node::net::stream::{read_frame, write_frame};
 use crate::wire::Carrier;
 
