@@ -182,10 +182,6 @@ fn impossible_acks_are_rejected() {
             "a stranger",
         ),
         (
-            ack(sender("n2", 1), vec![head("n1", 2)], vec![]),
-            "never sent",
-        ),
-        (
             ack(sender("n2", 1), vec![head("n3", 1)], vec![]),
             "of another",
         ),
@@ -223,6 +219,23 @@ fn impossible_acks_are_rejected() {
     let named = set(AckHolders::Names(names.to_vec().into()));
     hand(&mut node, &ack(sender("n2", 1), vec![], vec![named]));
     assert_eq!(owed(&node), Vec::<NodeName>::new());
+}
+
+/// Such an ack shows that the origin was reverted to a snapshot, so it refers to other events.
+#[test]
+fn an_ack_of_an_unsent_event_is_rejected_and_starts_a_new_generation() {
+    let mut node = member();
+    let events = [event("n1", GENERATION, 1)];
+    node.handle(NOW, Input::Publish { events: &events }, &mut Outbox::new());
+    let acks = EventAcks {
+        sender: sender("n2", 1),
+        own: vec![head("n1", 2)].into(),
+        sets: List::default(),
+    };
+    hand(&mut node, &Message::EventAcks(acks));
+    assert_eq!(rejected(&node, Rejection::Event), 1);
+    assert!(node.state().generation > GENERATION);
+    assert_eq!(node.delivery(&events[0].event_ref()).unwrap().owed.len(), 3);
 }
 
 /// An ack request covers only the requester's own events. The reply goes to its recorded address
