@@ -35,7 +35,7 @@ use crate::wire::RefusalCode;
 use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
-use generation::Raises;
+use generation::{Presence, Raises};
 use handover::Handover;
 use leave::Leaving;
 use peer_cache::PeerCache;
@@ -69,6 +69,7 @@ pub struct Lifecycle {
     /// The earliest time of the next join through a member.
     ask_at: Instant,
     raises: Raises,
+    presence: Presence,
     /// Whether the latest join was refused because the generation is ahead of the peer's clock.
     clock_ahead: bool,
     /// The metadata version that introduced the current address; 0 if it never changed.
@@ -96,6 +97,7 @@ impl Lifecycle {
             partial_replies: SortedSet::new(),
             ask_at: Instant::ORIGIN,
             raises: Raises::default(),
+            presence: Presence::default(),
             clock_ahead: false,
             address_version: 0,
             self_join: false,
@@ -115,6 +117,12 @@ impl Lifecycle {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         }
         self.removals.clear();
+    }
+
+    /// Records that `member` has answered a probe sent at `asked_at`.
+    pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
+        self.presence.on_ack(cx);
+        self.refuse_to_forget(cx, member, asked_at);
     }
 
     /// The reason to reject all incoming messages, if there is one.

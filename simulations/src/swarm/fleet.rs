@@ -136,8 +136,13 @@ impl Run<'_> {
         };
         let join = self.world.process(original).joins.clone();
         let since = self.world.now();
-        self.world.boot_clone(original, join);
-        self.advance(since + liveness::steady_for(&self.plan.config))?;
+        let clone = self.world.boot_clone(original, join);
+        // A DNS name or a cloud inventory lists the clone as a join address.
+        if let Some(&member) = demand.core.choose(rng).filter(|_| rng.random_bool(0.5)) {
+            self.advance(since + Duration::from_millis(1 << rng.random_range(0..12)))?;
+            self.world.join(member, &[self.world.address(clone)]);
+        }
+        self.advance(self.world.now() + liveness::steady_for(&self.plan.config))?;
         self.coverage.count("fleet", "calm-clone");
         let kept = demand.keeps_name(&self.world, original);
         self.require("the-original-keeps-its-name", kept)

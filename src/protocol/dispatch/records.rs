@@ -143,6 +143,12 @@ impl Subsystems {
             if self
                 .lifecycle
                 .supersede_departure(cx, piggyback, &mut self.membership, claim)
+                || self.lifecycle.supersede_copy(
+                    cx,
+                    piggyback,
+                    &mut self.membership,
+                    &incoming.record,
+                )
             {
                 return false;
             }

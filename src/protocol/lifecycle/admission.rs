@@ -54,6 +54,8 @@ impl Lifecycle {
                 _ => RefusalCode::RECORD,
             };
             cx.refuse(stream, code, None);
+        } else if self.is_yielding(cx) {
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
             self.self_join |= self.is_own_process(cx, &joiner.record);
             cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member));
@@ -239,7 +241,7 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
 }
 
 /// Whether `joiner` advertises another address than the listed holder of its name.
-fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
+pub(super) fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
     let claimed = joiner.current_metadata().map(|metadata| metadata.address);
     let both = cx.address_of(joiner.name.hash()).zip(claimed);
     both.is_some_and(|(held, claimed)| held != claimed)

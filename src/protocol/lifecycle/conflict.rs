@@ -70,6 +70,11 @@ impl Lifecycle {
         self.conflict.rival.filter(shown)
     }
 
+    /// Whether this node waits for a running rival to give up the name.
+    pub(super) fn is_yielding(&self, cx: &Context) -> bool {
+        cx.now < self.conflict.return_at && self.conflict.rival.is_some_and(|it| it.prevails)
+    }
+
     /// Checks a received record with this node's name. Returns whether it belongs to a process that
     /// outranks this one.
     pub fn check_for_rival(

@@ -4,13 +4,17 @@
 //! outranks every incarnation, so a running node answers those with a new generation. It does so
 //! alone if the claim names no running process, and otherwise only after a member has probed that
 //! process. A node that was reverted to a snapshot also needs one, for its events.
+//!
+//! A copy of the data directory can also spread its later generation without such a probe, for
+//! example when members join through it. An original that has not been away then supersedes it.
 //! Raises back off, so that two processes cannot outbid each other at full speed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Lifecycle;
-use crate::member::{Generation, Metadata, Standing, Status, Version};
+use super::admission::is_elsewhere;
+use crate::member::{Generation, Metadata, Record, Standing, Status, Version};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
@@ -21,6 +25,40 @@ use crate::wire::{Age, RecordUpdate};
 
 /// The longest pause between two raises. Twice this time without one resets the backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The most by which a raise exceeds the generation that it supersedes.
+const RAISE_MAX: u64 = 2;
+
+/// This node's contact with its cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Presence {
+    acked_at: Option<Instant>,
+    /// The end of the latest silence that exceeded the pause tolerance.
+    returned_at: Option<Instant>,
+}
+
+impl Presence {
+    /// Records that a member has answered a probe.
+    pub(super) fn on_ack(&mut self, cx: &Context) {
+        if self
+            .acked_at
+            .replace(cx.now)
+            .is_some_and(|at| !is_recent(cx, at))
+        {
+            self.returned_at = Some(cx.now);
+        }
+    }
+
+    /// Whether the cluster has recently had no reason to replace this node.
+    fn is_unbroken(&self, cx: &Context) -> bool {
+        let is_recent = |at| is_recent(cx, at);
+        self.acked_at.is_some_and(is_recent) && !self.returned_at.is_some_and(is_recent)
+    }
+}
+
+/// A probe period passes between acks even without a pause.
+fn is_recent(cx: &Context, at: Instant) -> bool {
+    cx.now.since(at) <= cx.config.pause_tolerance + cx.config.probe_period
+}
 
 /// The backoff between raises.
 #[derive(Clone, Debug, Default)]
@@ -65,6 +103,29 @@ impl Lifecycle {
             cx.notify(Notification::ForgottenWhileRunning);
         }
         true
+    }
+
+    /// Whether `claim` is a later copy of this node at another address, although this node has not been
+    /// away. A generation that directly follows the local one is instead the original's answer.
+    pub(super) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
+        let (generation, node_id) = claim.standing.instance();
+        cx.life == Life::Ready
+            && node_id == cx.local.node_id
+            && generation.0 > cx.local.generation.0.saturating_add(RAISE_MAX)
+            && is_elsewhere(cx, claim)
+            && self.presence.is_unbroken(cx)
+    }
+
+    /// Supersedes `claim` if it is such a copy. Returns whether it did.
+    pub fn supersede_copy(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        membership: &mut Membership,
+        claim: &Record,
+    ) -> bool {
+        self.outranks_copy(cx, claim)
+            && self.raise_past(cx, piggyback, membership, claim.standing.generation)
     }
 
     /// Takes a new generation if a peer has shown that this node was reverted to a snapshot.

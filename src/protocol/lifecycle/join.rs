@@ -235,6 +235,7 @@ impl Lifecycle {
                 let held = |holder: &&RecordUpdate| {
                     holder.record.name.hash() == cx.local.hash
                         && cx.check_record(&holder.record).is_ok()
+                        && !self.outranks_copy(cx, &holder.record)
                 };
                 if let Some(holder) = refused.holder.iter().find(held) {
                     self.yield_to_holder(cx, prober, membership, &holder.record);

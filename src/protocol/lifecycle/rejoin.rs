@@ -50,10 +50,13 @@ impl Lifecycle {
         }
     }
 
-    /// Whether `responder` has ever been a member. An address outlives its member, and may pass to
-    /// another cluster of the same name.
+    /// Whether `responder` is a present or former member that was not forgotten. An address outlives
+    /// its member, and may pass to another cluster, with a host name that is derived from it.
     pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
-        cx.table.get(responder).is_some() || self.peer_cache.get(responder).is_some()
+        match cx.table.get(responder) {
+            Some(entry) => !entry.is_forgotten(),
+            None => self.peer_cache.get(responder).is_some(),
+        }
     }
 
     /// The members of an earlier run that may still be running, although the table does not list

@@ -63,11 +63,11 @@ fn copy(world: &mut World, original: ProcessId, later: u64, through: ProcessId) 
     world.start(start.joining(join))
 }
 
-/// Starts a later copy that gets the name, because the original is briefly unreachable.
+/// Starts a later copy that gets the name, because the original is away for too long.
 fn displace(world: &mut World, original: ProcessId, later: u64, through: ProcessId) -> ProcessId {
-    world.outage(original, seconds(2.0));
+    world.outage(original, seconds(8.0));
     let clone = copy(world, original, later, through);
-    world.run_for(seconds(2.0));
+    world.run_for(seconds(8.0));
     clone
 }
 

@@ -1,9 +1,9 @@
 //! Cloned disks, moved members and reverted hosts.
 
-use rumord::member::Status;
+use rumord::member::{Generation, Status};
 use rumord::protocol::EventKind;
 use rumord_sim::engine::world::AddressChoice;
-use rumord_sim::{Restart, World};
+use rumord_sim::{Restart, Start, World};
 
 use crate::support::{assert_each_said, seconds, settled};
 
@@ -22,6 +22,66 @@ fn a_clone_never_takes_the_name_of_its_running_original() {
         assert!(original.ready && original.rival.is_some(), "{original:?}");
         assert!(!clone.ready, "seed {seed}");
         assert!(clone.rival.is_some_and(|it| it.prevails), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_refused_clone_admits_nobody() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 5);
+        let (original, since) = (nodes[2], world.now());
+        let clone = world.boot_clone(original, vec![world.address(nodes[0])]);
+        world.run_for(seconds(1.0));
+        nodes
+            .iter()
+            .for_each(|&id| world.join(id, &[world.address(clone)]));
+        world.run_for(seconds(100.0));
+        assert_each_said(&world, original, EventKind::MemberRestarted, 0, since);
+        assert!(world.process(original).node.state().ready, "seed {seed}");
+        assert!(!world.process(clone).node.state().ready, "seed {seed}");
+    }
+}
+
+/// Without a pause, the clone starts a cluster of its own and a member joins through it.
+#[test]
+fn an_original_takes_its_name_back_unless_it_was_away_for_longer_than_the_tolerance() {
+    for (pause, keeps_name) in [(0.0, true), (2.0, true), (4.5, true), (10.0, false)] {
+        for seed in 1..=10 {
+            let (mut world, nodes) = settled(seed, 5);
+            let original = world.process(nodes[2]);
+            let start = Start {
+                node_id: Some(original.node_id),
+                generation: Some(Generation(original.generation.0 + 10)),
+                ..Start::named(original.name.as_str())
+            };
+            let clone = world.start(start);
+            if pause > 0.0 {
+                world.pause(nodes[2], seconds(pause));
+                world.join(clone, &[world.address(nodes[0])]);
+            } else {
+                world.join(nodes[0], &[world.address(clone)]);
+            }
+            let (winner, loser) = if keeps_name {
+                (nodes[2], clone)
+            } else {
+                (clone, nodes[2])
+            };
+            for wait in [pause + 4.0, 100.0] {
+                world.run_for(seconds(wait));
+                let [winner, loser] = [winner, loser].map(|id| world.process(id));
+                let held = world
+                    .process(nodes[1])
+                    .node
+                    .record_of(&winner.name)
+                    .unwrap();
+                let address = held.current_metadata().unwrap().address;
+                assert_eq!(address, winner.address, "{pause} s, seed {seed}");
+                assert!(
+                    winner.node.state().ready && !loser.node.state().ready,
+                    "{pause} s, seed {seed}"
+                );
+            }
+        }
     }
 }
 

@@ -397,6 +397,29 @@ fn ephemeral_members_that_have_forgotten_each_other_meet_again_without_a_seed() 
     }
 }
 
+/// Clouds derive host names from addresses, so both pass to the next owner.
+#[test]
+fn another_cluster_with_the_name_and_address_of_a_forgotten_member_is_not_joined() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 6);
+        for &id in &nodes {
+            world.command(id, Command::RetainSeeds(&[]));
+            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "3"));
+        }
+        world.run_for(seconds(2.0));
+        nodes[3..].iter().for_each(|&id| world.crash(id));
+        world.run_for(seconds(30.0));
+        let other = world.start(Start::named("other"));
+        let successor = Start {
+            address: Some(world.address(nodes[5])),
+            ..Start::named(name(&world, nodes[5]).as_str())
+        };
+        world.start(successor.joining([world.address(other)]));
+        world.run_for(seconds(60.0));
+        assert_eq!(views(&world, other, &nodes[..3]), [None; 3], "seed {seed}");
+    }
+}
+
 /// Nobody can fetch the metadata of the new generation, which holds the member's address.
 #[test]
 fn a_member_that_crashes_just_after_its_return_is_declared_dead() {
