@@ -51,7 +51,7 @@ pub use event::{
     AckHolders, AckSet, EVENT_HEADS_MAX, EVENT_SPANS_MAX, EVENTS_PER_MESSAGE_MAX, EventAcks,
     EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, ToldEvent, ToldWhat,
 };
-pub(crate) use event::{Ahead, EVENT_AGES_MAX, EventAges, SeriesAges};
+pub(crate) use event::{Ahead, EVENT_AGES_MAX, EventAges, EventSamples, SeriesAges};
 pub use exchange::{
     Advice, Bucket, DIGEST_BUCKETS, DIGEST_IDS_MAX, Delta, Difference, Digest, IDS_MAX, Place,
     Summary,

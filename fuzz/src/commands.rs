@@ -47,10 +47,12 @@ pub enum Opcode {
     RestoreEventAges,
     /// The number is the count of events.
     ExpectEvents,
+    /// The number is the sequence number of an event of the previous generation.
+    RestoreHandover,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 17] = [
+pub const OPCODES: [Opcode; 18] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -68,6 +70,7 @@ pub const OPCODES: [Opcode; 17] = [
     Opcode::Publish,
     Opcode::RestoreEventAges,
     Opcode::ExpectEvents,
+    Opcode::RestoreHandover,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -124,6 +127,11 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
                 event(1, 1, Vec::new()).event_ref(),
                 age,
             )]));
+        }
+        Opcode::RestoreHandover => {
+            let mut upto = event(node, number.into(), Vec::new()).event_ref();
+            upto.generation.0 -= 1;
+            execute(Command::RestoreHandover(upto));
         }
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {

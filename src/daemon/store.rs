@@ -21,6 +21,7 @@ mod error;
 mod event_rows;
 mod files;
 mod generation;
+mod handover_row;
 mod history;
 mod inbox;
 mod journal;
@@ -55,7 +56,7 @@ use tokio::sync::oneshot;
 
 use super::keyring::RingFile;
 use super::telemetry::Metrics;
-use crate::member::{EventRange, Generation, Keyring, NodeId, NodeName, UserEvent};
+use crate::member::{EventRange, EventRef, Generation, Keyring, NodeId, NodeName, UserEvent};
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
     StoreCondition, StoredAges,
@@ -88,6 +89,8 @@ pub struct SqliteStore {
     first_second: FirstSecond,
     restored: Mutex<Restored>,
     stamps: Mutex<Stamps>,
+    /// The last local event that an earlier run handed over.
+    handed_over: Option<EventRef>,
     /// Gaps logged by earlier runs.
     gaps: Vec<EventRange>,
     /// The origins of the events of earlier runs, and when the last of each was stored.
@@ -190,6 +193,7 @@ impl SqliteStore {
         shared.progress().oldest = retention::oldest_id(&connection)?;
         let gaps = event_rows::read_gaps(&connection)?;
         let origins = event_rows::read_origins(&connection)?;
+        let handed_over = handover_row::read(&connection)?;
         let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
@@ -204,6 +208,7 @@ impl SqliteStore {
             first_second,
             restored: Mutex::new(restored),
             stamps,
+            handed_over,
             gaps,
             origins,
             requests: Some(requests),
@@ -353,6 +358,18 @@ impl SqliteStore {
         }
     }
 
+    /// Queues a write that nobody waits for. It is dropped if the store is overloaded or failing.
+    fn write_later(
+        &self,
+        write: impl FnOnce(&rusqlite::Transaction) -> rusqlite::Result<()> + Send + 'static,
+    ) {
+        let job: Job = Box::new(move |transaction, _| {
+            write(transaction)?;
+            Ok(Box::new(|| ()))
+        });
+        let _ = self.submit(Task::Job(job), Waiting::Nobody);
+    }
+
     fn wake_writer(&self) {
         if let Some(requests) = &self.requests {
             // With a full queue the writer is already awake.
@@ -395,12 +412,16 @@ impl Store for SqliteStore {
 
     fn record_first_start(&self) {
         let now = stamps::now();
-        let job: Job = Box::new(move |transaction, _| {
-            stamps::write_first_start(transaction, now)?;
-            Ok(Box::new(|| ()))
-        });
         // The queue has room at startup.
-        let _ = self.submit(Task::Job(job), Waiting::Nobody);
+        self.write_later(move |transaction| stamps::write_first_start(transaction, now));
+    }
+
+    fn load_handover(&self) -> Option<EventRef> {
+        self.handed_over
+    }
+
+    fn record_handover(&self, upto: EventRef) {
+        self.write_later(move |transaction| handover_row::write(transaction, &upto));
     }
 
     fn read_events(&self, ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {

@@ -147,6 +147,9 @@ impl Driver {
             gaps: &self.store.load_gaps(),
         });
         self.execute(Command::OfferEventsOf(&self.store.load_origins()));
+        if let Some(upto) = self.store.load_handover() {
+            self.execute(Command::RestoreHandover(upto));
+        }
         self.events.log_initial_health();
         self.execute(Command::ServeQueries);
         let mut is_flooded = false;
@@ -175,6 +178,7 @@ impl Driver {
 
     /// Ends all tasks and closes their sockets before handles see the node as stopped.
     async fn end(mut self) {
+        self.events.save_handover(self.core.node());
         self.transport.end().await;
         self.joins.end().await;
     }
@@ -224,6 +228,7 @@ impl Driver {
             self.route(notifications);
         }
         self.events.maintain();
+        self.events.save_handover(self.core.node());
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
     }
 

@@ -107,6 +107,9 @@ pub enum Command<'a> {
     /// States that stored at-least-once events, and their predecessors, are at least this old.
     /// Other events of earlier runs count as new, so a new member may receive them.
     RestoreEventAges(&'a [(EventRef, Duration)]),
+    /// Restores [`Node::last_handed_over`](super::Node::last_handed_over) of an earlier run. Without
+    /// it, a leave waits until a member has acknowledged that run's events again.
+    RestoreHandover(EventRef),
     /// Sets the number of accepted events that have yet to be passed to [`Input::Publish`]. A leave
     /// or restart waits for them.
     ExpectEvents(usize),

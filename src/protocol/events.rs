@@ -138,6 +138,8 @@ pub struct UserEvents {
     reverts: Reverts,
     /// Local events that the caller's store has yet to publish.
     expected: usize,
+    /// The last local event that an earlier run handed over.
+    handed_over: Option<EventRef>,
     origins: Origins,
     stalls: Stalls,
     /// Present if the caller has attached a store.
@@ -245,6 +247,7 @@ impl UserEvents {
             first_starts: FirstStarts::default(),
             reverts: Reverts::default(),
             expected: 0,
+            handed_over: None,
             origins: Origins::default(),
             stalls: Stalls::default(),
         }

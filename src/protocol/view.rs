@@ -496,6 +496,17 @@ impl Node {
         self.subsystems.piggyback.events.event_marks()
     }
 
+    /// The local event up to which other members have stored all that is owed to them, to be
+    /// restored in a later run.
+    #[must_use]
+    pub fn last_handed_over(&self) -> Option<EventRef> {
+        let awaited = self.subsystems.lifecycle.awaited(&self.cx);
+        self.subsystems
+            .piggyback
+            .events
+            .last_handed_over(&self.cx, &awaited)
+    }
+
     /// The local events that have not been sent yet, and whether receivers lag behind.
     #[must_use]
     pub fn event_backlog(&self) -> EventBacklog {

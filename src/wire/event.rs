@@ -194,9 +194,14 @@ pub(crate) struct EventAges {
     /// The intended recipient, and the time for which the sender has known it.
     pub recipient: Option<(NodeId, u64)>,
     pub series: List<SeriesAges, EVENT_SPANS_MAX>,
-    /// The sender's first event that no member has acknowledged, and a hash of its content.
-    pub unacknowledged: Option<(EventRef, u64)>,
+    /// Samples of the sender's own events that no member has acknowledged.
+    pub samples: EventSamples,
+    /// In the reply to a fetch, a requested generation whose last events the sender has renumbered.
+    pub renumbered: Option<Generation>,
 }
+
+/// Events with a hash of their content, which reveals a reused sequence number.
+pub(crate) type EventSamples = List<(EventRef, u64), 3>;
 
 /// The ages within one at-least-once sequence.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

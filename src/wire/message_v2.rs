@@ -2,7 +2,7 @@
 //! [`Message`](super::Message) is public and exhaustive.
 
 use super::coordinate::CoordinateExchange;
-use super::event::{EventAges, Events};
+use super::event::{EventAcks, EventAges, EventSamples, Events};
 use super::query::{QueryRequest, QueryStatus};
 use super::{Carrier, ClusterTag, DecodeError, codec, put_head, split_frame};
 
@@ -11,6 +11,7 @@ const QUERY_STATUS: u8 = 57;
 const COORDINATE: u8 = 58;
 const EVENT_AGES: u8 = 59;
 const AGED_EVENTS: u8 = 60;
+const SAMPLED_ACKS: u8 = 61;
 
 /// A message that a version 1 peer would drop.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,6 +23,8 @@ pub enum MessageV2 {
     EventAges(EventAges),
     /// An origin's broadcast or retry.
     AgedEvents((EventAges, Events)),
+    /// The answer to a retry, with a sample of the last event that it acknowledges.
+    SampledAcks((EventSamples, EventAcks)),
 }
 
 impl MessageV2 {
@@ -33,6 +36,7 @@ impl MessageV2 {
             Self::Coordinate(body) => frame(cluster, COORDINATE, body),
             Self::EventAges(body) => frame(cluster, EVENT_AGES, body),
             Self::AgedEvents(body) => frame(cluster, AGED_EVENTS, body),
+            Self::SampledAcks(body) => frame(cluster, SAMPLED_ACKS, body),
         }
     }
 
@@ -48,6 +52,7 @@ impl MessageV2 {
             (COORDINATE, body) => codec::decode(body, carrier).map(Self::Coordinate),
             (EVENT_AGES, body) => codec::decode(body, carrier).map(Self::EventAges),
             (AGED_EVENTS, body) => codec::decode(body, carrier).map(Self::AgedEvents),
+            (SAMPLED_ACKS, body) => codec::decode(body, carrier).map(Self::SampledAcks),
             _ => Err(DecodeError::UnknownType),
         }
     }

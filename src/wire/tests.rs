@@ -487,7 +487,7 @@ fn golden_bytes_of_events() {
 }
 
 /// The frames of wire version 3, with their names.
-fn frames_of_version_3() -> [(&'static str, Vec<u8>); 3] {
+fn frames_of_version_3() -> [(&'static str, Vec<u8>); 4] {
     let [Message::Events(events), ..] = messages_of_events() else {
         panic!("the first message holds events");
     };
@@ -499,7 +499,13 @@ fn frames_of_version_3() -> [(&'static str, Vec<u8>); 3] {
     let ages = EventAges {
         recipient: Some((NodeId(0x0102_0304_0506_0708), 1000)),
         series: vec![series].into(),
-        unacknowledged: Some((user_event().event_ref(), 9)),
+        samples: vec![(user_event().event_ref(), 9)].into(),
+        renumbered: Some(Generation(5)),
+    };
+    let acks = EventAcks {
+        sender: sender(),
+        own: events.asked.to_vec().into(),
+        sets: List::default(),
     };
     let ahead = Ahead {
         generation: SENDER_GENERATION,
@@ -518,6 +524,10 @@ fn frames_of_version_3() -> [(&'static str, Vec<u8>); 3] {
         (
             "event-ages",
             MessageV2::EventAges(ages.clone()).encode(cluster()),
+        ),
+        (
+            "sampled-acks",
+            MessageV2::SampledAcks((ages.samples.clone(), acks)).encode(cluster()),
         ),
         (
             "aged-events",

@@ -25,9 +25,14 @@ impl Run<'_> {
     pub(super) fn check_snapshot(&mut self, demand: &mut Convergence) -> Result<(), Failure> {
         let rng = &mut fork(self.plan.seed.rotate_left(24), Consumer::Scenario);
         let origin = demand.core.choose(rng).copied();
-        let origin = origin.filter(|_| rng.random_bool(SHARE));
-        let Some((origin, snapshot)) = origin.and_then(|id| Some((id, self.world.snapshot(id)?)))
-        else {
+        let Some(origin) = origin.filter(|_| rng.random_bool(SHARE)) else {
+            return Ok(());
+        };
+        // Events that are in transit at the snapshot may arrive twice, so they have no number.
+        let in_transit = vec![vec![0; 2]; rng.random_range(0..3)];
+        self.world
+            .publish(origin, Delivery::AtLeastOnce, in_transit);
+        let Some(snapshot) = self.world.snapshot(origin) else {
             return Ok(());
         };
         let others: Vec<_> = demand

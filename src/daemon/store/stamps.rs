@@ -46,6 +46,8 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     }
     transaction.execute_batch(
         "alter table node add column first_start integer;
+         alter table node add column clock_stamp integer;
+         alter table node add column clock_ms integer;
          alter table user_event add column stamp integer;",
     )
 }
@@ -53,6 +55,14 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
 pub(super) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
     transaction.execute("update node set first_start = ?1", [at])?;
     Ok(())
+}
+
+/// Pairs the wall-clock `time` with a stamp, from which the next run can tell that it was set.
+pub(super) fn write_clock(transaction: &Transaction, time: SystemTime) -> rusqlite::Result<()> {
+    let sql = "update node set clock_stamp = ?1, clock_ms = ?2";
+    transaction
+        .execute(sql, [now(), rows::millis(time)])
+        .map(drop)
 }
 
 /// A time in an earlier run.
@@ -83,6 +93,7 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 pub(super) struct Stamps {
     first_start: Option<Recorded>,
     events: Vec<(EventRef, Recorded)>,
+    clock: Option<(i64, SystemTime)>,
 }
 
 impl Stamps {
@@ -105,12 +116,14 @@ impl Stamps {
                 stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
             ))
         })?;
-        let stamp: Option<i64> =
-            connection.query_row("select first_start from node", [], |row| row.get(0))?;
+        let query = "select first_start, clock_stamp, clock_ms from node";
+        let (stamp, clock_stamp, clock_ms): (Option<i64>, Option<i64>, Option<i64>) =
+            connection.query_row(query, [], |row| row.try_into())?;
         let logged = || start_of(log).map(Recorded::WallClock);
         Ok(Stamps {
             events: events.collect::<rusqlite::Result<_>>()?,
             first_start: stamp.map(Recorded::Stamp).or_else(logged),
+            clock: clock_stamp.zip(clock_ms.map(rows::time)),
         })
     }
 
@@ -120,6 +133,9 @@ impl Stamps {
         StoredAges {
             events: events.collect(),
             member: self.first_start.and_then(Recorded::age),
+            last_clock: self
+                .clock
+                .and_then(|(stamp, time)| time.checked_add(age(stamp)?)),
         }
     }
 }

@@ -249,7 +249,10 @@ fn core(
     if let Some(ring) = &options.keyring {
         core.handle(now, Input::Keyring { ring }, &mut outbox);
     }
-    let members = store::remembered(&restored.members, clock.wall_now());
+    let members = store::remembered(
+        &restored.members,
+        ages.last_clock.unwrap_or_else(|| clock.wall_now()),
+    );
     core.handle(now, Input::Remember { members: &members }, &mut outbox);
     Ok(core)
 }

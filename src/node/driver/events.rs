@@ -53,6 +53,8 @@ pub(in crate::node) struct EventPipeline {
     marks: Marks,
     /// Whether the next flush compares `marks` with the core's.
     marks_due: bool,
+    /// The last handover passed to the store.
+    handed_over: Option<EventRef>,
     /// Commit notifications from the store.
     durable: mpsc::UnboundedReceiver<Durable>,
     /// Store reads for peers that are catching up.
@@ -94,6 +96,7 @@ impl EventPipeline {
             arrivals: Vec::new(),
             marks: Marks::of(&restored.marks),
             marks_due: false,
+            handed_over: None,
             durable,
             reads: JoinSet::new(),
         }
@@ -150,6 +153,15 @@ impl EventPipeline {
             self.health.0.retain(listed);
         }
         self.marks_due = true;
+    }
+
+    /// Tells the store up to which local event a later run has nothing to hand over.
+    pub(super) fn save_handover(&mut self, core: &Node) {
+        if let Some(upto) = core.last_handed_over()
+            && self.handed_over.replace(upto) != Some(upto)
+        {
+            self.store.record_handover(upto);
+        }
     }
 
     /// Records this node's health, which no member event announces at startup.

@@ -24,8 +24,8 @@ impl Driver {
                     self.events.backlog().set_not_handed_over(events);
                     tracing::warn!(
                         events,
-                        "stopping before another member has acknowledged this node's last events; \
-                         they may be lost unless it returns with its data directory"
+                        "stopping although no remaining member has acknowledged this node's last \
+                         events; they may be lost unless it returns with its data directory"
                     );
                 }
                 Notification::Reverted(renumbering) => {
@@ -91,7 +91,12 @@ impl Driver {
             Event::Join { address, outcome } => self.joins.settle(*address, outcome),
             Event::GenerationRaised(generation) => {
                 let persisted = match self.renumbering.take() {
-                    Some(renumbering) => self.store.persist_renumbering(&renumbering),
+                    Some(renumbering) => {
+                        // The store logs the events that it had queued before it returns.
+                        let persisted = self.store.persist_renumbering(&renumbering);
+                        self.events.log().renumber(&renumbering);
+                        persisted
+                    }
                     None => self.store.persist_generation(*generation),
                 };
                 if let Err(error) = persisted {

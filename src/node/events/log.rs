@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::health::HealthEvent;
 use crate::member::{EventRange, Generation, NodeName, UserEvent};
-use crate::protocol::{EventKind, MemberEvent};
+use crate::protocol::{EventKind, MemberEvent, Renumbering};
 use entries::Entries;
 
 /// Maximum entries held in memory; the oldest are evicted. The limit applies separately to
@@ -267,6 +267,11 @@ impl EventLog {
             *head = ring.head;
             grown
         });
+    }
+
+    /// Gives local events their new identities, so that none shares its uid with another event.
+    pub(in crate::node) fn renumber(&self, renumbering: &Renumbering) {
+        self.ring().entries.renumber(renumbering);
     }
 
     /// Evicts entries older than [`EVENT_AGE_MAX`].

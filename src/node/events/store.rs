@@ -79,6 +79,15 @@ pub trait Store: Send + Sync {
     /// every start until the node has known another member.
     fn record_first_start(&self) {}
 
+    /// Returns the event last passed to [`Store::record_handover`]. Called once at start. Without it,
+    /// a leave waits until a member has acknowledged the events of earlier runs again.
+    fn load_handover(&self) -> Option<EventRef> {
+        None
+    }
+
+    /// Records that other members have the local events up to `upto`.
+    fn record_handover(&self, _upto: EventRef) {}
+
     /// Reads events that a peer needs and the node no longer holds in memory.
     ///
     /// Reply with the retained events of each range in sequence order. Always include the first
@@ -266,6 +275,9 @@ pub struct StoredAges {
     pub member: Option<Duration>,
     /// At-least-once events, each with the time since it was stored.
     pub events: Vec<(EventRef, Duration)>,
+    /// The current time by the wall clock of the last run, had nobody set it since. The times in
+    /// [`Restored::members`] refer to that clock.
+    pub last_clock: Option<SystemTime>,
 }
 
 /// Converts stored members for the core, given the wall-clock time `now`.

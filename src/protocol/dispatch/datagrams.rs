@@ -63,7 +63,7 @@ impl Subsystems {
                 self.on_difference(cx, ReplySource::Datagram(from), answer);
             }
             Message::Events(events) => self.piggyback.events.on_events(cx, events, None),
-            Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks),
+            Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks, &[]),
             Message::EventHeads(heads) => {
                 self.piggyback.events.on_event_heads(
                     cx,

@@ -26,6 +26,14 @@ impl Subsystems {
                 );
                 self.piggyback.events.on_events(cx, &events, Some(&ages));
             }
+            Some(MessageV2::SampledAcks((samples, acks))) => {
+                cx.count_message(
+                    Direction::Received,
+                    MessageKind::EventAcks,
+                    Transport::Datagram,
+                );
+                self.piggyback.events.on_event_acks(cx, &acks, &samples);
+            }
             Some(MessageV2::EventAges(_)) => cx.reject(Rejection::WrongTransport),
             None => {}
         }

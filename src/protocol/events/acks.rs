@@ -8,7 +8,7 @@
 use super::receive::accept_sender;
 use super::series::Series;
 use super::{UserEvents, datagram_room};
-use crate::member::{Delivery, EventRef, Generation, NameHash};
+use crate::member::{Capability, Delivery, EventRef, Generation, NameHash};
 use crate::protocol::common::{HolderSet, Implausible};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
@@ -16,6 +16,7 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{
     self, AckHolders, AckSet, EventAcks, EventHead, Fingerprint, GenerationLow, List, Message,
+    MessageKind, MessageV2,
 };
 
 /// Parents per collection. With only one, a lost datagram would lose a whole subtree.
@@ -174,7 +175,7 @@ impl UserEvents {
         }
         if matches!(cx.life, Life::Ready) {
             for (parent, sets) in sets {
-                self.send_acks(cx, parent, Vec::new(), sets);
+                self.send_ack_sets(cx, parent, sets);
             }
         }
     }
@@ -214,46 +215,66 @@ impl UserEvents {
         Some(AckSet { head, who })
     }
 
-    /// Sends acknowledgements in as few datagrams as they fit.
-    pub(super) fn send_acks(
-        &mut self,
-        cx: &mut Context,
-        to: NameHash,
-        own: Vec<EventHead>,
-        sets: Vec<AckSet>,
-    ) {
+    /// Acknowledges `heads` to their origin. A sample tells it which event the last one refers to.
+    pub(super) fn send_acks(&mut self, cx: &mut Context, origin: NameHash, heads: Vec<EventHead>) {
+        let Some(to) = cx.address_of(origin) else {
+            return;
+        };
+        let last = heads
+            .last()
+            .filter(|_| cx.supports(origin, Capability::Reverts) == Some(true));
+        let sample = last.and_then(|it| self.sample(Series::of_head(it).event(it.upto)));
+        let acks = EventAcks {
+            sender: cx.sender(),
+            own: heads.into(),
+            sets: List::default(),
+        };
+        match sample {
+            Some(sample) => {
+                let frame = MessageV2::SampledAcks((vec![sample].into(), acks)).encode(cx.cluster);
+                self.send_frame(cx, to, MessageKind::EventAcks, frame);
+            }
+            None => self.send_datagram(cx, to, &Message::EventAcks(acks)),
+        }
+    }
+
+    /// Sends `sets` in as few datagrams as they fit.
+    fn send_ack_sets(&mut self, cx: &mut Context, to: NameHash, sets: Vec<AckSet>) {
         let Some(address) = cx.address_of(to) else {
             return;
         };
         let (mut part, mut room) = (Vec::new(), datagram_room(cx));
-        let mut own = own;
         let sender = cx.sender();
-        let message = |own: Vec<EventHead>, sets: Vec<AckSet>| {
+        let message = |sets: Vec<AckSet>| {
             Message::EventAcks(EventAcks {
                 sender,
-                own: own.into(),
+                own: List::default(),
                 sets: sets.into(),
             })
         };
-        room = room.saturating_sub(own.iter().map(wire::event_head_bytes).sum());
         for set in sets {
             let bytes = wire::ack_set_bytes(&set);
             if bytes > room || part.len() >= List::<AckSet, 16>::MAX {
-                let full = message(std::mem::take(&mut own), std::mem::take(&mut part));
-                self.send_datagram(cx, address, &full);
+                self.send_datagram(cx, address, &message(std::mem::take(&mut part)));
                 room = datagram_room(cx);
             }
             room = room.saturating_sub(bytes);
             part.push(set);
         }
-        if !own.is_empty() || !part.is_empty() {
-            self.send_datagram(cx, address, &message(own, part));
+        if !part.is_empty() {
+            self.send_datagram(cx, address, &message(part));
         }
     }
 
-    /// Handles direct acknowledgements and aggregated sets.
-    pub fn on_event_acks(&mut self, cx: &mut Context, acks: &EventAcks) {
-        if !accept_sender(cx, &acks.sender) {
+    /// Handles direct acknowledgements and aggregated sets, unless `samples` show that they refer to
+    /// other events.
+    pub fn on_event_acks(
+        &mut self,
+        cx: &mut Context,
+        acks: &EventAcks,
+        samples: &[(EventRef, u64)],
+    ) {
+        if !accept_sender(cx, &acks.sender) || self.check_reuse(cx, samples) {
             return;
         }
         cx.stats.events.add(EventCount::Acks, 1);

@@ -28,7 +28,7 @@ const ENVELOPE_BYTES: usize = 3;
 /// Upper bound of an encoded link.
 const LINK_BYTES: usize = 32;
 /// Upper bound of `EventAges` without series.
-const AGES_FIXED_BYTES: usize = 64;
+pub const AGES_FIXED_BYTES: usize = 128;
 
 /// Whether `event` fits into a datagram, together with its link if it may have one.
 pub fn fits_datagram(cx: &Context, event: &UserEvent) -> bool {
@@ -136,8 +136,7 @@ impl UserEvents {
             if !self.budget.wait(cx.now).is_zero() {
                 return;
             }
-            let has_own = self.is_broadcasting();
-            let room = datagram_room(cx).saturating_sub(usize::from(has_own) * AGES_FIXED_BYTES);
+            let room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
             let batch = self.broadcasts.take(until, room, EVENTS_PER_DATAGRAM);
             if batch.is_empty() {
                 return;
@@ -184,22 +183,50 @@ impl UserEvents {
         self.broadcasts.requeue(batch, cx.now, gap);
     }
 
-    /// Sends this origin's `events` with the ages of `spans`, if they fit and `member` understands
-    /// them.
+    /// Sends this origin's `events` with samples and the ages of `spans`, if `member` understands
+    /// those. An event that leaves no room for the samples is only announced.
     pub(super) fn send_own_events(
         &mut self,
         cx: &mut Context,
         (member, to): (NameHash, SocketAddr),
-        events: Events,
+        mut events: Events,
         spans: &[EventSpan],
     ) {
-        let is_understood = cx.supports(member, Capability::EventAges) == Some(true);
-        let aged = is_understood.then(|| (self.ages_for(cx, member, spans), events.clone()));
-        let frame = aged.map(|it| MessageV2::AgedEvents(it).encode(cx.cluster));
-        let Some(frame) = frame.filter(|it| it.len() <= cx.datagram_budget()) else {
+        if cx.supports(member, Capability::EventAges) != Some(true) {
             return self.send_datagram(cx, to, &Message::Events(events));
-        };
-        cx.count_message(Direction::Sent, MessageKind::Events, Transport::Datagram);
+        }
+        let told = events.told.iter().map(|it| it.what.event_ref());
+        let asked = events
+            .asked
+            .iter()
+            .map(|it| Series::of_head(it).event(it.upto));
+        let mut ages = self.ages_for(cx, member, spans);
+        ages.samples = self.samples_for(cx, told.chain(asked));
+        let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
+        if frame.len() > cx.datagram_budget() {
+            // The first unacknowledged event is its own sample.
+            if ages.samples.len() <= 1 {
+                return self.send_datagram(cx, to, &Message::Events(events));
+            }
+            let announce = |it: &ToldEvent| ToldEvent {
+                what: ToldWhat::Announced(it.what.event_ref()),
+                ..*it
+            };
+            events.told = Vec::from_iter(events.told.iter().map(announce)).into();
+            frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);
+        }
+        self.send_frame(cx, to, MessageKind::Events, frame);
+    }
+
+    /// Like [`Self::send_datagram`], for an encoded message that counts as `kind`.
+    pub(super) fn send_frame(
+        &mut self,
+        cx: &mut Context,
+        to: SocketAddr,
+        kind: MessageKind,
+        frame: Vec<u8>,
+    ) {
+        cx.count_message(Direction::Sent, kind, Transport::Datagram);
         self.budget.take(cx.now, frame.len());
         cx.send_frame(to, frame);
     }

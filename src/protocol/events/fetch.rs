@@ -174,9 +174,18 @@ impl UserEvents {
         member: NameHash,
         ages: &EventAges,
     ) {
-        if self.check_reuse(cx, ages) {
+        if self.check_reuse(cx, &ages.samples) {
             cx.close_exchange(exchange);
             return self.on_event_pull_failed(cx, exchange, member);
+        }
+        // Events that arrived out of order had nothing to be compared with, and come again.
+        if let Some(generation) = ages.renumbered
+            && self
+                .sequencer
+                .first_buffered(Series::new(member, generation))
+                .is_some()
+        {
+            self.sequencer.clear_pending(member);
         }
         self.take_ages(cx, ages);
     }

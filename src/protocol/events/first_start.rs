@@ -20,7 +20,7 @@ use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
 use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::protocol::table::MEMBERS_MAX;
-use crate::wire::{EventAges, EventSpan, SeriesAges};
+use crate::wire::{EventAges, EventSamples, EventSpan, SeriesAges};
 
 /// Two monotonic clocks are assumed to differ in rate by at most one part in this many.
 const DRIFT_PARTS: u64 = 1000;
@@ -36,6 +36,8 @@ pub struct FirstStarts {
     pub owed_after: BTreeMap<NameHash, Generation>,
     /// The earliest time at which each member is known to have had its current node id.
     pub met: BTreeMap<NameHash, (NodeId, Moment)>,
+    /// The time at which the members of an earlier run were restored.
+    remembered_at: Option<Moment>,
 }
 
 impl UserEvents {
@@ -62,15 +64,17 @@ impl UserEvents {
 
     /// Records when an earlier run last saw `members`.
     pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
+        self.first_starts.remembered_at = Some(Moment::before(cx.now, Duration::ZERO));
         for member in members.iter().take(MEMBERS_MAX) {
             let seen = (member.node_id, Moment::before(cx.now, member.silence));
             self.first_starts.met.insert(member.name.hash(), seen);
         }
     }
 
-    /// The last event of `series` from before `member` is known to have existed.
+    /// The last event of `series` from before this node met `member`, unless an earlier run did.
     pub(super) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
-        let &(_, met) = self.first_starts.met.get(&member)?;
+        let met = self.first_starts.met.get(&member);
+        let &(_, met) = met.filter(|it| Some(it.1) > self.first_starts.remembered_at)?;
         self.sequencer.ages(series)?.last_before(met)
     }
 
@@ -93,7 +97,8 @@ impl UserEvents {
         EventAges {
             recipient: met.map(|&(id, since)| (id, since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
-            unacknowledged: self.first_unacknowledged(cx),
+            samples: EventSamples::default(),
+            renumbered: None,
         }
     }
 
@@ -177,7 +182,8 @@ mod tests {
         let stated = EventAges {
             recipient: Some((cx.local.node_id, 1000 * known_for)),
             series: vec![ages].into(),
-            unacknowledged: None,
+            samples: EventSamples::default(),
+            renumbered: None,
         };
         state.take_ages(cx, &stated);
         state.accept(cx, &event(9, 1), member(1));

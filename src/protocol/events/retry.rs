@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::broadcast::AGES_FIXED_BYTES;
 use super::broadcast_queue::Broadcast;
 use super::pending_acks::{Collecting, Unacked};
 use super::series::Series;
@@ -204,7 +205,7 @@ impl UserEvents {
         (member, to): (NameHash, SocketAddr),
         owed: &[Unacked],
     ) {
-        let mut room = datagram_room(cx);
+        let mut room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
         let (mut asked, mut told) = (Vec::new(), Vec::new());
         for it in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
             let head = EventHead {
@@ -300,7 +301,7 @@ impl UserEvents {
         });
         for (origin, mut heads) in answers {
             heads.truncate(List::<EventHead, 8>::MAX);
-            self.send_acks(cx, origin, heads, Vec::new());
+            self.send_acks(cx, origin, heads);
         }
     }
 

@@ -4,8 +4,8 @@
 //! its events as duplicates. It learns of the revert when a peer is ahead of it:
 //!
 //! - The peer knows a later heartbeat, or has another event under the same number. It then refuses
-//!   the origin's events and tells the origin. The origin's own messages carry the hash of its first
-//!   unacknowledged event for this comparison, since they need not contain a number that the peer has.
+//!   the origin's events and tells the origin. A message need not contain a number that both have,
+//!   so events and acks come with samples: hashes of the events to which they connect.
 //! - The peer's head in the origin's series is beyond the origin's own.
 //! - The cluster lists a later run, which the lifecycle handles.
 //!
@@ -13,6 +13,7 @@
 //! They form a series of their own in the generation before the new one, so the caller numbers the
 //! new generation from 1 as usual.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use crate::member::{
 };
 use crate::protocol::command::{Notification, Renumbering};
 use crate::protocol::context::{Context, Life};
-use crate::wire::{Ahead, EventAges, Events, Extension, News, Sender, ToldWhat};
+use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sender, ToldWhat};
 
 /// Maximum renumberings remembered.
 const RENUMBERINGS_MAX: usize = 16;
@@ -43,6 +44,13 @@ impl Reverts {
     pub fn resolve(&self, event: &EventRef) -> EventRef {
         let apply = |event, it: &Renumbering| it.apply(&event).unwrap_or(event);
         self.renumberings.iter().fold(*event, apply)
+    }
+
+    /// Whether events were withdrawn from `series`.
+    pub fn has_renumbered(&self, series: Series) -> bool {
+        self.renumberings
+            .iter()
+            .any(|it| Series::of(&it.first) == series)
     }
 
     /// A local `event` under its current identity.
@@ -71,21 +79,44 @@ impl UserEvents {
             && self.send_ahead(cx, sender.member, None)
     }
 
-    /// The first local event that no member has acknowledged, with the hash of its content.
-    pub(super) fn first_unacknowledged(&self, cx: &Context) -> Option<(EventRef, u64)> {
-        let series = Series::new(cx.local.hash, cx.local.generation);
-        let event = series.event(self.pending_acks.acked_by_any(series.generation) + 1);
+    /// A sample of `event`, if it is in the cache.
+    pub(super) fn sample(&self, event: EventRef) -> Option<(EventRef, u64)> {
         Some((event, content_hash(self.cache.get(&event)?)))
     }
 
-    /// Whether `ages` name an event whose number its origin has used before. It is then told.
-    pub(super) fn check_reuse(&mut self, cx: &mut Context, ages: &EventAges) -> bool {
-        ages.unacknowledged.is_some_and(|(event, hash)| {
-            self.cache
-                .get(&event)
-                .is_some_and(|it| content_hash(it) != hash)
-                && self.send_ahead(cx, event.origin, Some(&event))
-        })
+    /// Samples for a message that names these events: the predecessor of the first, the last, and
+    /// the first that no member has acknowledged. Whatever a receiver's head, it can then compare
+    /// an event before it delivers or acknowledges the message, or it has to fetch.
+    pub(super) fn samples_for(
+        &self,
+        cx: &Context,
+        named: impl Iterator<Item = EventRef>,
+    ) -> EventSamples {
+        let series = Series::new(cx.local.hash, cx.local.generation);
+        let acked = self.pending_acks.acked_by_any(series.generation);
+        let own = named.filter(|it| *it == series.event(it.sequence));
+        let named: BTreeSet<u64> = own.map(|it| it.sequence).collect();
+        let ends = [
+            named.first().map(|it| it.saturating_sub(1)),
+            named.last().copied(),
+        ];
+        let numbers: BTreeSet<u64> = ends.into_iter().flatten().chain([acked + 1]).collect();
+        let unacknowledged = numbers.range(acked + 1..).map(|&it| series.event(it));
+        Vec::from_iter(unacknowledged.filter_map(|it| self.sample(it))).into()
+    }
+
+    /// Whether this node has another event under the number of a sample. Its origin is then told.
+    pub(super) fn check_reuse(&mut self, cx: &mut Context, samples: &[(EventRef, u64)]) -> bool {
+        let differs = |it: &&(EventRef, u64)| self.sample(it.0).is_some_and(|own| own != **it);
+        let Some((event, _)) = samples.iter().find(differs) else {
+            return false;
+        };
+        if is_local(cx, Series::of(event)) {
+            self.note_revert(cx, Some(event.sequence));
+        } else {
+            self.send_ahead(cx, event.origin, Some(event));
+        }
+        true
     }
 
     /// The series that must not be taken from `events`, because its origin may have been reverted.
@@ -106,8 +137,8 @@ impl UserEvents {
             return Some(Series::of(&event));
         }
         let sender = &events.sender;
-        let is_reverted =
-            ages.is_some_and(|it| self.check_reuse(cx, it)) || self.check_heartbeat(cx, sender);
+        let is_reverted = ages.is_some_and(|it| self.check_reuse(cx, &it.samples))
+            || self.check_heartbeat(cx, sender);
         is_reverted.then_some(Series::new(sender.member, sender.generation))
     }
 

@@ -249,7 +249,7 @@ impl Sequencer {
     }
 
     /// Drops the buffered events and expectations of `origin`. Its heads remain.
-    fn clear_pending(&mut self, origin: NameHash) {
+    pub fn clear_pending(&mut self, origin: NameHash) {
         while let Some((series, _)) = self.first_incomplete(origin) {
             self.incomplete.remove(&series);
             self.waiting.remove(&series);

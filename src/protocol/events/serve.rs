@@ -119,8 +119,17 @@ impl UserEvents {
         let mut spans = request.wanted.to_vec();
         spans.retain(|span| span.delivery == Delivery::AtLeastOnce);
         let is_understood = cx.supports(member, Capability::EventAges) != Some(false);
-        (is_understood && !spans.is_empty())
-            .then(|| MessageV2::EventAges(self.ages_for(cx, member, &spans)).encode(cx.cluster))
+        (is_understood && !spans.is_empty()).then(|| {
+            let firsts = spans.iter().map(|it| Series::of_span(it).event(it.first));
+            let mut ages = self.ages_for(cx, member, &spans);
+            ages.samples = self.samples_for(cx, firsts);
+            ages.renumbered = spans
+                .iter()
+                .map(Series::of_span)
+                .find(|&it| self.reverts.has_renumbered(it))
+                .map(|it| it.generation);
+            MessageV2::EventAges(ages).encode(cx.cluster)
+        })
     }
 
     /// The events of `span` from the cache or from `stored`, whichever starts earlier.

@@ -83,6 +83,7 @@ impl World {
     ) {
         let (left, now_ms) = (&self.processes[last.0], self.now_ms());
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
+        let handed_over = left.node.last_handed_over();
         let mut own = store::EventStore::of(id, Some(&left.store));
         if address != AddressChoice::Kept {
             own.has_lost_age = true;
@@ -94,6 +95,9 @@ impl World {
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
         self.execute(id, Command::RestoreEventAges(&ages));
+        if let Some(upto) = handed_over {
+            self.execute(id, Command::RestoreHandover(upto));
+        }
     }
 
     /// Tells a core about its store, unless that has been done.

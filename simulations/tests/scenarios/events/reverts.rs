@@ -16,6 +16,8 @@ struct Revert {
     payload_bytes: usize,
     /// The events of the discarded run, and those after the revert.
     events: (u8, u8),
+    /// Whether the two events before the snapshot are still unacknowledged in it.
+    in_transit: bool,
     discarded_seconds: f64,
     /// Whether the discarded run restarted.
     restarts: bool,
@@ -27,6 +29,7 @@ const USUAL: Revert = Revert {
     members: 3,
     payload_bytes: 1,
     events: (3, 4),
+    in_transit: false,
     discarded_seconds: 20.0,
     restarts: false,
     isolated_seconds: 0.0,
@@ -47,7 +50,8 @@ fn numbers(world: &World, member: ProcessId) -> Vec<u8> {
     events.iter().map(|event| event.payload[0]).collect()
 }
 
-/// Checks that every accepted event arrives once, and that the origin knows it.
+/// Checks that every accepted event arrives, and that the origin knows it. Only those in transit
+/// at the snapshot arrive twice.
 fn check(revert: Revert) {
     let bytes = revert.payload_bytes;
     let (discarded, end) = (2 + revert.events.0, 2 + revert.events.0 + revert.events.1);
@@ -55,7 +59,9 @@ fn check(revert: Revert) {
         let (mut world, nodes) = settled(seed, revert.members);
         let mut origin = nodes[1];
         publish(&mut world, origin, 0..2, bytes);
-        world.run_for(seconds(1.0));
+        if !revert.in_transit {
+            world.run_for(seconds(1.0));
+        }
         let snapshot = loop {
             match world.snapshot(origin) {
                 Some(snapshot) => break snapshot,
@@ -82,12 +88,14 @@ fn check(revert: Revert) {
         publish(&mut world, copy, end..end + 1, bytes);
         world.run_for(seconds(5.0));
 
-        let expected = Vec::from_iter(0..=end);
+        let repeated = (0..2).filter(|_| revert.in_transit);
+        let mut expected = Vec::from_iter((0..discarded).chain(repeated).chain(discarded..=end));
         for &member in nodes.iter().filter(|&&id| id != nodes[1]) {
             assert_eq!(numbers(&world, member), expected, "{revert:?}, seed {seed}");
         }
         let mut own = numbers(&world, copy);
         own.sort_unstable();
+        expected.sort_unstable();
         assert_eq!(own, expected, "the origin, {revert:?}, seed {seed}");
         assert!(accepted.iter().all(|it| world.sender_knows(copy, it)));
         assert!(world.up().all(|it| it.store.missed() == 0) && world.all_alive());
@@ -140,6 +148,25 @@ fn a_reused_number_reveals_a_revert() {
                 isolated_seconds,
                 ..USUAL
             });
+        }
+    }
+}
+
+/// The first unacknowledged event is then the same in both runs.
+#[test]
+fn a_revert_is_noticed_although_events_were_in_transit_at_the_snapshot() {
+    for (discarded_seconds, isolated_seconds) in [(0.2, 0.0), (2.0, 4.0), (20.0, 0.0)] {
+        for events in [(3, 4), (3, 3), (3, 1), (3, 60)] {
+            for payload_bytes in [1, 700, 1200, LARGE] {
+                check(Revert {
+                    payload_bytes,
+                    events,
+                    in_transit: true,
+                    discarded_seconds,
+                    isolated_seconds,
+                    ..USUAL
+                });
+            }
         }
     }
 }

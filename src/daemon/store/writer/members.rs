@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::super::rows::{self, MemberRow};
+use super::super::stamps;
 use super::{Medium, Writer};
 use crate::member::{NodeName, Status};
 use crate::node::Snapshot;
@@ -63,6 +64,7 @@ impl Writer {
             rows::delete_member(&transaction, name)?;
         }
         rows::note_time(&transaction, SystemTime::now(), None)?;
+        stamps::write_clock(&transaction, SystemTime::now())?;
         transaction.commit()?;
         self.written.members = WrittenMembers {
             rows: members,

@@ -9,9 +9,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry};
+use super::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged};
+use crate::protocol::Renumbering;
 
-/// Two queues sorted by id. [Routine](super::Logged::is_routine) entries have their own, so that
+/// Two queues sorted by id. [Routine](Logged::is_routine) entries have their own, so that
 /// they never evict the others.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
@@ -47,6 +48,17 @@ impl Entries {
             match self.trimmed.back_mut() {
                 Some(run) if run.end == id => run.end += 1,
                 _ => self.trimmed.push_back(id..id + 1),
+            }
+        }
+    }
+
+    pub(super) fn renumber(&mut self, renumbering: &Renumbering) {
+        for entry in &mut self.main {
+            if let Logged::User(event) = &mut Arc::make_mut(entry).what
+                && let Some(new) = renumbering.apply(&event.event_ref())
+            {
+                let event = Arc::make_mut(event);
+                (event.generation, event.sequence) = (new.generation, new.sequence);
             }
         }
     }

@@ -58,6 +58,24 @@ fn a_leave_that_times_out_counts_the_events_that_nobody_has() {
     );
 }
 
+#[test]
+fn a_later_run_reports_exactly_the_events_that_are_still_not_handed_over() {
+    let cluster = Cluster::new(&["--leave-timeout", "200ms"]).persistent();
+    let mut agents: [Agent; 2] = cluster.start();
+    let path = publish(&agents[0], "stored");
+    poll("the ack", || {
+        (agents[0].json(&path)["complete"] == true).then_some(())
+    });
+    agents[1].signal(Signal::STOP);
+    publish(&agents[0], "lost");
+    for _ in 0..2 {
+        terminate(&mut agents[0]);
+        cluster.restart(&mut agents, 0);
+    }
+    let message = tools::failed(&agents[0].command(&["leave"]), 1);
+    assert!(message.contains("1 of this node's events"), "{message}");
+}
+
 /// The push with which the member `name` tells `generation` that it knows a later heartbeat.
 fn ahead(name: &str, sender: &Value, generation: u64) -> Vec<u8> {
     let content = (generation, 1_000_000_u64, None::<u64>);
@@ -98,6 +116,7 @@ fn a_reverted_agent_renumbers_its_unacknowledged_events_on_disk() {
         (generation(&agents[0]) > old).then_some(())
     });
     assert_eq!(agents[0].json(&path)["complete"], false);
+    assert_eq!(agents[0].json(&path)["uid"], format!("n1/{}/1", old + 1));
     publish(&agents[0], "later");
     terminate(&mut agents[0]);
     (0..2).for_each(|index| cluster.restart(&mut agents, index));

@@ -163,3 +163,27 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
         terminate(&mut member);
     }
 }
+
+/// A peer states for how long it has known a member, which must not grow when its clock is set.
+#[test]
+fn a_peer_that_restarts_with_a_later_clock_causes_no_replay() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
+    publish(&origin, "old");
+    let member = Agent::start("n2", &[]);
+    let flags = ["--data-dir", &dir.path("n3"), "--join", &member.gossip];
+    let mut peer = Agent::start("n3", &flags);
+    all_alive([&member, &peer]);
+    terminate(&mut peer);
+    let wrapper = tools::with_fake_clock("FAKETIME=+2h");
+    let mut peer = Starting::spawn_by(&wrapper, "n3", &flags).ready();
+    all_alive([&member, &peer]);
+    publish(&peer, "first");
+    wait_for_payloads(&member, 1);
+    assert!(origin.command(&["join", &member.gossip]).status.success());
+    publish(&origin, "new");
+    assert_eq!(wait_for_payloads(&member, 2), ["first", "new"]);
+    terminate(&mut peer);
+}
