@@ -18,8 +18,8 @@ impl Node {
         value: impl Into<String>,
     ) -> Result<Described, DescribeError> {
         let (key, value) = (key.into(), value.into());
-        self.update_tags(|tags| drop(tags.insert(key.clone(), value.clone())))
-            .await
+        self.call(move |driver| driver.edit_tags(|tags| drop(tags.insert(key, value))))
+            .await?
     }
 
     /// Removes one tag. Succeeds if it was not set.
@@ -27,7 +27,9 @@ impl Node {
     /// # Errors
     /// The node has stopped.
     pub async fn remove_tag(&self, key: &str) -> Result<Described, DescribeError> {
-        self.update_tags(|tags| drop(tags.remove(key))).await
+        let key = key.to_owned();
+        self.call(move |driver| driver.edit_tags(|tags| drop(tags.remove(&key))))
+            .await?
     }
 
     /// Changes several tags atomically. If another task changes the metadata first, `update` is

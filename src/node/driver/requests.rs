@@ -5,7 +5,7 @@ use tokio::sync::oneshot::Sender;
 use super::queries::Caller;
 use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
 use super::{Driver, metadata};
-use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
+use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange, Tags};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::queries::query::Query;
 use crate::protocol::{
@@ -136,6 +136,17 @@ impl Driver {
         };
         metadata::check(self.core(), id, expected)?;
         self.set_metadata(Input::Describe { change }.into())
+    }
+
+    /// Applies `edit` to the current tags.
+    pub(in crate::node) fn edit_tags(
+        &mut self,
+        edit: impl FnOnce(&mut Tags),
+    ) -> Result<Described, DescribeError> {
+        let own = self.core().own_metadata();
+        let mut tags = own.map(|it| it.user_tags()).unwrap_or_default();
+        edit(&mut tags);
+        self.describe(&MetadataChange::Tags(tags), &Expected::Any)
     }
 
     /// Runs a command that reports its result as [`Event::MetadataSet`].

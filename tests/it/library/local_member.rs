@@ -1,5 +1,7 @@
 //! Tags, maintenance and name arguments in the embedding API.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use rumord::member::Status;
@@ -21,7 +23,7 @@ async fn concurrent_tag_changes_are_all_applied() {
         .await
         .unwrap();
     let mut tasks = JoinSet::new();
-    for number in 0..20 {
+    for number in 0..200 {
         let node = node.clone();
         tasks.spawn(async move { node.set_tag(format!("k{number}"), "v").await.unwrap() });
     }
@@ -29,8 +31,22 @@ async fn concurrent_tag_changes_are_all_applied() {
     tasks.join_all().await;
     assert!(node.set_tag("", "v").await.is_err());
     let member = node.member("n1").unwrap();
-    assert!((0..20).all(|number| member.tag(&format!("k{number}")) == Some("v")));
+    assert!((0..200).all(|number| member.tag(&format!("k{number}")) == Some("v")));
     assert_eq!((member.tag("zone"), member.tag("old")), (Some("a"), None));
+}
+
+/// Each call is polled once, so none of them can retry.
+#[tokio::test]
+async fn setting_or_removing_a_tag_is_a_single_command() {
+    let node = builder("n1").tag("old", "").spawn().await.unwrap();
+    let context = &mut Context::from_waker(Waker::noop());
+    for key in ["a", "b"] {
+        assert!(pin!(node.set_tag(key, "")).poll(context).is_pending());
+    }
+    assert!(pin!(node.remove_tag("old")).poll(context).is_pending());
+    node.set_tag("c", "").await.unwrap();
+    let tags = node.members()[0].metadata.as_ref().unwrap().user_tags();
+    assert_eq!(Vec::from_iter(tags.keys()), ["a", "b", "c"]);
 }
 
 #[tokio::test]
