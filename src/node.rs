@@ -35,6 +35,7 @@ pub(crate) use api::start::GossipAddresses;
 pub(crate) use api::start::Prepared;
 pub use api::start::start;
 pub use api::subscription::{Notice, Subscription};
+pub use api::tag_changes::TagChanges;
 pub use crypto::encryption::SealingView;
 pub use crypto::key_text;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
@@ -76,9 +77,12 @@ pub use snapshot::instances::DiscoveredInstance;
 #[cfg(feature = "follower")]
 pub(crate) use snapshot::instances::{Provider, serving};
 pub use snapshot::quality::{Mistake, Quality};
+#[cfg(feature = "status")]
+pub(crate) use snapshot::row_history::RowCursor;
 pub use snapshot::selection::Selection;
 #[cfg(feature = "status")]
 pub(crate) use snapshot::service_cache::ServiceCache;
+pub use snapshot::tag_tracker::TagChange;
 pub use snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, StoreCondition, UnreachedView,
 };

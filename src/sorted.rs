@@ -319,6 +319,25 @@ impl<K: Ord> FromIterator<K> for SortedSet<K> {
     }
 }
 
+/// Pairs the items of two sequences that are sorted by `order`. An item that only one of them has is
+/// paired with `None`.
+#[cfg(feature = "runtime")]
+pub(crate) fn outer_join<I: IntoIterator>(
+    left: I,
+    right: I,
+    order: impl Fn(&I::Item, &I::Item) -> std::cmp::Ordering,
+) -> impl Iterator<Item = [Option<I::Item>; 2]> {
+    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
+    iter::from_fn(move || {
+        let first = left.peek().zip(right.peek()).map(|(a, b)| order(a, b));
+        let pair = [
+            left.next_if(|_| first.is_none_or(|it| it.is_le())),
+            right.next_if(|_| first.is_none_or(|it| it.is_ge())),
+        ];
+        pair.iter().any(Option::is_some).then_some(pair)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};

@@ -192,7 +192,7 @@ pub(crate) async fn run_configured(
         dns: names.as_ref().map(|sockets| sockets.address),
     };
     let registry = registry(restored, node.clone());
-    let views = Arc::new(Views::new(settings.keep_suspects, node.services.clone()));
+    let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
     let (restarter, restarts) = Restarter::new(&settings, reread.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads());

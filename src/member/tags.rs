@@ -53,13 +53,16 @@ pub(crate) fn escape(tags: &Tags) -> Tags {
 
 /// The tags as their owner set them, without attributes. They are not sorted.
 pub(crate) fn unescape(tags: &Tags) -> impl Iterator<Item = (&str, &str)> {
-    let tags = tags.iter().filter(|(key, _)| !Attribute::is_reserved(key));
-    tags.map(|(key, value)| {
-        let original = key.starts_with(ESCAPED_PREFIX).then(|| split_tag(value));
-        original
-            .filter(|(original, _)| needs_escaping(original) && escaped_key(original) == *key)
-            .unwrap_or((key, value))
-    })
+    tags.iter()
+        .filter_map(|(key, value)| unescape_entry(key, value))
+}
+
+/// One tag as its owner set it, or `None` if the entry is an attribute.
+pub(crate) fn unescape_entry<'a>(key: &'a str, value: &'a str) -> Option<(&'a str, &'a str)> {
+    let original = key.starts_with(ESCAPED_PREFIX).then(|| split_tag(value));
+    let original =
+        original.filter(|(original, _)| needs_escaping(original) && escaped_key(original) == key);
+    (!Attribute::is_reserved(key)).then(|| original.unwrap_or((key, value)))
 }
 
 /// Looks up `key` in tags of either form.

@@ -18,4 +18,5 @@ mod samples;
 mod services;
 pub(super) mod start;
 pub(super) mod subscription;
+pub(super) mod tag_changes;
 mod thread;

@@ -2,8 +2,10 @@
 
 pub(super) mod instances;
 pub(super) mod quality;
+pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;
+pub(super) mod tag_tracker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -107,10 +109,17 @@ impl Snapshot {
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&MemberView> {
         let name = NodeName::shorten(name).ok()?;
-        self.members
-            .iter()
-            .find(|member| member.name.as_str().eq_ignore_ascii_case(name.as_str()))
+        let exact = position(&self.members, &name)
+            .ok()
+            .map(|it| &self.members[it]);
+        let is_named = |it: &&MemberView| it.name.as_str().eq_ignore_ascii_case(name.as_str());
+        exact.or_else(|| self.members.iter().find(is_named))
     }
+}
+
+/// The position of the row with exactly this `name`, or else the one at which it would be inserted.
+pub(super) fn position(members: &[MemberView], name: &NodeName) -> Result<usize, usize> {
+    members.binary_search_by(|row| row.name.cmp(name))
 }
 
 /// One row of the table.

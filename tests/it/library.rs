@@ -16,3 +16,4 @@ mod serialization;
 mod services;
 mod slow_peers;
 mod startup;
+mod tag_changes;

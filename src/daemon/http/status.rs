@@ -91,7 +91,7 @@ pub(in crate::daemon) fn router<S>(
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
     let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
-    let views = Arc::new(Views::new(false, node.services.clone()));
+    let views = Arc::new(Views::new(false, node));
     let stop = follow(node.clone(), Arc::clone(&views));
     router.with_state(App::new(
         Arc::new(node.clone()),

@@ -34,7 +34,7 @@ impl<'a> Deref for Catalog<'a> {
 impl Directory {
     pub(crate) fn new(members: &[MemberView]) -> Self {
         let mut directory = Self::default();
-        directory.update(members, 0);
+        directory.update(members, None, 0);
         directory
     }
 }

@@ -1,6 +1,6 @@
 //! Indexes the members' services by name, and records when each scope last changed.
 //!
-//! An update compares a few fields of every member, and the instances of only those that differ.
+//! An update compares a few fields of the replaced members, and the instances of those that differ.
 
 mod row;
 mod scope;
@@ -45,14 +45,21 @@ impl Directory {
         }
     }
 
-    /// Catches up with `members`, whose table has `index`. Returns the scopes that changed.
-    pub(super) fn update(&mut self, members: &[MemberView], index: u64) -> BTreeSet<Scope> {
+    /// Catches up with `members`, whose table has `index`. If `replaced` is given, the members at all
+    /// other positions are as before. Returns the scopes that changed.
+    pub(super) fn update(
+        &mut self,
+        members: &[MemberView],
+        replaced: Option<BTreeSet<usize>>,
+        index: u64,
+    ) -> BTreeSet<Scope> {
         let mut changed = BTreeSet::new();
         let names = self.rows.iter().map(|row| &row.name);
-        if !names.eq(members.iter().map(|member| &member.name)) {
+        if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
             self.realign(members, &mut changed);
         }
-        for (position, member) in members.iter().enumerate() {
+        for position in replaced.unwrap_or_else(|| (0..members.len()).collect()) {
+            let member = &members[position];
             let (old, status) = (&self.rows[position], self.status(member));
             if !old.describes(member, status) {
                 let new = Arc::new(Row::new(member, status, Some(old), &self.cache));

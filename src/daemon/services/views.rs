@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Scope};
 use crate::member::{PackedServices, Tags};
-use crate::node::{MemberView, ServiceCache, Snapshot};
+use crate::node::{MemberView, Node, RowCursor, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -32,6 +32,7 @@ pub(crate) struct Views {
 struct State {
     /// The directory's snapshot. A strong reference would keep the publisher from reusing its rows.
     snapshot: Weak<Snapshot>,
+    cursor: RowCursor,
     directory: Arc<Directory>,
     watchers: HashMap<Scope, watch::Sender<()>>,
     has_stopped: bool,
@@ -39,10 +40,16 @@ struct State {
 
 impl Views {
     /// With `keep_suspects`, discovery treats suspect members as alive.
-    pub(crate) fn new(keep_suspects: bool, cache: ServiceCache) -> Self {
-        let views = Self::default();
-        views.lock().directory = Arc::new(Directory::empty(keep_suspects, cache));
-        views
+    pub(crate) fn new(keep_suspects: bool, node: &Node) -> Self {
+        let state = State {
+            cursor: node.history.cursor(),
+            directory: Arc::new(Directory::empty(keep_suspects, node.services.clone())),
+            ..State::default()
+        };
+        Views {
+            state: Mutex::new(state),
+            used: Notify::new(),
+        }
     }
 
     /// Returns the view of the snapshot from `load`, which runs under the lock so that the
@@ -52,8 +59,9 @@ impl Views {
         let snapshot = load();
         if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
             state.snapshot = Arc::downgrade(&snapshot);
-            let changed =
-                Arc::make_mut(&mut state.directory).update(&snapshot.members, snapshot.index);
+            let replaced = state.cursor.advance(&snapshot);
+            let directory = Arc::make_mut(&mut state.directory);
+            let changed = directory.update(&snapshot.members, replaced, snapshot.index);
             let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
             if snapshot.is_complete() {
                 changed

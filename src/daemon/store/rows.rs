@@ -20,7 +20,7 @@ pub(super) struct Identity {
 }
 
 /// A member as it is stored.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberRow {
     pub(super) address: SocketAddr,
     pub(super) node_id: u64,

@@ -20,6 +20,7 @@ use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
+use crate::node::snapshot::row_history::RowHistory;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{
@@ -67,6 +68,7 @@ pub enum PublishError {
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
     pub(crate) services: ServiceCache,
+    pub(crate) history: RowHistory,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) converged: watch::Receiver<bool>,

@@ -138,6 +138,7 @@ async fn assemble(
     let node = Node {
         services,
         snapshot: Arc::clone(publisher.slot()),
+        history: publisher.history().clone(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),
         converged: publisher.converged(),

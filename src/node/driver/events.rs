@@ -193,8 +193,7 @@ impl EventPipeline {
     /// Logs the changes in the health of a member's instances since the last call.
     fn log_health(&mut self, name: &NodeName) {
         let snapshot = self.snapshot.load();
-        let mut members = snapshot.members.iter();
-        let Some(member) = members.find(|member| member.name.hash() == name.hash()) else {
+        let Some(member) = snapshot.member(name) else {
             return self.health.remove(name);
         };
         if let Some(metadata) = &member.metadata {

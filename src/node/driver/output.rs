@@ -63,7 +63,9 @@ impl Driver {
             .publisher
             .update(self.core.node(), now, &self.clock, encryption);
         self.transport
-            .exempt_members(self.publisher.index(), now, || self.publisher.addresses());
+            .exempt_members(self.publisher.address_revision(), now, || {
+                self.publisher.addresses()
+            });
         let mut outbox = self.core.take_output();
         for event in &outbox.events {
             self.observer.event(event);
@@ -72,8 +74,8 @@ impl Driver {
             self.waiters.on_event(event);
             self.on_event(event);
         }
-        if changed {
-            let addresses = self.publisher.take_changed_addresses();
+        let addresses = self.publisher.take_changed_addresses();
+        if !addresses.is_empty() {
             self.transport
                 .update_peers(&self.publisher.slot().load(), &addresses);
         }

@@ -1,7 +1,7 @@
 //! Builds and publishes snapshots.
 //!
 //! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
-//! only changed members are replaced.
+//! only changed members are replaced. Readers learn which from the [`RowHistory`].
 
 mod rows;
 pub(in crate::node) mod sampling;
@@ -22,6 +22,7 @@ use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::Options;
 use crate::node::snapshot::quality::{Quality, Record};
+use crate::node::snapshot::row_history::RowHistory;
 use crate::node::snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, UnreachedView,
 };
@@ -61,6 +62,9 @@ pub(in crate::node) struct Publisher {
     has_stored_rows: bool,
     /// The rows of the previous snapshot.
     spare: Option<Rows>,
+    history: RowHistory,
+    /// Counts the snapshots in which member addresses may have changed.
+    address_revision: u64,
     /// The old and new addresses of changed members, until the driver takes them.
     changed_addresses: BTreeSet<SocketAddr>,
     store: Arc<dyn Store>,
@@ -138,6 +142,8 @@ impl Publisher {
             cursor: core.table_cursor(),
             has_stored_rows: false,
             spare: None,
+            history: RowHistory::default(),
+            address_revision: 0,
             changed_addresses: BTreeSet::new(),
             store: Arc::clone(&options.store),
             explanations: Arc::default(),
@@ -159,6 +165,15 @@ impl Publisher {
     /// The cell that holds the latest snapshot.
     pub(in crate::node) fn slot(&self) -> &Arc<ArcSwap<Snapshot>> {
         &self.slot
+    }
+
+    pub(in crate::node) fn history(&self) -> &RowHistory {
+        &self.history
+    }
+
+    /// A counter that grows whenever [`addresses`](Self::addresses) changes.
+    pub(in crate::node) fn address_revision(&self) -> u64 {
+        self.address_revision
     }
 
     /// The index as of the latest [`announce_change`](Self::announce_change).
@@ -191,7 +206,7 @@ impl Publisher {
     }
 
     /// The newest snapshot's index.
-    pub(in crate::node) fn index(&self) -> u64 {
+    fn index(&self) -> u64 {
         self.index_base + self.revision
     }
 
@@ -298,16 +313,14 @@ impl Publisher {
         let keep_previous = reused.is_some();
         let rows = reused.unwrap_or_else(|| Rows::read(core, now, clock));
         let cursor = std::mem::replace(&mut self.cursor, rows.cursor);
-        if cursor != rows.cursor {
-            let previous = self.slot.load();
-            let both = previous.members.iter().chain(&rows.members);
-            self.changed_addresses
-                .extend(rows::changed_addresses(core, cursor, both));
-        }
         let mut snapshot = self.snapshot(core, now, clock, encryption, rows.members);
         if sampled {
             snapshot.agreement = core.agreement(now);
         }
+        let is_tracked = keep_previous && !self.has_stored_rows;
+        let replaced =
+            is_tracked.then(|| rows::replaced(core, cursor, &self.slot.load().members, now));
+        self.record_changes(&snapshot, replaced.flatten());
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
@@ -320,6 +333,20 @@ impl Publisher {
         if sampled {
             self.sampling.finish();
         }
+    }
+
+    /// Compares the `next` snapshot with the latest, in the `replaced` rows or else in all.
+    fn record_changes(&mut self, next: &Snapshot, replaced: Option<Vec<usize>>) {
+        let latest = self.slot.load();
+        let (old, new) = (&latest.members, &next.members);
+        let of_row = |&at: &usize| rows::changed_addresses(&old[at..=at], &new[at..=at]);
+        let addresses = match &replaced {
+            Some(positions) => positions.iter().flat_map(of_row).collect(),
+            None => rows::changed_addresses(old, new),
+        };
+        self.address_revision += u64::from(!addresses.is_empty());
+        self.changed_addresses.extend(addresses);
+        self.history.record(next, replaced);
     }
 
     fn snapshot(

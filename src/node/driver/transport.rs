@@ -83,14 +83,14 @@ impl Transport {
         self.rate_limiter.refused()
     }
 
-    /// Exempts the `addresses` of the table `index` from the rate limit.
+    /// Exempts this `revision` of the member `addresses` from the rate limit.
     pub(super) fn exempt_members(
         &mut self,
-        index: u64,
+        revision: u64,
         now: Instant,
         addresses: impl FnOnce() -> Vec<SocketAddr>,
     ) {
-        self.rate_limiter.follow(index, now, addresses);
+        self.rate_limiter.follow(revision, now, addresses);
     }
 
     /// Learns which members are now at the `changed` addresses.

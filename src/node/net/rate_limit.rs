@@ -25,7 +25,7 @@ const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(in crate::node) struct RateLimiter {
     members: HashSet<SocketAddr>,
-    /// The table index and time of the last refresh of `members`.
+    /// The revision and time of the last refresh of `members`.
     members_of: Option<(u64, Instant)>,
     /// The allowance of each host. The random hasher prevents deliberate collisions.
     hosts: HashMap<IpAddr, LeakyBucket>,
@@ -56,23 +56,23 @@ impl RateLimiter {
         self.refused
     }
 
-    /// Refreshes the member addresses if the table `index` changed, at most once a second. Until
+    /// Refreshes the member addresses if their `revision` changed, at most once a second. Until
     /// then a new member is rate limited.
     pub(in crate::node) fn follow<A>(
         &mut self,
-        index: u64,
+        revision: u64,
         now: Instant,
         addresses: impl FnOnce() -> A,
     ) where
         A: IntoIterator<Item = SocketAddr>,
     {
-        let fresh = |(of, at)| of == index || now.since(at) < RENEWAL_PERIOD;
+        let fresh = |(of, at)| of == revision || now.since(at) < RENEWAL_PERIOD;
         if self.members_of.is_some_and(fresh) {
             return;
         }
         self.members.clear();
         self.members.extend(addresses());
-        self.members_of = Some((index, now));
+        self.members_of = Some((revision, now));
     }
 
     /// The allowance that applies to `ip`.

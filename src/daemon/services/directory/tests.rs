@@ -19,7 +19,7 @@ fn a_health_change_affects_one_service_and_one_row() {
         metadata
             .set_services(&ServiceSet::new(instances, Vec::new()))
             .unwrap();
-        directory.update(&members, index)
+        directory.update(&members, Some([0].into()), index)
     };
     report(Health::Passing, 10);
     assert_eq!(
@@ -47,7 +47,7 @@ fn removed_services_advance_their_index_and_use_bounded_memory() {
         let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
         let removed = Scope::service(metadata.services[0].name.as_str());
         metadata.services = vec![service(&format!("job{index}"), 1, &[])];
-        directory.update(&members, index);
+        directory.update(&members, None, index);
         assert_eq!(directory.index(removed), index);
         assert_eq!(directory.names().count(), 2);
         assert!(directory.indexes.len() < 2 * REMOVED_SCOPES_MAX);

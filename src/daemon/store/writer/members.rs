@@ -15,7 +15,8 @@ const SEEN_PERIOD: Duration = Duration::from_secs(10);
 /// The member rows as last written.
 #[derive(Default)]
 pub(super) struct WrittenMembers {
-    rows: BTreeMap<NodeName, MemberRow>,
+    /// In the order of [`member_rows`].
+    rows: Vec<(NodeName, MemberRow)>,
     /// The index of the snapshot that the rows came from.
     index: Option<u64>,
     /// When the last-seen time was saved.
@@ -43,13 +44,21 @@ impl Writer {
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
-        let members = member_rows(snapshot);
-        let held = &self.written.members.rows;
-        if members == *held && !due {
+        let held = self
+            .written
+            .members
+            .rows
+            .iter()
+            .map(|(name, row)| (name, *row));
+        if !due && member_rows(snapshot).eq(held.clone()) {
             // The rows hold no tags or services, so most changes do not affect them.
             self.written.members.index = Some(snapshot.index);
             return Ok(());
         }
+        let (members, held) = (
+            BTreeMap::from_iter(member_rows(snapshot)),
+            BTreeMap::from_iter(held),
+        );
         let transaction = connection.transaction()?;
         if self.written.members.index.is_none() {
             // The snapshot includes every stored member that is still wanted.
@@ -67,7 +76,9 @@ impl Writer {
         stamps::write_clock(&transaction, SystemTime::now())?;
         transaction.commit()?;
         self.written.members = WrittenMembers {
-            rows: members,
+            rows: member_rows(snapshot)
+                .map(|(name, row)| (name.clone(), row))
+                .collect(),
             index: Some(snapshot.index),
             seen: Some(Instant::now()),
         };
@@ -76,7 +87,7 @@ impl Writer {
 }
 
 /// Returns the rows to store: members that have not left, and cached peers no longer in the table.
-fn member_rows(snapshot: &Snapshot) -> BTreeMap<NodeName, MemberRow> {
+fn member_rows(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeName, MemberRow)> {
     let listed = snapshot.members.iter().filter_map(|member| {
         let wanted = !member.local && !member.stored && member.status != Status::Left;
         let address = member.address.filter(|_| wanted)?;
@@ -87,7 +98,7 @@ fn member_rows(snapshot: &Snapshot) -> BTreeMap<NodeName, MemberRow> {
             generation: member.generation.0,
             last_seen: dead.then_some(member.since),
         };
-        Some((member.name.clone(), row))
+        Some((&member.name, row))
     });
     let remembered = snapshot.remembered.iter().map(|member| {
         let row = MemberRow {
@@ -96,7 +107,7 @@ fn member_rows(snapshot: &Snapshot) -> BTreeMap<NodeName, MemberRow> {
             generation: member.generation.0,
             last_seen: Some(member.last_seen),
         };
-        (member.name.clone(), row)
+        (&member.name, row)
     });
-    remembered.chain(listed).collect()
+    remembered.chain(listed)
 }

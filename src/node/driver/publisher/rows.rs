@@ -6,8 +6,9 @@ use std::time::SystemTime;
 
 use crate::member::{self, Incarnation, NameHash, Status, Version};
 use crate::node::driver::clock::Clock;
-use crate::node::snapshot::MemberView;
+use crate::node::snapshot::{MemberView, position};
 use crate::protocol::{MemberState, Node, TableCursor};
+use crate::sorted::outer_join;
 use crate::time::Instant;
 
 /// The listed members as of `cursor`, sorted by name.
@@ -29,34 +30,53 @@ impl Rows {
 
     /// Replaces only the rows that have changed. Returns `None` if the core no longer knows which.
     pub(super) fn update(mut self, core: &Node, now: Instant, clock: &Clock) -> Option<Self> {
-        let changed: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
-        if !changed.is_empty() {
-            self.members
-                .retain(|row| !changed.contains(&row.name.hash()));
+        let mut moved: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
+        let listed: Vec<_> = moved
+            .iter()
+            .filter_map(|&it| core.member(it, now))
+            .collect();
+        for member in &listed {
+            if position(&self.members, &member.name).is_ok() {
+                moved.remove(&member.name.hash());
+            }
         }
-        for member in changed.into_iter().filter_map(|it| core.member(it, now)) {
-            let position = self.members.partition_point(|row| row.name < member.name);
-            self.members.insert(position, view(member, clock));
+        // These members are gone, new or spelled differently.
+        if !moved.is_empty() {
+            self.members.retain(|row| !moved.contains(&row.name.hash()));
+        }
+        for member in listed {
+            match position(&self.members, &member.name) {
+                Ok(at) => self.members[at] = view(member, clock),
+                Err(at) => self.members.insert(at, view(member, clock)),
+            }
         }
         self.cursor = core.table_cursor();
         Some(self)
     }
 }
 
-/// The addresses in those `rows` whose member may have changed since `cursor`.
-pub(super) fn changed_addresses<'a>(
+/// The positions of the members that have changed since `cursor`, among the `old` rows of that time.
+/// `None` unless the table still lists the same names.
+pub(super) fn replaced(
     core: &Node,
     cursor: TableCursor,
-    rows: impl Iterator<Item = &'a MemberView>,
-) -> BTreeSet<SocketAddr> {
-    let changed: Option<BTreeSet<NameHash>> = core.changed_since(cursor).map(Iterator::collect);
-    rows.filter(|row| {
-        changed
-            .as_ref()
-            .is_none_or(|it| it.contains(&row.name.hash()))
-    })
-    .filter_map(|row| row.address)
-    .collect()
+    old: &[MemberView],
+    now: Instant,
+) -> Option<Vec<usize>> {
+    let find = |member| position(old, &core.member(member, now)?.name).ok();
+    core.changed_since(cursor)?.map(find).collect()
+}
+
+/// The old and new addresses of the members that were added or removed, or have changed in more than
+/// their tags and services. Both lists are sorted by name.
+pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTreeSet<SocketAddr> {
+    let process = |row: &MemberView| {
+        let wire = row.metadata.as_ref().map(|it| it.wire);
+        (row.address, row.status.is_active(), row.generation, wire)
+    };
+    let pairs = outer_join(old, new, |one, other| one.name.cmp(&other.name));
+    let changed = pairs.filter(|[old, new]| old.map(process) != new.map(process));
+    changed.flatten().filter_map(|row| row?.address).collect()
 }
 
 fn view(member: MemberState, clock: &Clock) -> MemberView {

@@ -1,0 +1,91 @@
+//! A stream of the tags under a prefix, across all members.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use arc_swap::ArcSwap;
+use futures_core::Stream;
+use tokio::sync::watch;
+
+use super::handle::Node;
+use crate::node::snapshot::Snapshot;
+use crate::node::snapshot::row_history::RowCursor;
+use crate::node::snapshot::tag_tracker::{TagChange, TagTracker};
+
+/// The tags under a prefix on all members, including this one: first the current values, then the
+/// changes. Use it as a [`Stream`] or call [`next`](Self::next).
+///
+/// Each item has the value that the node holds when the item is read, so a slow reader skips
+/// intermediate values and never slows the node. There is no order between keys.
+///
+/// A member's tags are removed when it dies, leaves or is forgotten, and set again if it returns.
+/// They stay while it is [present](crate::node::MemberView::is_present), as it does in a ring. The
+/// stream does not keep the node running, and ends once that has stopped.
+pub struct TagChanges {
+    snapshot: Arc<ArcSwap<Snapshot>>,
+    cursor: RowCursor,
+    tracker: TagTracker,
+    changes: watch::Receiver<u64>,
+    /// Resolves when the table has changed or the node has stopped.
+    changed: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+}
+
+impl Node {
+    /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.
+    #[must_use]
+    pub fn follow_tags(&self, prefix: impl Into<String>) -> TagChanges {
+        TagChanges {
+            snapshot: Arc::clone(&self.snapshot),
+            cursor: self.history.cursor(),
+            tracker: TagTracker::new(prefix.into()),
+            changes: self.changes(),
+            changed: None,
+        }
+    }
+}
+
+impl TagChanges {
+    /// Waits for the next change. Returns `None` once the node has stopped and all changes are read.
+    /// Cancel safe.
+    pub async fn next(&mut self) -> Option<TagChange> {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    /// The next change, without waiting. After `None`, the reader has all that the node knows.
+    pub fn try_next(&mut self) -> Option<TagChange> {
+        let snapshot = self.snapshot.load();
+        let replaced = self.cursor.advance(&snapshot);
+        self.tracker.update(&snapshot.members, replaced);
+        self.tracker.pop()
+    }
+}
+
+impl Stream for TagChanges {
+    type Item = TagChange;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<TagChange>> {
+        loop {
+            // The channel is read before the snapshot, so that no change falls between the two.
+            let has_stopped = self.changes.has_changed().is_err();
+            self.changes.mark_unchanged();
+            let change = self.try_next();
+            if change.is_some() || has_stopped {
+                return Poll::Ready(change);
+            }
+            let mut changes = self.changes.clone();
+            let changed = self
+                .changed
+                .insert(Box::pin(async move { _ = changes.changed().await }));
+            ready!(changed.as_mut().poll(context));
+        }
+    }
+}
+
+impl fmt::Debug for TagChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TagChanges").finish_non_exhaustive()
+    }
+}

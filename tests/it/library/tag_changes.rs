@@ -1,0 +1,66 @@
+//! Following the tags under a prefix.
+
+use rumord::member::{Health, ServiceInstance};
+use rumord::node::TagChanges;
+use support::BOUND;
+use tokio::time::timeout;
+
+use super::fixtures::node;
+
+/// The next change as `MEMBER KEY VALUE`, or `end`.
+async fn next(changes: &mut TagChanges) -> String {
+    let change = timeout(BOUND, changes.next()).await.expect("a change");
+    change.map_or("end".into(), |it| {
+        format!(
+            "{} {} {}",
+            it.member,
+            it.key,
+            it.value.as_deref().unwrap_or("removed")
+        )
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_are_followed_until_their_members_leave_or_die() {
+    let first = node("n1", 1, &[]).await;
+    first.set_tag("shard:1", "a").await.unwrap();
+    let changes = &mut first.follow_tags("shard:");
+    assert_eq!(next(changes).await, "n1 shard:1 a");
+
+    // These names sort before and after the first.
+    let (leaving, dying) = (node("m", 2, &[&first]).await, node("o", 3, &[&first]).await);
+    let _witness = node("p", 4, &[&first]).await;
+    for (name, member) in [("m", &leaving), ("o", &dying)] {
+        member.set_tag("other", "x".repeat(300)).await.unwrap();
+        for value in ["b", "", "c=d"] {
+            member.set_tag("shard:2", value).await.unwrap();
+            assert_eq!(next(changes).await, format!("{name} shard:2 {value}"));
+        }
+    }
+    first.remove_tag("shard:1").await.unwrap();
+    assert_eq!(next(changes).await, "n1 shard:1 removed");
+    leaving.leave().await.unwrap();
+    assert_eq!(next(changes).await, "m shard:2 removed");
+    drop(dying);
+    assert_eq!(next(changes).await, "o shard:2 removed");
+    drop(first);
+    assert_eq!(next(changes).await, "end");
+}
+
+#[tokio::test]
+async fn a_slow_reader_gets_the_latest_values_and_no_attributes() {
+    let node = node("n1", 1, &[]).await;
+    let changes = &mut node.follow_tags("");
+    let instance = ServiceInstance::new("web", 80).with_health(Health::Critical, "");
+    node.register_instance(instance).await.unwrap();
+    for key in ["a", "b", "c"] {
+        node.set_tag(key, "old").await.unwrap();
+    }
+    assert_eq!(next(changes).await, "n1 a old");
+    node.remove_tag("b").await.unwrap();
+    for number in 1..=200 {
+        node.set_tag("c", number.to_string()).await.unwrap();
+    }
+    assert_eq!(next(changes).await, "n1 c 200");
+    assert_eq!(changes.try_next(), None);
+}
