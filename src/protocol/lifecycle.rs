@@ -119,12 +119,6 @@ impl Lifecycle {
         self.removals.clear();
     }
 
-    /// Records that `member` has answered a probe sent at `asked_at`.
-    pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
-        self.presence.on_ack(cx);
-        self.refuse_to_forget(cx, member, asked_at);
-    }
-
     /// The reason to reject all incoming messages, if there is one.
     pub fn input_rejection(&self, cx: &Context) -> Option<Rejection> {
         (cx.now < self.discard_until).then_some(Rejection::Stale)

@@ -46,8 +46,6 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     }
     transaction.execute_batch(
         "alter table node add column first_start integer;
-         alter table node add column clock_stamp integer;
-         alter table node add column clock_ms integer;
          alter table user_event add column stamp integer;",
     )
 }
@@ -55,14 +53,6 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
 pub(super) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
     transaction.execute("update node set first_start = ?1", [at])?;
     Ok(())
-}
-
-/// Pairs the wall-clock `time` with a stamp, from which the next run can tell that it was set.
-pub(super) fn write_clock(transaction: &Transaction, time: SystemTime) -> rusqlite::Result<()> {
-    let sql = "update node set clock_stamp = ?1, clock_ms = ?2";
-    transaction
-        .execute(sql, [now(), rows::millis(time)])
-        .map(drop)
 }
 
 /// A time in an earlier run.
@@ -93,7 +83,6 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 pub(super) struct Stamps {
     first_start: Option<Recorded>,
     events: Vec<(EventRef, Recorded)>,
-    clock: Option<(i64, SystemTime)>,
 }
 
 impl Stamps {
@@ -116,14 +105,12 @@ impl Stamps {
                 stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
             ))
         })?;
-        let query = "select first_start, clock_stamp, clock_ms from node";
-        let (stamp, clock_stamp, clock_ms): (Option<i64>, Option<i64>, Option<i64>) =
-            connection.query_row(query, [], |row| row.try_into())?;
+        let stamp: Option<i64> =
+            connection.query_row("select first_start from node", [], |row| row.get(0))?;
         let logged = || start_of(log).map(Recorded::WallClock);
         Ok(Stamps {
             events: events.collect::<rusqlite::Result<_>>()?,
             first_start: stamp.map(Recorded::Stamp).or_else(logged),
-            clock: clock_stamp.zip(clock_ms.map(rows::time)),
         })
     }
 
@@ -133,9 +120,6 @@ impl Stamps {
         StoredAges {
             events: events.collect(),
             member: self.first_start.and_then(Recorded::age),
-            last_clock: self
-                .clock
-                .and_then(|(stamp, time)| time.checked_add(age(stamp)?)),
         }
     }
 }

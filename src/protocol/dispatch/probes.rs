@@ -27,6 +27,7 @@ impl Subsystems {
             cx.reject(Rejection::WrongTarget);
             return probe::build_wrong_target(cx, ping, budget);
         }
+        self.lifecycle.note_contact(cx);
         let quiet = cx.is_quiet();
         if self
             .lifecycle
@@ -152,6 +153,7 @@ impl Subsystems {
     /// Distributes the proof that `member` was alive after `asked_at`.
     fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         self.prober.count_losses(cx, member, asked_at);
+        self.lifecycle.note_contact(cx);
         self.lifecycle.on_alive(cx, member, asked_at);
         self.membership.on_alive(cx, &self.prober, member, asked_at);
     }

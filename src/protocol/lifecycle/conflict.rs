@@ -270,7 +270,9 @@ impl Lifecycle {
             // A node without admission yields to an admitted one regardless of generations.
             let is_ready = cx.life == Life::Ready;
             let order = if is_ready { order } else { Ordering::Greater };
-            self.on_rival(cx, prober, membership, &incoming, order);
+            if !self.outranks_copy(cx, &incoming) {
+                self.on_rival(cx, prober, membership, &incoming, order);
+            }
         }
         true
     }

@@ -247,12 +247,7 @@ impl Lifecycle {
     }
 
     /// Refuses to forget `member`, which answered a probe sent at `asked_at`.
-    pub(super) fn refuse_to_forget(
-        &mut self,
-        cx: &mut Context,
-        member: NameHash,
-        asked_at: Instant,
-    ) {
+    pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         if let Some(Stage::Asking {
             generation, since, ..
         }) = self.removals.get(&member)

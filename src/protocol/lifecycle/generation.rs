@@ -31,16 +31,15 @@ const RAISE_MAX: u64 = 2;
 /// This node's contact with its cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Presence {
-    acked_at: Option<Instant>,
+    heard_at: Option<Instant>,
     /// The end of the latest silence that exceeded the pause tolerance.
     returned_at: Option<Instant>,
 }
 
 impl Presence {
-    /// Records that a member has answered a probe.
-    pub(super) fn on_ack(&mut self, cx: &Context) {
+    fn on_contact(&mut self, cx: &Context) {
         if self
-            .acked_at
+            .heard_at
             .replace(cx.now)
             .is_some_and(|at| !is_recent(cx, at))
         {
@@ -51,11 +50,11 @@ impl Presence {
     /// Whether the cluster has recently had no reason to replace this node.
     fn is_unbroken(&self, cx: &Context) -> bool {
         let is_recent = |at| is_recent(cx, at);
-        self.acked_at.is_some_and(is_recent) && !self.returned_at.is_some_and(is_recent)
+        self.heard_at.is_some_and(is_recent) && !self.returned_at.is_some_and(is_recent)
     }
 }
 
-/// A probe period passes between acks even without a pause.
+/// A probe period passes between contacts even without a pause.
 fn is_recent(cx: &Context, at: Instant) -> bool {
     cx.now.since(at) <= cx.config.pause_tolerance + cx.config.probe_period
 }
@@ -83,6 +82,11 @@ impl Raises {
 }
 
 impl Lifecycle {
+    /// Records a ping or an ack for this process.
+    pub fn note_contact(&mut self, cx: &Context) {
+        self.presence.on_contact(cx);
+    }
+
     /// Supersedes `claim` if it says that this name has no running process and no incarnation can
     /// refute it. Returns whether it is such a claim. A node without a cluster has nobody to convince.
     pub fn supersede_departure(
