@@ -49,10 +49,12 @@ pub enum Opcode {
     ExpectEvents,
     /// The number is the sequence number of an event of the previous generation.
     RestoreHandover,
+    /// The number is the age of node 1 in seconds.
+    RestorePeerAges,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 18] = [
+pub const OPCODES: [Opcode; 19] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -71,6 +73,7 @@ pub const OPCODES: [Opcode; 18] = [
     Opcode::RestoreEventAges,
     Opcode::ExpectEvents,
     Opcode::RestoreHandover,
+    Opcode::RestorePeerAges,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -132,6 +135,10 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
             let mut upto = event(node, number.into(), Vec::new()).event_ref();
             upto.generation.0 -= 1;
             execute(Command::RestoreHandover(upto));
+        }
+        Opcode::RestorePeerAges => {
+            let age = Duration::from_secs(number.into());
+            execute(Command::RestorePeerAges(&[(name(1), age)]));
         }
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {

@@ -107,6 +107,9 @@ pub enum Command<'a> {
     /// States that stored at-least-once events, and their predecessors, are at least this old.
     /// Other events of earlier runs count as new, so a new member may receive them.
     RestoreEventAges(&'a [(EventRef, Duration)]),
+    /// States for how long the members from [`Input::Remember`] have been known. Pass this along with
+    /// the ages of events, or a member whose clock stood still may skip events that it is owed.
+    RestorePeerAges(&'a [(NodeName, Duration)]),
     /// Restores [`Node::last_handed_over`](super::Node::last_handed_over) of an earlier run. Without
     /// it, a leave waits until a member has acknowledged that run's events again.
     RestoreHandover(EventRef),

@@ -88,6 +88,7 @@ impl Subsystems {
                 self.piggyback.events.set_first_start(cx, age, peers);
             }
             Command::RestoreEventAges(ages) => self.piggyback.events.restore_ages(cx, ages),
+            Command::RestorePeerAges(ages) => self.piggyback.events.restore_peer_ages(cx, ages),
             Command::RestoreHandover(upto) => self.piggyback.events.restore_handover(cx, upto),
             Command::ExpectEvents(count) => self.piggyback.events.expect_events(count),
             Command::EventsRead { stream, events } => {

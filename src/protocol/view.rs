@@ -496,6 +496,13 @@ impl Node {
         self.subsystems.piggyback.events.event_marks()
     }
 
+    /// The time for which `name` has been known under its current node id, to be restored in a later
+    /// run.
+    #[must_use]
+    pub fn peer_age(&self, name: &NodeName, now: Instant) -> Option<Duration> {
+        self.subsystems.piggyback.events.peer_age(name.hash(), now)
+    }
+
     /// The local event up to which other members have stored all that is owed to them, to be
     /// restored in a later run.
     #[must_use]

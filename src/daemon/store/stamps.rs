@@ -38,7 +38,7 @@ fn age(stamp: i64) -> Option<Duration> {
     uptime().checked_sub(Duration::from_millis(at))
 }
 
-/// Adds the columns, unless they exist.
+/// Adds the columns and the table, unless they exist.
 pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     let query = "select count(*) from pragma_table_info('node') where name = 'first_start'";
     if transaction.query_row(query, [], |row| row.get(0))? {
@@ -46,13 +46,29 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     }
     transaction.execute_batch(
         "alter table node add column first_start integer;
-         alter table user_event add column stamp integer;",
+         alter table user_event add column stamp integer;
+         create table if not exists member_stamp (
+             name text primary key,
+             node_id integer not null,
+             stamp integer not null
+         ) strict;",
     )
 }
 
 pub(super) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
     transaction.execute("update node set first_start = ?1", [at])?;
     Ok(())
+}
+
+/// Stamps the stored members that have no stamp from this boot under their node id.
+pub(super) fn stamp_members(transaction: &Transaction) -> rusqlite::Result<()> {
+    transaction.execute(
+        "delete from member_stamp where stamp not between ?1 and ?2 or node_id is not
+         (select node_id from member where member.name = member_stamp.name)",
+        [OFFSET.map_or(UNKNOWN, u64::cast_signed), now()],
+    )?;
+    let sql = "insert or ignore into member_stamp select name, node_id, ?1 from member";
+    transaction.execute(sql, [now()]).map(drop)
 }
 
 /// A time in an earlier run.
@@ -83,10 +99,11 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 pub(super) struct Stamps {
     first_start: Option<Recorded>,
     events: Vec<(EventRef, Recorded)>,
+    peers: Vec<(String, i64)>,
 }
 
 impl Stamps {
-    /// Reads the first start and the times of the newest logged events.
+    /// Reads the first start, and the times of the members and the newest logged events.
     pub(super) fn read(connection: &Connection, log: &[LogEntry]) -> rusqlite::Result<Self> {
         let mut statement = connection.prepare(
             "select origin, generation, sequence, stamp, kept_ms from user_event
@@ -108,7 +125,11 @@ impl Stamps {
         let stamp: Option<i64> =
             connection.query_row("select first_start from node", [], |row| row.get(0))?;
         let logged = || start_of(log).map(Recorded::WallClock);
+        let mut peers = connection
+            .prepare("select name, stamp from member_stamp join member using (name, node_id)")?;
+        let peers = peers.query_map([], |row| row.try_into())?;
         Ok(Stamps {
+            peers: peers.collect::<rusqlite::Result<_>>()?,
             events: events.collect::<rusqlite::Result<_>>()?,
             first_start: stamp.map(Recorded::Stamp).or_else(logged),
         })
@@ -117,7 +138,9 @@ impl Stamps {
     pub(super) fn into_ages(self) -> StoredAges {
         let oldest_first = self.events.into_iter().rev();
         let events = oldest_first.filter_map(|(event, stored)| Some((event, stored.age()?)));
+        let peer = |(name, stamp): (String, i64)| name.parse().ok().zip(age(stamp));
         StoredAges {
+            peers: self.peers.into_iter().filter_map(peer).collect(),
             events: events.collect(),
             member: self.first_start.and_then(Recorded::age),
         }
@@ -127,6 +150,27 @@ impl Stamps {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_keeps_its_stamp_until_its_node_id_changes_or_the_host_reboots() {
+        let mut connection = Connection::open_in_memory().unwrap();
+        let store = connection.transaction().unwrap();
+        let tables = "create table node (id); insert into node values (1);
+            create table user_event (origin, generation, sequence, kept_ms, log_id, delivery);
+            create table member (name, node_id);
+            insert into member values ('kept', 1), ('new', 1), ('rebooted', 1), ('replaced', 2)";
+        store.execute_batch(tables).unwrap();
+        add_columns(&store).unwrap();
+        let sql = "insert into member_stamp values
+            ('gone', 1, ?1), ('kept', 1, ?1), ('rebooted', 1, ?2), ('replaced', 1, ?1)";
+        let earlier = now() - 500;
+        store.execute(sql, [earlier, UNKNOWN]).unwrap();
+        stamp_members(&store).unwrap();
+        let stamps = Stamps::read(&store, &[]).unwrap();
+        let unchanged = stamps.peers.iter().filter(|it| it.1 == earlier);
+        assert_eq!(Vec::from_iter(unchanged.map(|it| &it.0)), ["kept"]);
+        assert_eq!(stamps.into_ages().peers.len(), 4);
+    }
 
     #[test]
     fn only_a_stamp_from_this_boot_has_an_age() {

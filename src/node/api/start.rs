@@ -246,15 +246,12 @@ fn core(
         };
         core.handle(now, known, &mut outbox);
     }
-    restore_ages(&mut core, now, &ages, is_new);
     if let Some(ring) = &options.keyring {
         core.handle(now, Input::Keyring { ring }, &mut outbox);
     }
-    let members = store::remembered(
-        &restored.members,
-        ages.last_clock.unwrap_or_else(|| clock.wall_now()),
-    );
+    let members = store::remembered(&restored.members, clock.wall_now());
     core.handle(now, Input::Remember { members: &members }, &mut outbox);
+    restore_ages(&mut core, now, &ages, is_new);
     Ok(core)
 }
 
@@ -262,6 +259,7 @@ fn core(
 fn restore_ages(core: &mut protocol::Node, now: Instant, ages: &StoredAges, is_new: bool) {
     let effects = &mut Effects::new();
     core.handle_command(now, Command::RestoreEventAges(&ages.events), effects);
+    core.handle_command(now, Command::RestorePeerAges(&ages.peers), effects);
     if let Some(age) = is_new.then_some(Duration::ZERO).or(ages.member) {
         let (unix_ms, peers) = (0, &[]);
         core.handle_command(

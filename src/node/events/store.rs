@@ -275,9 +275,8 @@ pub struct StoredAges {
     pub member: Option<Duration>,
     /// At-least-once events, each with the time since it was stored.
     pub events: Vec<(EventRef, Duration)>,
-    /// The current time by the wall clock of the last run, had nobody set it since. The times in
-    /// [`Restored::members`] refer to that clock.
-    pub last_clock: Option<SystemTime>,
+    /// Stored members, each with the time since it was first stored under its node id.
+    pub peers: Vec<(NodeName, Duration)>,
 }
 
 /// Converts stored members for the core, given the wall-clock time `now`.

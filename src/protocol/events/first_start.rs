@@ -16,10 +16,11 @@ use super::UserEvents;
 use super::ages::Moment;
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
+use crate::member::{Generation, NameHash, NodeName, Remembered};
 use crate::protocol::command::Notification;
-use crate::protocol::context::Context;
+use crate::protocol::context::{Context, Instance};
 use crate::protocol::table::MEMBERS_MAX;
+use crate::time::Instant;
 use crate::wire::{EventAges, EventSamples, EventSpan, SeriesAges};
 
 /// Two monotonic clocks are assumed to differ in rate by at most one part in this many.
@@ -34,8 +35,8 @@ pub struct FirstStarts {
     pub local: Option<Moment>,
     /// For some origins, a generation after which the caller wants every event.
     pub owed_after: BTreeMap<NameHash, Generation>,
-    /// The earliest time at which each member is known to have had its current node id.
-    pub met: BTreeMap<NameHash, (NodeId, Moment)>,
+    /// Each member's latest process, and the earliest time at which it is known to have had its node id.
+    pub met: BTreeMap<NameHash, (Instance, Moment)>,
     /// The time at which the members of an earlier run were restored.
     remembered_at: Option<Moment>,
 }
@@ -50,25 +51,44 @@ impl UserEvents {
 
     /// Records that the record of `member` has changed.
     pub fn note_member(&mut self, cx: &Context, member: NameHash) {
-        if let Some(entry) = cx.table.get(member) {
-            let new = (
-                entry.record.standing.node_id,
-                Moment::before(entry.since, Duration::ZERO),
-            );
-            let met = self.first_starts.met.entry(member).or_insert(new);
-            if met.0 != new.0 {
-                *met = new;
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let (generation, node_id) = entry.record.standing.instance();
+        let since = match self.first_starts.met.get(&member) {
+            Some(&((_, known), since)) if known == node_id => since,
+            // A process from before the one that replaced it may have any age.
+            Some(&((known, _), _)) if generation < known => Moment::before(cx.now, Duration::MAX),
+            _ => Moment::before(entry.since, Duration::ZERO),
+        };
+        self.first_starts
+            .met
+            .insert(member, ((generation, node_id), since));
+    }
+
+    /// Records that an earlier run knew `members`.
+    pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
+        let now = Moment::before(cx.now, Duration::ZERO);
+        self.first_starts.remembered_at = Some(now);
+        let members = members.iter().take(MEMBERS_MAX);
+        self.first_starts
+            .met
+            .extend(members.map(|it| (it.name.hash(), ((it.generation, it.node_id), now))));
+    }
+
+    /// Restores for how long those members have been known.
+    pub fn restore_peer_ages(&mut self, cx: &Context, ages: &[(NodeName, Duration)]) {
+        for (name, age) in ages {
+            if let Some((_, met)) = self.first_starts.met.get_mut(&name.hash()) {
+                *met = Moment::before(cx.now, *age).min(*met);
             }
         }
     }
 
-    /// Records when an earlier run last saw `members`.
-    pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
-        self.first_starts.remembered_at = Some(Moment::before(cx.now, Duration::ZERO));
-        for member in members.iter().take(MEMBERS_MAX) {
-            let seen = (member.node_id, Moment::before(cx.now, member.silence));
-            self.first_starts.met.insert(member.name.hash(), seen);
-        }
+    /// The time for which `member` has been known under its current node id.
+    pub fn peer_age(&self, member: NameHash, now: Instant) -> Option<Duration> {
+        let (_, met) = self.first_starts.met.get(&member)?;
+        Some(Duration::from_millis(met.age_ms(now)))
     }
 
     /// The last event of `series` from before this node met `member`, unless an earlier run did.
@@ -95,7 +115,7 @@ impl UserEvents {
             })
         });
         EventAges {
-            recipient: met.map(|&(id, since)| (id, since.age_ms(cx.now))),
+            recipient: met.map(|&((_, id), since)| (id, since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
             samples: EventSamples::default(),
             renumbered: None,

@@ -3,23 +3,25 @@
 use std::time::Duration;
 
 use rumord::member::{Remembered, Status};
-use rumord::protocol::{Input, Node};
+use rumord::protocol::{Command, Input, Node};
 use rumord::time::Instant;
 
 use super::World;
-use crate::engine::process::{Process, ProcessId};
+use crate::engine::process::ProcessId;
 
 impl World {
-    /// Restores the peers cached by `last`.
+    /// Restores the peers cached by `last`. Another address stands for a reboot, which loses their ages.
     pub(super) fn remember(&mut self, id: ProcessId, last: ProcessId) {
-        let members = self.left_by(&self.processes[last.0]);
+        let last = &self.processes[last.0];
+        let ended = last.ended_at.unwrap_or(self.now);
+        let (local, down) = (last.clock.local(ended), self.now.since(ended));
+        let members = known_to(&last.node, local, down);
+        let with_age =
+            |it: &Remembered| Some((it.name.clone(), last.node.peer_age(&it.name, local)? + down));
+        let kept = members.iter().filter(|_| last.address == self.address(id));
+        let ages: Vec<_> = kept.filter_map(with_age).collect();
         self.feed(id, Input::Remember { members: &members });
-    }
-
-    fn left_by(&self, process: &Process) -> Vec<Remembered> {
-        let ended = process.ended_at.unwrap_or(self.now);
-        let (local, down) = (process.clock.local(ended), self.now.since(ended));
-        known_to(&process.node, local, down)
+        self.execute(id, Command::RestorePeerAges(&ages));
     }
 }
 

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use rumord::member::{Delivery, EventRef};
-use rumord_sim::{ProcessId, Restart, World};
+use rumord::protocol::Command;
+use rumord_sim::{ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
 
@@ -168,5 +169,28 @@ fn a_revert_is_noticed_although_events_were_in_transit_at_the_snapshot() {
                 });
             }
         }
+    }
+}
+
+/// The member's clock has stood still, so only the origin can tell that it is older than the events.
+#[test]
+fn a_resumed_member_gets_the_events_of_an_origin_that_has_restarted() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 2);
+        let member = world.start(Start::named("new").joining([world.address(nodes[0])]));
+        world.command(member, Command::ExpectEvents(0));
+        world.run_for(seconds(3.0));
+        world.run_until(seconds(5.0), |world| world.snapshot(member).is_some());
+        world.crash(member);
+        publish(&mut world, nodes[0], 0..2, 1);
+        world.run_for(seconds(60.0));
+        for id in nodes {
+            world.crash(id);
+            world.restart(id, Restart::default());
+            world.run_for(seconds(5.0));
+        }
+        let resumed = world.revert_to(member).unwrap();
+        world.run_for(seconds(30.0));
+        assert_eq!(numbers(&world, resumed), [0, 1], "seed {seed}");
     }
 }

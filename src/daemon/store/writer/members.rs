@@ -73,7 +73,9 @@ impl Writer {
             rows::delete_member(&transaction, name)?;
         }
         rows::note_time(&transaction, SystemTime::now(), None)?;
-        stamps::write_clock(&transaction, SystemTime::now())?;
+        if members != held {
+            stamps::stamp_members(&transaction)?;
+        }
         transaction.commit()?;
         self.written.members = WrittenMembers {
             rows: member_rows(snapshot)
