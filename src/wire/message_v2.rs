@@ -23,7 +23,7 @@ pub enum MessageV2 {
     EventAges(EventAges),
     /// An origin's broadcast or retry.
     AgedEvents((EventAges, Events)),
-    /// The answer to a retry, with a sample of the last event that it acknowledges.
+    /// Acks for their origin, with a sample of the last event that they cover.
     SampledAcks((EventSamples, EventAcks)),
 }
 

@@ -25,6 +25,8 @@ const PARENTS_MAX: usize = 2;
 pub const COLLECTIONS_MAX: usize = 64;
 /// The lifetime of a collection, in units of `event_link`.
 const COLLECTION_LINKS: u32 = 500;
+/// Upper bound of a list with one sample.
+const SAMPLE_BYTES: usize = 37;
 
 /// The members known to have a series up to `upto`.
 #[derive(Clone, Debug)]
@@ -215,19 +217,27 @@ impl UserEvents {
         Some(AckSet { head, who })
     }
 
-    /// Acknowledges `heads` to their origin. A sample tells it which event the last one refers to.
-    pub(super) fn send_acks(&mut self, cx: &mut Context, origin: NameHash, heads: Vec<EventHead>) {
-        let Some(to) = cx.address_of(origin) else {
+    /// Sends acknowledgements. If `member` is their origin, a sample tells it which event the last
+    /// one refers to.
+    pub(super) fn send_acks(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        own: Vec<EventHead>,
+        sets: Vec<AckSet>,
+    ) {
+        let Some(to) = cx.address_of(member) else {
             return;
         };
-        let last = heads
-            .last()
-            .filter(|_| cx.supports(origin, Capability::Reverts) == Some(true));
-        let sample = last.and_then(|it| self.sample(Series::of_head(it).event(it.upto)));
+        let mut heads = own.iter().chain(sets.iter().map(|set| &set.head));
+        let sample = heads
+            .rfind(|head| head.origin == member)
+            .filter(|_| cx.supports(member, Capability::Reverts) == Some(true))
+            .and_then(|head| self.sample(Series::of_head(head).event(head.upto)));
         let acks = EventAcks {
             sender: cx.sender(),
-            own: heads.into(),
-            sets: List::default(),
+            own: own.into(),
+            sets: sets.into(),
         };
         match sample {
             Some(sample) => {
@@ -240,29 +250,18 @@ impl UserEvents {
 
     /// Sends `sets` in as few datagrams as they fit.
     fn send_ack_sets(&mut self, cx: &mut Context, to: NameHash, sets: Vec<AckSet>) {
-        let Some(address) = cx.address_of(to) else {
-            return;
-        };
-        let (mut part, mut room) = (Vec::new(), datagram_room(cx));
-        let sender = cx.sender();
-        let message = |sets: Vec<AckSet>| {
-            Message::EventAcks(EventAcks {
-                sender,
-                own: List::default(),
-                sets: sets.into(),
-            })
-        };
+        let (mut part, mut used) = (Vec::new(), SAMPLE_BYTES);
         for set in sets {
             let bytes = wire::ack_set_bytes(&set);
-            if bytes > room || part.len() >= List::<AckSet, 16>::MAX {
-                self.send_datagram(cx, address, &message(std::mem::take(&mut part)));
-                room = datagram_room(cx);
+            if used + bytes > datagram_room(cx) || part.len() >= List::<AckSet, 16>::MAX {
+                self.send_acks(cx, to, Vec::new(), std::mem::take(&mut part));
+                used = SAMPLE_BYTES;
             }
-            room = room.saturating_sub(bytes);
+            used += bytes;
             part.push(set);
         }
         if !part.is_empty() {
-            self.send_datagram(cx, address, &message(part));
+            self.send_acks(cx, to, Vec::new(), part);
         }
     }
 

@@ -301,7 +301,7 @@ impl UserEvents {
         });
         for (origin, mut heads) in answers {
             heads.truncate(List::<EventHead, 8>::MAX);
-            self.send_acks(cx, origin, heads);
+            self.send_acks(cx, origin, heads, Vec::new());
         }
     }
 

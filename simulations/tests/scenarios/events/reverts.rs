@@ -194,3 +194,15 @@ fn a_resumed_member_gets_the_events_of_an_origin_that_has_restarted() {
         assert_eq!(numbers(&world, resumed), [0, 1], "seed {seed}");
     }
 }
+
+#[test]
+fn acks_for_the_discarded_run_do_not_count_for_the_new_events() {
+    for milliseconds in (12..40).step_by(2) {
+        check(Revert {
+            members: 8,
+            events: (3, 3),
+            discarded_seconds: f64::from(milliseconds) / 1000.0,
+            ..USUAL
+        });
+    }
+}
