@@ -155,6 +155,8 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
 /// An event whose age cannot be known is delivered:
 ///
 /// - A member loses its own age when its host reboots or is reverted.
+/// - A peer cannot tell a member whose generation precedes that of the node it replaces from a
+///   reverted one.
 /// - A restarted holder counts an event's age from when it stored it, or from the reboot.
 /// - The time that an event spends in transit is not counted, even if one of the `faults` holds it up.
 ///
@@ -174,13 +176,33 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
             let dated = restored.fold(Duration::from_millis(event.unix_ms), Duration::max);
             let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
             let transit = TRANSIT * if is_large { HOPS } else { 1 };
-            if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start {
+            if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start
+                && !is_taken_for_reverted(world, process)
+            {
                 let name = &process.name;
                 return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
             }
         }
     }
     Ok(())
+}
+
+/// Whether the node of `member` has run with a generation before that of another node of its name,
+/// and a peer therefore takes it to be older than the simulation.
+fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
+    let generations = |is_own: bool| {
+        let namesakes = world.processes().filter(|it| it.name == member.name);
+        namesakes
+            .filter(move |it| (it.node_id == member.node_id) == is_own)
+            .flat_map(|it| [it.generation, it.node.state().generation])
+    };
+    let overestimates = |peer: &Process| {
+        let age = peer
+            .node
+            .peer_age(&member.name, peer.clock.local(world.now()));
+        age > Some(2 * world.now().since(Instant::ORIGIN))
+    };
+    generations(true).min() < generations(false).max() && world.processes().any(overestimates)
 }
 
 /// The longest that `faults` can have delayed messages between `from` and `to`.
