@@ -40,7 +40,12 @@ impl Subsystems {
                 probe::complete_stream_ack(cx, &ping, &mut answer);
                 cx.answer(stream, &[answer]);
             }
-            _ if cx.is_silent() => cx.refuse(stream, RefusalCode::UNAVAILABLE, None),
+            message if cx.is_silent() => {
+                cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+                if let Message::Join(join) = message {
+                    self.lifecycle.join_through_joiner(cx, &join.record.record);
+                }
+            }
             Message::Join(join) => {
                 let mut marks = join.extensions.iter();
                 if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {

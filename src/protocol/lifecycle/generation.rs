@@ -25,8 +25,8 @@ use crate::wire::{Age, RecordUpdate};
 
 /// The longest pause between two raises. Twice this time without one resets the backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The most by which a raise exceeds the generation that it supersedes.
-const RAISE_MAX: u64 = 2;
+/// The step by which a ready node passes a later run. The generation between is for its events.
+const RAISE_STEP: u64 = 2;
 
 /// This node's contact with its cluster.
 #[derive(Clone, Debug, Default)]
@@ -110,12 +110,13 @@ impl Lifecycle {
     }
 
     /// Whether `claim` is a later copy of this node at another address, although this node has not been
-    /// away. A generation that directly follows the local one is instead the original's answer.
+    /// away. A generation that is one raise after the local one is instead the original's answer.
     pub(super) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
         let (generation, node_id) = claim.standing.instance();
         cx.life == Life::Ready
             && node_id == cx.local.node_id
-            && generation.0 > cx.local.generation.0.saturating_add(RAISE_MAX)
+            && generation > cx.local.generation
+            && generation.0 - cx.local.generation.0 != RAISE_STEP
             && is_elsewhere(cx, claim)
             && self.presence.is_unbroken(cx)
     }

@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
 use super::seeds::{Concurrency, Contact, JoinState, Origin};
-use crate::member::NameHash;
+use crate::member::{NameHash, Record};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT, Timer};
 use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
@@ -92,6 +92,17 @@ impl Lifecycle {
             if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
                 self.ask_member(cx, address);
             }
+        }
+    }
+
+    /// Joins through a listed member whose own join this silent node refuses. It may have moved, and
+    /// be the only one that could admit this node.
+    pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
+        if cx.table.is_active(joiner.name.hash())
+            && cx.check_record(joiner).is_ok()
+            && let Some(metadata) = joiner.current_metadata()
+        {
+            self.ask_member(cx, metadata.address);
         }
     }
 

@@ -51,7 +51,9 @@ fn an_original_takes_its_name_back_unless_it_was_away_for_longer_than_the_tolera
             let original = world.process(nodes[2]);
             let start = Start {
                 node_id: Some(original.node_id),
-                generation: Some(Generation(original.generation.0 + 10)),
+                generation: Some(Generation(
+                    original.generation.0 + [1, 10][seed as usize % 2],
+                )),
                 ..Start::named(original.name.as_str())
             };
             let clone = world.start(start);
@@ -107,6 +109,29 @@ fn a_refused_clone_waits_out_pauses_and_restarts_of_the_original() {
         world.crash(original);
         let is_ready = |world: &World| world.process(clone).node.state().ready;
         assert!(world.run_until(seconds(20.0), is_ready).is_some(), "{seed}");
+    }
+}
+
+#[test]
+fn a_silent_node_is_admitted_by_its_only_peer_after_that_has_moved() {
+    for seed in 1..=5 {
+        let (mut world, nodes) = settled(seed, 2);
+        world.pause(nodes[0], seconds(8.0));
+        let clone = world.boot_clone(nodes[0], vec![world.address(nodes[1])]);
+        world.run_for(seconds(15.0));
+        assert!(!world.process(nodes[0]).node.state().ready, "seed {seed}");
+        world.crash(clone);
+        world.crash(nodes[1]);
+        let moved = world.boot_clone(nodes[1], vec![world.address(nodes[0])]);
+        let are_ready = |world: &World| {
+            [nodes[0], moved]
+                .iter()
+                .all(|&id| world.process(id).node.state().ready)
+        };
+        assert!(
+            world.run_until(seconds(60.0), are_ready).is_some(),
+            "seed {seed}"
+        );
     }
 }
 
