@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
-use crate::member::{MetadataError, NameHash, Record};
+use super::seeds::Seeds;
+use crate::member::{MetadataError, Record};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT};
 use crate::protocol::gossip::{Disseminator, Pace};
 use crate::protocol::metadata;
 use crate::protocol::outbox::{MetadataOutcome, RefusalReason};
 use crate::wire::{Ask, Delta, List, Message, Salt};
 
-/// Number of members that receive the new record over TCP.
+/// Number of members, and of seeds, that receive the new record over TCP.
 const ANNOUNCE_FANOUT: usize = 3;
 
 impl Lifecycle {
@@ -32,7 +33,7 @@ impl Lifecycle {
         self.address_version =
             metadata::replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)?;
         match cx.life {
-            Life::Ready => announce_address(cx),
+            Life::Ready => announce_address(cx, &self.seeds),
             Life::Joining => {
                 self.seeds.resume(cx.now);
                 self.try_seeds(cx);
@@ -70,16 +71,20 @@ impl Lifecycle {
 
 /// Sends the local record to a few members. Gossip alone is not enough: it skips members that
 /// this node considers dead, and peers would fetch large metadata from the old address.
-fn announce_address(cx: &mut Context) {
+///
+/// The members' addresses may be outdated too, as when the network comes up under all hosts at
+/// once. Seeds that answer at an unlisted address therefore get the record as well.
+fn announce_address(cx: &mut Context, seeds: &Seeds) {
     let peers = match cx.table.active() {
         [] => cx.table.dead(),
         active => active,
     };
     let peers = peers.sample(&mut cx.rngs.join, ANNOUNCE_FANOUT);
-    for peer in peers.copied().collect::<Vec<NameHash>>() {
-        if let Some(to) = cx.address_of(peer) {
-            push_own_record(cx, to);
-        }
+    let mut targets: Vec<_> = peers.filter_map(|&peer| cx.address_of(peer)).collect();
+    let unlisted = seeds.responsive().filter(|&it| cx.active_at(it).is_none());
+    targets.extend(unlisted.take(ANNOUNCE_FANOUT));
+    for to in targets {
+        push_own_record(cx, to);
     }
 }
 

@@ -339,6 +339,15 @@ impl Seeds {
             })
     }
 
+    /// The seeds that have admitted this node, or are being asked to, or will be again.
+    pub fn responsive(&self) -> impl Iterator<Item = SocketAddr> {
+        let is_responsive = |held: &JoinAddress| {
+            held.admissions > 0 || matches!(held.state, JoinState::Joined(_) | JoinState::Asking(_))
+        };
+        let seeds = self.addresses.iter();
+        seeds.filter_map(move |(&address, held)| is_responsive(held).then_some(address))
+    }
+
     /// Schedules every seed other than this node immediately.
     pub fn resume(&mut self, now: Instant) {
         for held in self.addresses.values_mut() {

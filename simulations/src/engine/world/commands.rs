@@ -35,16 +35,22 @@ impl World {
     /// # Panics
     /// The address is in use.
     pub fn change_address(&mut self, id: ProcessId, address: SocketAddr) {
-        assert!(
-            self.listeners.insert(address, id).is_none(),
-            "{address} is taken"
-        );
+        self.add_address(id, address);
         let process = &mut self.processes[id.0];
         self.listeners.remove(&process.address);
         process.address = address;
         self.trace
             .note(self.now, Some(process), "move", format_args!("{address}"));
         self.execute(id, Command::SetAddress(address));
+    }
+
+    /// Makes a process reachable at an `address` that it does not advertise.
+    ///
+    /// # Panics
+    /// Another process has the address.
+    pub fn add_address(&mut self, id: ProcessId, address: SocketAddr) {
+        let holder = self.listeners.insert(address, id);
+        assert!(holder.is_none_or(|it| it == id), "{address} is taken");
     }
 
     /// Drains the notifications of all processes in time order.

@@ -401,12 +401,12 @@ impl World {
         process.ended_at = Some(self.now);
         process.changes += 1;
         process.unsent.clear();
-        let (lost, address) = (process.waiting_datagrams(), process.address);
+        let lost = process.waiting_datagrams();
         process.inbox.clear();
         for _ in 0..lost {
             self.network.drop(crate::net::network::Dropped::NoListener);
         }
-        self.listeners.remove(&address);
+        self.listeners.retain(|_, listener| *listener != id);
         self.reset_streams(id);
         self.trace.note(
             self.now,

@@ -167,3 +167,20 @@ fn a_member_restarts_elsewhere_after_its_address_is_reused() {
         }
     }
 }
+
+/// Agents that started before the network did have joined under the addresses that they guessed.
+#[test]
+fn members_that_all_move_at_once_meet_again_through_their_seed() {
+    let lan = |host: u8| SocketAddr::from(([192, 168, 1, host], 7480));
+    for (seed, joined_for) in (1..).zip([0.001, 0.02, 0.3, 5.0]) {
+        let (mut world, mut nodes) = settled(seed, 1);
+        let since = world.now();
+        world.add_address(nodes[0], lan(1));
+        nodes.extend(["b", "c"].map(|name| world.start(Start::named(name).joining([lan(1)]))));
+        world.run_for(seconds(joined_for));
+        for (&id, host) in nodes.iter().zip(1..) {
+            world.change_address(id, lan(host));
+        }
+        assert_whole(&mut world, &format!("after {joined_for} s"), since);
+    }
+}
