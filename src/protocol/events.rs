@@ -358,7 +358,7 @@ impl UserEvents {
         self.at_most_once.clear_pending(member);
         self.retire(cx, member);
         self.pending_acks.drop_member(member);
-        self.first_starts.met.remove(&member);
+        self.first_starts.forget(member);
         self.collections.retain(|series, _| series.origin != member);
         self.ack_requests
             .retain(|series, _| series.origin != member);

@@ -64,6 +64,18 @@ fn refused_fetches_do_not_shorten_the_search_for_an_event() {
     assert_passes(&plan);
 }
 
+/// An origin's earlier generation is lost everywhere, and few members hold the next one.
+#[test]
+fn a_gap_does_not_shorten_the_search_for_the_next_generation() {
+    assert_passes(&Plan::draw(271_605_384).keeping(&[9, 13, 21].into()));
+}
+
+/// A member is reverted at the age of 4 s, and gets the events from a peer that never met it.
+#[test]
+fn a_young_reverted_member_gets_the_events_of_a_restarted_origin() {
+    assert_passes(&Plan::draw(271_600_905).keeping(&[0, 1, 3, 4, 5, 8, 9, 17].into()));
+}
+
 #[test]
 fn a_replay_is_deterministic() {
     let once = printed(&["replay", "--seed", "3"]);

@@ -116,6 +116,7 @@ impl Subsystems {
             &ack.gossip,
             (quiet, learnt),
         );
+        self.piggyback.events.note_answer(&ack.sender);
         self.piggyback
             .events
             .compare_events(cx, ack.sender.member, &ack.gossip);

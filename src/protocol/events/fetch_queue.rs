@@ -13,7 +13,7 @@ pub const WANTED_MAX: usize = 4096;
 /// Maximum known holders per entry.
 const SOURCES_MAX: usize = 4;
 /// Maximum peers asked per round.
-const ASKED_MAX: usize = 12;
+pub const ASKED_MAX: usize = 32;
 /// Pause between rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum denials recorded per entry.

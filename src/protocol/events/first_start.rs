@@ -6,8 +6,9 @@
 //! older than the member. An event without an age is delivered.
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
-//! thinks. The sender of the ages therefore adds for how long it has known the member, and no event
-//! is skipped after an earlier one of its series was delivered.
+//! thinks. The sender of the ages therefore adds for how long it has known the member. Order needs
+//! no clock: no event is skipped after an earlier one of its series was delivered, or after an
+//! earlier run of its origin has answered the member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Instance};
 use crate::protocol::table::MEMBERS_MAX;
 use crate::time::Instant;
-use crate::wire::{EventAges, EventSamples, EventSpan, SeriesAges};
+use crate::wire::{EventAges, EventSamples, EventSpan, Sender, SeriesAges};
 
 /// Two monotonic clocks are assumed to differ in rate by at most one part in this many.
 const DRIFT_PARTS: u64 = 1000;
@@ -35,10 +36,42 @@ pub struct FirstStarts {
     pub local: Option<Moment>,
     /// For some origins, a generation after which the caller wants every event.
     pub owed_after: BTreeMap<NameHash, Generation>,
-    /// Each member's latest process, and the earliest time at which it is known to have had its node id.
-    pub met: BTreeMap<NameHash, (Instance, Moment)>,
+    met: BTreeMap<NameHash, Met>,
     /// The time at which the members of an earlier run were restored.
     remembered_at: Option<Moment>,
+}
+
+/// What this node knows about the age of a member.
+#[derive(Clone, Copy, Debug)]
+struct Met {
+    /// The member's latest process.
+    instance: Instance,
+    /// The earliest time at which the member is known to have had its node id.
+    since: Moment,
+    /// The first generation with that node id that has answered this process.
+    answered: Option<Generation>,
+}
+
+impl Met {
+    fn new(instance: Instance, since: Moment) -> Self {
+        Met {
+            instance,
+            since,
+            answered: None,
+        }
+    }
+
+    /// Whether the member took `generation` after it had answered this process.
+    fn took_later(&self, generation: Generation) -> bool {
+        self.answered.is_some_and(|it| it < generation) && generation == self.instance.0
+    }
+}
+
+impl FirstStarts {
+    /// Drops what is known about `member`.
+    pub fn forget(&mut self, member: NameHash) {
+        self.met.remove(&member);
+    }
 }
 
 impl UserEvents {
@@ -54,16 +87,24 @@ impl UserEvents {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let (generation, node_id) = entry.record.standing.instance();
-        let since = match self.first_starts.met.get(&member) {
-            Some(&((_, known), since)) if known == node_id => since,
+        let instance @ (generation, node_id) = entry.record.standing.instance();
+        let met = match self.first_starts.met.get(&member) {
+            Some(&met) if met.instance.1 == node_id => Met { instance, ..met },
             // A process from before the one that replaced it may have any age.
-            Some(&((known, _), _)) if generation < known => Moment::before(cx.now, Duration::MAX),
-            _ => Moment::before(entry.since, Duration::ZERO),
+            Some(met) if generation < met.instance.0 => {
+                Met::new(instance, Moment::before(cx.now, Duration::MAX))
+            }
+            _ => Met::new(instance, Moment::before(entry.since, Duration::ZERO)),
         };
-        self.first_starts
-            .met
-            .insert(member, ((generation, node_id), since));
+        self.first_starts.met.insert(member, met);
+    }
+
+    /// Records that `sender` has answered this process.
+    pub fn note_answer(&mut self, sender: &Sender) {
+        let met = self.first_starts.met.get_mut(&sender.member);
+        if let Some(met) = met.filter(|it| it.instance.0 == sender.generation) {
+            met.answered.get_or_insert(sender.generation);
+        }
     }
 
     /// Records that an earlier run knew `members`.
@@ -73,29 +114,29 @@ impl UserEvents {
         let members = members.iter().take(MEMBERS_MAX);
         self.first_starts
             .met
-            .extend(members.map(|it| (it.name.hash(), ((it.generation, it.node_id), now))));
+            .extend(members.map(|it| (it.name.hash(), Met::new((it.generation, it.node_id), now))));
     }
 
     /// Restores for how long those members have been known.
     pub fn restore_peer_ages(&mut self, cx: &Context, ages: &[(NodeName, Duration)]) {
         for (name, age) in ages {
-            if let Some((_, met)) = self.first_starts.met.get_mut(&name.hash()) {
-                *met = Moment::before(cx.now, *age).min(*met);
+            if let Some(met) = self.first_starts.met.get_mut(&name.hash()) {
+                met.since = Moment::before(cx.now, *age).min(met.since);
             }
         }
     }
 
     /// The time for which `member` has been known under its current node id.
     pub fn peer_age(&self, member: NameHash, now: Instant) -> Option<Duration> {
-        let (_, met) = self.first_starts.met.get(&member)?;
-        Some(Duration::from_millis(met.age_ms(now)))
+        let met = self.first_starts.met.get(&member)?;
+        Some(Duration::from_millis(met.since.age_ms(now)))
     }
 
     /// The last event of `series` from before this node met `member`, unless an earlier run did.
     pub(super) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
         let met = self.first_starts.met.get(&member);
-        let &(_, met) = met.filter(|it| Some(it.1) > self.first_starts.remembered_at)?;
-        self.sequencer.ages(series)?.last_before(met)
+        let met = met.filter(|it| Some(it.since) > self.first_starts.remembered_at)?;
+        self.sequencer.ages(series)?.last_before(met.since)
     }
 
     /// The ages of the events in `spans`, for `member`.
@@ -115,7 +156,7 @@ impl UserEvents {
             })
         });
         EventAges {
-            recipient: met.map(|&((_, id), since)| (id, since.age_ms(cx.now))),
+            recipient: met.map(|it| (it.instance.1, it.since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
             samples: EventSamples::default(),
             renumbered: None,
@@ -162,7 +203,9 @@ impl UserEvents {
     /// The last event of `series` that is known to precede the first start.
     fn last_before_start(&self, cx: &Context, series: Series) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
-        let is_owed = owed_after.is_some_and(|&it| it < series.generation);
+        let origin = self.first_starts.met.get(&series.origin);
+        let is_owed = owed_after.is_some_and(|&it| it < series.generation)
+            || origin.is_some_and(|it| it.took_later(series.generation));
         let age = self.first_starts.local.filter(|_| !is_owed)?.age_ms(cx.now);
         let at_most = Duration::from_millis(age + age / DRIFT_PARTS + ROUNDING_MS);
         let ages = self.sequencer.ages(series)?;
@@ -229,6 +272,17 @@ mod tests {
             let (mut state, mut cx) = newcomer(&[]);
             let upto = series(generation).event(0);
             state.on_restore_events(&mut cx, &[], &[EventMark { upto }]);
+            assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
+        }
+    }
+
+    #[test]
+    fn a_generation_that_follows_an_answer_of_its_origin_is_owed() {
+        for (answered, expected) in [(Some(8), true), (Some(9), false), (None, false)] {
+            let (mut state, mut cx) = newcomer(&[]);
+            state.note_member(&cx, series(9).origin);
+            let met = state.first_starts.met.get_mut(&series(9).origin).unwrap();
+            (met.instance.0, met.answered) = (Generation(9), answered.map(Generation));
             assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
         }
     }

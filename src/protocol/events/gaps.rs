@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::fetch_queue::Denials;
+use super::fetch_queue::{ASKED_MAX, Denials};
 use super::receive::{accept_sender, may_exist};
 use super::sequencer::Horizon;
 use super::series::Series;
@@ -46,6 +46,8 @@ struct Stall {
     generation: Generation,
     /// The first denial. Earlier failures do not count, because no peer was searched.
     denied_at: Option<Instant>,
+    /// The first denial since the last skip.
+    searched_at: Option<Instant>,
     /// The first failure while later events were waiting.
     blocked_at: Option<Instant>,
 }
@@ -112,6 +114,9 @@ impl Gaps {
             denied_at: earlier
                 .and_then(|it| it.denied_at)
                 .or(denied.then_some(now)),
+            searched_at: earlier
+                .and_then(|it| it.searched_at)
+                .or(denied.then_some(now)),
             blocked_at: blocking.then(|| earlier.and_then(|it| it.blocked_at).unwrap_or(now)),
         };
         self.stalls.insert(series.origin, stall);
@@ -122,6 +127,7 @@ impl Gaps {
     fn note_skip(&mut self, origin: NameHash) {
         if let Some(stall) = self.stalls.get_mut(&origin) {
             stall.generation = Generation(u64::MAX);
+            stall.searched_at = None;
         }
     }
 
@@ -169,8 +175,11 @@ impl UserEvents {
         } else {
             quorum
         };
+        // A timeout that was carried over says nothing about who holds these events.
+        let searched =
+            denials.members >= ASKED_MAX.min(active) || elapsed(stall.searched_at, DENIED_TIMEOUT);
         let lost = certain
-            || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
+            || (denied && searched && elapsed(stall.denied_at, DENIED_TIMEOUT))
             || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
         let buffered = self.sequencer.first_buffered(series);
         lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))
