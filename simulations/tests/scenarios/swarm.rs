@@ -77,6 +77,17 @@ fn a_young_reverted_member_gets_the_events_of_a_restarted_origin() {
 }
 
 #[test]
+fn renumbered_events_keep_their_ages() {
+    assert_passes(&Plan::draw(271_800_390).keeping(&[0, 1].into()));
+}
+
+/// A member starts a sync with a peer whose only ack took 20 s, and which then stops.
+#[test]
+fn a_late_ack_does_not_suspend_anti_entropy() {
+    assert_passes(&Plan::draw(271_803_095).keeping(&[4, 6, 7, 10, 13, 14, 15, 17].into()));
+}
+
+#[test]
 fn a_replay_is_deterministic() {
     let once = printed(&["replay", "--seed", "3"]);
     assert_eq!(once.1, None);

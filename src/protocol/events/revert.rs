@@ -237,5 +237,11 @@ impl UserEvents {
         self.first_starts.local = None;
         cx.notify(Notification::Reverted(renumbering));
         self.on_publish(cx, &events);
+        // A broadcast would make these events look new. They are only announced, and then travel
+        // with their ages.
+        let renumbered = Series::new(series.origin, reserved);
+        self.broadcasts
+            .remove(|event| Series::of(event) == renumbered);
+        self.end_collection(cx);
     }
 }

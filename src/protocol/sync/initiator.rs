@@ -108,6 +108,8 @@ impl AntiEntropy {
         };
         let contact = cx.contact(session.member);
         let round_trip = contact.and_then(|contact| contact.round_trip.mean());
+        // An ack that a paused peer sent late must not block all syncs for minutes.
+        let round_trip = round_trip.map(|it| it.min(cx.config.probe_period));
         let patience = session.patience(round_trip) + 2 * cx.backoff.delay();
         cx.timers.set(Timer::Exchange, cx.now, patience);
     }
