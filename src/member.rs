@@ -5,6 +5,7 @@
 
 mod attribute;
 mod capability;
+mod changed_key;
 mod coordinate;
 mod event_range;
 mod health;
@@ -18,11 +19,13 @@ mod remembered;
 pub mod ring;
 mod services;
 mod standing;
+mod tag_tracker;
 pub(crate) mod tags;
 mod user_event;
 
 pub use attribute::Attribute;
 pub use capability::Capability;
+pub use changed_key::ChangedKey;
 pub use coordinate::Coordinate;
 pub use event_range::EventRange;
 pub use health::{Availability, Health, ParseHealthError};
@@ -34,21 +37,28 @@ pub use keyring::{
 pub use metadata::{
     LEASE_MAX, LEASE_REASON_BYTES_MAX, Lease, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX,
     METADATA_ENTRIES_TOTAL_MAX, METADATA_INLINE_BYTES_MAX, Metadata, MetadataError, Service,
-    TAG_KEY_BYTES_MAX, Tags, WireRange, is_advertisable,
+    TAG_BYTES_MAX, TAG_KEY_BYTES_MAX, TAGS_MAX, Tags, WireRange, is_advertisable,
 };
 pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
+pub(crate) use services::SummaryBudget;
+pub(crate) use services::compression::Compression;
+#[cfg(any(feature = "serde", test))]
+pub(crate) use services::compression::compress as compress_definitions;
+#[cfg(feature = "daemon")]
+pub(crate) use services::encoding::Texts;
+#[cfg(feature = "status")]
+pub(crate) use services::encoding::{CheckRef, InstanceRef};
+pub(crate) use services::entries::{Entries, Entry};
 #[cfg(feature = "runtime")]
-pub(crate) use services::encoding::packed::{PackedInstance, PackedServices};
-pub(crate) use services::encoding::{
-    compress as compress_definitions, expand as expand_definitions,
-};
+pub(crate) use services::index::{IndexedInstance, ServiceIndex};
 #[cfg(any(feature = "runtime", test))]
 pub(crate) use services::initial_metadata;
 pub use services::{ServiceChange, ServiceSet};
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};
+pub use tag_tracker::{TagChange, TagTracker};
 pub use user_event::{
     Delivery, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EventError, EventKey, EventName,
     EventRef, Precedence, Uid, UserEvent,

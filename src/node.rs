@@ -20,6 +20,7 @@ mod snapshot;
 
 use std::io;
 
+pub use crate::member::TagChange;
 pub use crate::member::{QueryError, QueryOutcome, QueryReply};
 pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
@@ -60,6 +61,7 @@ pub use events::memory_store::MemoryStore;
 pub use events::store::{
     AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Restored, Store, StoredAges,
 };
+pub use events::update::MemberUpdate;
 pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 #[cfg(feature = "locks")]
@@ -80,9 +82,8 @@ pub use snapshot::quality::{Mistake, Quality};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::row_history::RowCursor;
 pub use snapshot::selection::Selection;
-#[cfg(feature = "status")]
+#[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
-pub use snapshot::tag_tracker::TagChange;
 pub use snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, StoreCondition, UnreachedView,
 };

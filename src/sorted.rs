@@ -321,7 +321,6 @@ impl<K: Ord> FromIterator<K> for SortedSet<K> {
 
 /// Pairs the items of two sequences that are sorted by `order`. An item that only one of them has is
 /// paired with `None`.
-#[cfg(feature = "runtime")]
 pub(crate) fn outer_join<I: IntoIterator>(
     left: I,
     right: I,

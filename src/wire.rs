@@ -19,6 +19,7 @@
 //! no list element is empty. Most pings and acks are written and read by hand, to the same bytes.
 //! This module is the only user of bincode; golden bytes in its tests pin the format.
 
+mod checkpoint;
 mod checksum;
 mod codec;
 mod coordinate;
@@ -33,6 +34,7 @@ mod large;
 mod list;
 mod message;
 mod message_v2;
+pub(crate) mod packing;
 mod patch;
 mod query;
 mod reach;
@@ -45,6 +47,7 @@ mod watch;
 
 use crate::member::{Metadata, UserEvent, keyed_hash};
 
+pub(crate) use checkpoint::{CHECKPOINT_MEMBERS_MAX, Checkpoint, Progress};
 pub use checksum::{add_checksum, has_valid_checksum};
 pub(crate) use coordinate::{CoordinateExchange, PackedCoordinate};
 pub use event::{
@@ -200,7 +203,7 @@ fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeE
     Ok((header[HEADER_BYTES - 1], body))
 }
 
-/// The digest that announces `metadata`. It costs as much as encoding the metadata.
+/// The digest that announces `metadata`, as a record carries it. It costs as much as encoding that.
 #[must_use]
 pub fn metadata_digest(metadata: &Metadata) -> MetadataDigest {
     let bytes = codec::metadata_bytes(metadata);

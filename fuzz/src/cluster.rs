@@ -516,6 +516,16 @@ fn record() -> Vec<(u16, u16, Carried)> {
     let (length, pause) = (Duration::from_secs(2), Duration::from_millis(200));
     cluster.execute(4, Input::AwaitAgreement { length, pause });
     cluster.run(Duration::from_secs(3));
+    // A wait for a checkpoint, during which the tags outgrow a record and shrink again.
+    for (opcode, number) in [
+        (Opcode::AwaitCheckpoint, 10),
+        (Opcode::SetTags, 130),
+        (Opcode::SetTags, 0),
+    ] {
+        let command = commands::encode(opcode, number, b"");
+        commands::read(&mut Choices::of(&command), 1, |it| cluster.execute(1, it));
+        cluster.run(Duration::from_millis(1100));
+    }
     cluster.crash(4);
     cluster.run(Duration::from_secs(12));
     cluster.execute(

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, ExchangeId, Input, WatchEnd};
+use rumord::protocol::{Command, ExchangeId, Input, MetadataChange, WatchEnd};
 
 use super::choices::{Choices, put_piece};
 use super::cluster::{address, event, name};
@@ -51,10 +51,14 @@ pub enum Opcode {
     RestoreHandover,
     /// The number is the age of node 1 in seconds.
     RestorePeerAges,
+    /// The number is both the mark and the wait in seconds.
+    AwaitCheckpoint,
+    /// Sets twice the number of tags to the text, which can exceed one record.
+    SetTags,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 19] = [
+pub const OPCODES: [Opcode; 21] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -74,6 +78,8 @@ pub const OPCODES: [Opcode; 19] = [
     Opcode::ExpectEvents,
     Opcode::RestoreHandover,
     Opcode::RestorePeerAges,
+    Opcode::AwaitCheckpoint,
+    Opcode::SetTags,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -139,6 +145,15 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
         Opcode::RestorePeerAges => {
             let age = Duration::from_secs(number.into());
             execute(Command::RestorePeerAges(&[(name(1), age)]));
+        }
+        Opcode::AwaitCheckpoint => execute(Command::AwaitCheckpoint {
+            mark: number.into(),
+            length: Duration::from_secs(number.into()),
+        }),
+        Opcode::SetTags => {
+            let tags = (0..2 * u16::from(number)).map(|key| (key.to_string(), text.clone()));
+            let change = &MetadataChange::Tags(tags.collect());
+            execute(Input::Describe { change }.into());
         }
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {

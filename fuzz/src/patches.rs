@@ -29,7 +29,7 @@ pub fn run(bytes: &[u8]) {
     let mut news = announce(&mut cluster, choices.byte());
     let new = cluster.node(OWNER).own_metadata().cloned();
     let replacement = Extension {
-        tag: Extension::PATCHES,
+        tag: Extension::KEYED_PATCHES,
         bytes: choices.take(EXTENSION_BYTES_MAX).to_vec().into(),
     };
     news.gossip.extensions = vec![replacement].into();
@@ -76,7 +76,7 @@ fn patch(news: &News) -> Option<&Extension> {
     news.gossip
         .extensions
         .iter()
-        .find(|it| it.tag == Extension::PATCHES)
+        .find(|it| it.tag == Extension::KEYED_PATCHES)
 }
 
 /// The genuine patch of each change.

@@ -114,6 +114,23 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ]
     };
     starts.push([publish(b"once"), publish(b"again")].concat().concat());
+    let set_tags = |count| {
+        [
+            vec![Step::Command as u8, 1],
+            commands::encode(commands::Opcode::SetTags, count, b"v"),
+        ]
+        .concat()
+    };
+    // More tags than a record holds, and a wait for a checkpoint while the table keeps changing.
+    starts.push(set_tags(150));
+    let changes =
+        (1..12).flat_map(|count| [set_tags(count), vec![Step::Advance as u8, 40]].concat());
+    starts.push(
+        command(commands::Opcode::AwaitCheckpoint, b"")
+            .into_iter()
+            .chain(changes)
+            .collect(),
+    );
     starts.push(vec![Step::Crash as u8, 2]);
     let mut overwrite = vec![Step::Overwrite as u8, 0, 30];
     put_piece(&mut overwrite, &[1]);

@@ -7,10 +7,11 @@ use rumord::member::{
     Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, Metadata, MetadataError, ServiceChange,
     ServiceError, ServiceInstance, ServiceSet, Tags,
 };
-use rumord::protocol::{Bootstrap, Command, Effects, Notification};
+use rumord::protocol::{Bootstrap, Command, Effects, Input, Notification, Transmit};
+use rumord::wire::{self, Carrier, Message};
 
 use super::choices::{Choices, put_piece};
-use super::cluster::{START, node};
+use super::cluster::{START, address, node, tag};
 use super::commands::instance;
 
 /// Checks that whatever decodes is valid, and survives being registered and decoded again.
@@ -18,7 +19,7 @@ pub fn run(bytes: &[u8]) {
     let set = decode(bytes);
     assert!(set.instances().len() <= INSTANCES_MAX);
     let checks: usize = set.instances().iter().map(|it| it.checks.len()).sum();
-    assert!(checks + set.node_checks().len() <= CHECKS_MAX);
+    assert!(checks + set.node_checks().len() <= CHECKS_MAX + INSTANCES_MAX);
     for instance in set.instances() {
         assert_eq!(instance.validate(), Ok(()));
         assert_eq!(set.instance(&instance.id), Some(instance));
@@ -26,7 +27,10 @@ pub fn run(bytes: &[u8]) {
     let changes = registrations(&set);
     match register(&changes) {
         Ok(metadata) => assert_eq!(registrations(&metadata.service_set()), changes),
-        Err(ServiceError::Metadata(MetadataError::TooLarge(_) | MetadataError::TooMany(_))) => {}
+        Err(
+            ServiceError::Metadata(MetadataError::TooLarge(_) | MetadataError::TooMany(_))
+            | ServiceError::Limit { .. },
+        ) => {}
         Err(error) => panic!("decoded services were refused: {error}"),
     }
 }
@@ -84,6 +88,23 @@ fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
     ))
 }
 
+/// The definitions as a node with `metadata` sends them in its join request.
+fn in_record(metadata: &Metadata) -> String {
+    let (mut node, mut effects) = (
+        node(1, Bootstrap::Join, metadata.tags.clone()),
+        Effects::new(),
+    );
+    let addresses = &[address(2)];
+    node.handle_command(START, Input::Join { addresses }.into(), &mut effects);
+    if let [Transmit::Open { frames, .. }] = &effects.outbox.transmits[..]
+        && let Ok(Message::Join(join)) = wire::decode(tag(), &frames[0], Carrier::Stream)
+        && let Some(sent) = &join.record.record.metadata
+    {
+        return sent.tags[Attribute::Services.key()].clone();
+    }
+    panic!("the node sent no join request");
+}
+
 /// Valid attributes in every mode.
 pub fn seeds() -> Vec<Vec<u8>> {
     let failing = instance(2).with_health(Health::Critical, "délai dépassé");
@@ -97,7 +118,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let metadata = register(&changes[..count]).expect("the seeds are valid");
         let [text, states] = [Attribute::Services, Attribute::Health]
             .map(|it| metadata.attribute(it).expect("the attribute is set"));
-        let compressed = BASE64.decode(text).expect("decode base64");
+        let compressed = BASE64.decode(in_record(&metadata)).expect("decode base64");
         let plain = inflate::decompress_to_vec(&compressed).expect("decompress");
         for (mode, definitions) in (0..).zip([plain, compressed, text.into()]) {
             let mut seed = vec![mode];

@@ -18,7 +18,7 @@ fn check(path: &Path, text: &str) {
     match check_text_as(path, text) {
         Ok(settings) => {
             assert_eq!(settings.protocol.check(), Ok(()));
-            assert!(settings.tags.len() <= rumord::member::METADATA_ENTRIES_MAX);
+            assert!(settings.tags.len() <= rumord::member::TAGS_MAX);
         }
         Err(error) => {
             let message = error.to_string();

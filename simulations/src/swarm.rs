@@ -6,6 +6,7 @@
 
 mod application;
 mod catalog;
+mod checkpoints;
 mod coverage;
 mod crash_loop;
 mod events;
@@ -26,6 +27,7 @@ mod reports;
 mod run;
 mod shrink;
 mod snapshot;
+mod subscribers;
 mod turnover;
 mod verdicts;
 

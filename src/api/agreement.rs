@@ -22,6 +22,21 @@ pub(crate) struct Agreement {
     #[schema(pattern = "^[0-9a-f]{16}$")]
     pub(crate) fingerprint: String,
     pub(crate) laggard_ages: Vec<Laggard>,
+    /// The index of this node's table, for the parameter `checkpoint`.
+    #[serde(default)]
+    pub(crate) index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) checkpoint: Option<Checkpoint>,
+}
+
+/// The result of a wait with the parameter `checkpoint`.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Checkpoint {
+    /// Whether every alive member has all that this node had at that index, or something newer.
+    pub(crate) reached: bool,
+    /// The members that have not confirmed it, sorted.
+    pub(crate) laggards: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]

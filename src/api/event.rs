@@ -66,6 +66,14 @@ pub(crate) struct MemberEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) evidence: Option<Evidence>,
+    /// For `member-updated`, up to 16 changed keys: `tag:KEY`, `instance:ID`, `health:ID` or
+    /// `node-checks`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keys: Vec<String>,
+    /// The number of further changed keys, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) more_keys: Option<usize>,
 }
 
 /// A user event.

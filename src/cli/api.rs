@@ -58,9 +58,38 @@ impl Client {
     ///
     /// # Errors
     /// The agent is unreachable or returned an error.
-    pub(super) fn agreement(&self, wait: Duration) -> Result<Agreement, Failure> {
-        let query = [("wait", format!("{}ms", wait.as_millis()))];
+    pub(super) fn agreement(
+        &self,
+        wait: Duration,
+        checkpoint: Option<u64>,
+    ) -> Result<Agreement, Failure> {
+        let mut query = vec![("wait", format!("{}ms", wait.as_millis()))];
+        query.extend(checkpoint.map(|index| ("checkpoint", index.to_string())));
         self.get_blocking("/v1/agreement", &query, wait)
+    }
+}
+
+impl Agreement {
+    /// The checkpoint for the present table, unless the agent is too old to have any.
+    pub(super) fn as_checkpoint(&self) -> Option<u64> {
+        Some(self.index).filter(|&index| index > 0)
+    }
+
+    /// Whether the wait has succeeded.
+    pub(super) fn is_reached(&self) -> bool {
+        self.converged || self.checkpoint.as_ref().is_some_and(|it| it.reached)
+    }
+
+    /// The members that the wait still needs.
+    pub(super) fn awaited(&self) -> &[String] {
+        self.checkpoint
+            .as_ref()
+            .map_or(&self.laggards, |it| &it.laggards)
+    }
+
+    /// The number of the others.
+    pub(super) fn confirmed(&self) -> usize {
+        self.alive.saturating_sub(self.awaited().len())
     }
 }
 

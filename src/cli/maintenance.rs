@@ -66,12 +66,15 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let answer = client.post(PATH, &body, WAIT)?.done()?;
             // The operator may power off as soon as this returns, so wait for the update to spread.
             let progress = Progress::start("waiting for members to confirm");
-            let known = client.agreement(CONVERGENCE_WAIT).map_err(unconfirmed)?;
+            let known = client
+                .agreement(Duration::ZERO, None)
+                .and_then(|now| client.agreement(CONVERGENCE_WAIT, now.as_checkpoint()))
+                .map_err(unconfirmed)?;
             drop(progress);
             let window: Option<Maintenance<'_>> = read(&answer.body)?;
             show(arguments.format, &answer.body, |_| {
                 let until = window.map_or("unknown".into(), |window| escape(&window.until));
-                let (agree, alive) = (known.agree, known.alive);
+                let (agree, alive) = (known.confirmed(), known.alive);
                 format!("maintenance until {until}; confirmed by {agree} of {alive} members\n")
             })
         }

@@ -42,7 +42,7 @@ pub(super) struct Arguments {
     /// Wait until at least N members are alive
     #[arg(long, value_name = "N")]
     alive: Option<usize>,
-    /// Wait until all alive members have the same member table
+    /// Wait until all alive members have everything that this agent has now
     #[arg(long)]
     converged: bool,
     /// Maximum time to wait, such as 30s or 5m
@@ -60,6 +60,8 @@ struct State {
     index: u64,
     counts: Option<Counts>,
     agreement: Option<Agreement>,
+    /// The index at which the wait for convergence began, unless the agent is too old to state it.
+    checkpoint: Option<u64>,
 }
 
 /// Waits for the conditions, even if the agent has not started yet.
@@ -106,13 +108,24 @@ impl State {
         if wanted.alive.is_some() && few(self) {
             self.poll_table(client, self.index, wait)?;
             if wanted.converged && !few(self) {
-                self.agreement = Some(client.agreement(Duration::ZERO)?);
+                self.begin_convergence(client)?;
             }
         } else if wanted.converged {
-            self.agreement = Some(client.agreement(wait)?);
+            if self.agreement.is_none() {
+                self.begin_convergence(client)?;
+            }
+            self.agreement = Some(client.agreement(wait, self.checkpoint)?);
             // Members may have died during the wait.
             self.poll_table(client, 0, Duration::ZERO)?;
         }
+        Ok(())
+    }
+
+    fn begin_convergence(&mut self, client: &Client) -> Result<(), Failure> {
+        let agreement = self
+            .agreement
+            .insert(client.agreement(Duration::ZERO, None)?);
+        self.checkpoint = agreement.as_checkpoint();
         Ok(())
     }
 
@@ -124,9 +137,8 @@ impl State {
     }
 
     fn satisfies(&self, wanted: &Arguments) -> bool {
-        let agreed = |agreement: &Agreement| agreement.converged;
         self.counts.is_some_and(|counts| enough(wanted, counts))
-            && (!wanted.converged || self.agreement.as_ref().is_some_and(agreed))
+            && (!wanted.converged || self.agreement.as_ref().is_some_and(Agreement::is_reached))
     }
 
     /// `{"alive":5,"agree":5,"fingerprint":".."}`; fields that were not queried are null.
@@ -134,7 +146,7 @@ impl State {
         let agreement = self.agreement.as_ref();
         json!({
             "alive": self.counts.map(|counts| counts.alive),
-            "agree": agreement.map(|it| it.agree),
+            "agree": agreement.map(Agreement::confirmed),
             "fingerprint": agreement.map(|it| it.fingerprint.as_str()),
         })
     }
@@ -143,8 +155,11 @@ impl State {
         let alive = self.counts.map_or(0, |counts| counts.alive);
         match &self.agreement {
             Some(agreement) if wanted.converged => {
-                let (agree, table) = (agreement.agree, escape(&agreement.fingerprint));
+                let (agree, table) = (agreement.confirmed(), escape(&agreement.fingerprint));
                 match agree {
+                    _ if !agreement.converged => {
+                        format!("{agree} members have caught up; the table keeps changing\n")
+                    }
                     1 => format!("this node is the only alive member (table {table})\n"),
                     _ => format!("{agree} members agree on table {table}\n"),
                 }
@@ -182,7 +197,7 @@ impl State {
                  members`"
             ));
         }
-        if let Some(agreement) = self.agreement.as_ref().filter(|state| !state.converged) {
+        if let Some(agreement) = self.agreement.as_ref().filter(|state| !state.is_reached()) {
             reasons.push(lagging(agreement));
         }
         reasons.join("; ")
@@ -190,18 +205,20 @@ impl State {
 }
 
 fn lagging(agreement: &Agreement) -> String {
-    let (agree, alive) = (agreement.agree, agreement.alive);
-    if agreement.laggards.is_empty() {
+    let (agree, alive) = (agreement.confirmed(), agreement.alive);
+    if agreement.awaited().is_empty() {
         return format!(
             "{agree} of {alive} members agree, but this node is not ready or is still rejoining \
              after a restart"
         );
     }
-    let names = super::names::list(&agreement.laggards, LAGGARDS_NAMED);
+    let names = super::names::list(agreement.awaited(), LAGGARDS_NAMED);
     let waiting = format!("{agree} of {alive} members agree; waiting for {names}");
     match agreement.stable_for_ms < SETTLED_MS {
         true => {
-            format!("{waiting}, but the table is still changing; in a busy cluster, use --alive")
+            format!(
+                "{waiting}, but the table is still changing; with agents before 0.4.0, use --alive"
+            )
         }
         false => waiting,
     }
@@ -221,6 +238,8 @@ mod tests {
             stable_for_ms: SETTLED_MS,
             fingerprint: "9f86d081884c7d65".into(),
             laggard_ages: Vec::new(),
+            index: 0,
+            checkpoint: None,
         };
         let expected = "87 of 90 members agree; waiting for n00, n01, n02";
         assert_eq!(lagging(&agreement(3)), expected);

@@ -179,6 +179,7 @@ pub(crate) async fn run_configured(
         ..options(&settings, &store, metadata)
     };
     let node = start_node(&settings, options, restored.window.as_ref()).await?;
+    node.log_changed_keys().await;
     let (seeds, _following) = follow_seeds(&node, &settings);
     // Started at once, so that the first queries find their handlers.
     let callers = start_callers(&node, &settings, &store);

@@ -48,7 +48,7 @@ impl Attribute {
     /// Whether `key` belongs to an attribute.
     #[must_use]
     pub fn is_reserved(key: &str) -> bool {
-        Self::ALL.iter().any(|attribute| attribute.key() == key)
+        key.starts_with('_') && Self::ALL.iter().any(|attribute| attribute.key() == key)
     }
 }
 
@@ -68,18 +68,15 @@ impl Metadata {
 
     /// Replaces all tags except attributes. Returns whether anything changed.
     pub(crate) fn replace_tags(&mut self, tags: &Tags) -> bool {
-        let reserved = |(key, _): &(&String, &String)| Attribute::is_reserved(key);
-        let replacement: Tags = super::tags::escape(tags)
-            .iter()
-            .filter(|tag| !reserved(tag))
-            .chain(self.tags.iter().filter(reserved))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
+        let mut replacement = super::tags::escape(tags);
+        for key in Attribute::ALL.map(Attribute::key) {
+            match self.tags.get(key) {
+                Some(value) => replacement.insert(key.into(), value.clone()),
+                None => replacement.remove(key),
+            };
+        }
         let changed = replacement != self.tags;
         self.tags = replacement;
-        if changed {
-            self.refit_services();
-        }
         changed
     }
 }

@@ -22,6 +22,10 @@ pub enum Capability {
     EventAges,
     /// The peer takes a new generation when it is told that it was reverted to a snapshot.
     Reverts,
+    /// The peer holds member state as keyed entries, and up to [`TAGS_MAX`](super::TAGS_MAX) tags.
+    KeyedState,
+    /// The peer tells whether its table has reached a checkpoint.
+    Checkpoints,
 }
 
 impl Capability {
@@ -33,7 +37,10 @@ impl Capability {
             | Capability::Queries
             | Capability::Checksum
             | Capability::EventGaps => 2,
-            Capability::EventAges | Capability::Reverts => 3,
+            Capability::EventAges
+            | Capability::Reverts
+            | Capability::KeyedState
+            | Capability::Checkpoints => 3,
         }
     }
 }

@@ -10,8 +10,10 @@ use super::{Health, METADATA_ENTRIES_MAX, MetadataError, Service, Tags};
 
 /// Maximum service instances per member.
 pub const INSTANCES_MAX: usize = 1024;
-/// Maximum health checks per member.
+/// Maximum health checks per member, besides the one that an application reports for each instance.
 pub const CHECKS_MAX: usize = 2048;
+/// The type of the check that an application reports.
+pub(super) const APPLICATION_CHECK: &str = "application";
 /// Maximum length of the ID or name of an instance or check, in bytes.
 const LABEL_BYTES_MAX: usize = 512;
 
@@ -155,12 +157,11 @@ impl ServiceInstance {
     /// Sets the health that the application reports, as a check of the type `application`.
     #[must_use]
     pub fn with_health(mut self, status: Health, output: impl Into<String>) -> Self {
-        const KIND: &str = "application";
-        self.checks.retain(|check| check.kind != KIND);
+        self.checks.retain(|check| check.kind != APPLICATION_CHECK);
         self.checks.push(Check {
-            id: format!("{KIND}:{}", self.id),
+            id: format!("{APPLICATION_CHECK}:{}", self.id),
             name: "Application health".into(),
-            kind: KIND.into(),
+            kind: APPLICATION_CHECK.into(),
             notes: String::new(),
             status,
             output: output.into(),

@@ -6,16 +6,23 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::{Generation, NodeId, NodeName};
+use super::{Attribute, Capability, Generation, NodeId, NodeName};
 
-/// Maximum size of a member's metadata, counting keys, values and names.
+/// Maximum number of tags per member.
+pub const TAGS_MAX: usize = 4096;
+/// Maximum size of a member's tags, counting keys and values.
+pub const TAG_BYTES_MAX: usize = 512 * 1024;
+/// Maximum size of a member's attributes, in which the service definitions are not compressed.
+const ATTRIBUTE_BYTES_MAX: usize = 1536 * 1024;
+/// Maximum size of the metadata in one record, counting keys, values and names. It limits a member's
+/// services, and its tags too while it has peers without [`Capability::KeyedState`].
 pub const METADATA_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of metadata sent inline over UDP. Larger metadata is announced and fetched over
 /// TCP.
 pub const METADATA_INLINE_BYTES_MAX: usize = 256;
-/// Maximum number of tags per member, services per member, and tags per service.
+/// Maximum number of tags per record, services per record, and tags per service.
 pub const METADATA_ENTRIES_MAX: usize = 256;
-/// Maximum total of a member's tags, services and service tags. It keeps the encoding overhead
+/// Maximum total of a record's tags, services and service tags. It keeps the encoding overhead
 /// within one frame.
 pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
 /// Longest tag key on the wire, in bytes. Longer keys are escaped.
@@ -91,15 +98,11 @@ pub enum MetadataError {
     /// A tag key is invalid.
     #[error("tag key {0:?} must be 1-512 bytes without spaces, control characters or =; rename it")]
     TagKey(String),
-    /// More tags or services than [`METADATA_ENTRIES_MAX`], or than [`METADATA_ENTRIES_TOTAL_MAX`]
-    /// together.
-    #[error(
-        "{0} tags or services exceed the limit of {METADATA_ENTRIES_MAX} of each and \
-         {METADATA_ENTRIES_TOTAL_MAX} in total; remove some"
-    )]
+    /// More tags than [`TAGS_MAX`], or more tags or services than one record holds.
+    #[error("{0} tags or services exceed the limit of {limit}", limit = count_limit(*.0))]
     TooMany(usize),
-    /// More bytes than [`METADATA_BYTES_MAX`].
-    #[error("tags and services take {0} bytes, at most {METADATA_BYTES_MAX} fit; shorten them")]
+    /// More bytes than [`TAG_BYTES_MAX`], or than one record holds.
+    #[error("tags and services take {0} bytes, at most {limit}", limit = size_limit(*.0))]
     TooLarge(usize),
     /// Two services share a name, ignoring case.
     #[error("service {0} is given twice; keep one")]
@@ -126,18 +129,37 @@ pub enum MetadataError {
     },
 }
 
+fn count_limit(count: usize) -> String {
+    match count > TAGS_MAX {
+        true => format!("{TAGS_MAX}; remove some"),
+        false => format!(
+            "{METADATA_ENTRIES_MAX} of each, counting attributes; remove some (a member can have \
+             {TAGS_MAX} tags once `rumord doctor` lists no agents before 0.4.0)"
+        ),
+    }
+}
+
+fn size_limit(bytes: usize) -> String {
+    match bytes > TAG_BYTES_MAX {
+        true => format!("{TAG_BYTES_MAX} fit; shorten them"),
+        false => format!(
+            "{METADATA_BYTES_MAX} fit; shorten them (a member's tags have {TAG_BYTES_MAX} of their \
+             own if all agents run 0.4.0 or later)"
+        ),
+    }
+}
+
 impl Metadata {
     /// Validates metadata from a peer or an operator.
     ///
     /// # Errors
     /// Returns the first violation found.
     pub fn check(&self) -> Result<(), MetadataError> {
-        check_tags(&self.tags)?;
-        if self.services.len() > METADATA_ENTRIES_MAX {
-            return Err(MetadataError::TooMany(self.services.len()));
-        }
+        check_keys(&self.tags)?;
+        check_count(self.services.len(), METADATA_ENTRIES_MAX)?;
         for service in &self.services {
-            check_tags(&service.tags)?;
+            check_count(service.tags.len(), METADATA_ENTRIES_MAX)?;
+            check_keys(&service.tags)?;
             if service.port == 0 {
                 return Err(MetadataError::ServicePort(service.name.clone()));
             }
@@ -152,17 +174,9 @@ impl Metadata {
         if let Some(lease) = &self.maintenance {
             lease.check()?;
         }
-        let services = self.services.iter();
-        let entries = services
-            .map(|service| 1 + service.tags.len())
-            .sum::<usize>();
-        let entries = entries + self.tags.len();
-        if entries > METADATA_ENTRIES_TOTAL_MAX {
-            return Err(MetadataError::TooMany(entries));
-        }
-        let bytes = self.content_bytes();
-        if bytes > METADATA_BYTES_MAX {
-            return Err(MetadataError::TooLarge(bytes));
+        match self.is_keyed() {
+            true => self.check_keyed_limits()?,
+            false => self.check_record_limits()?,
         }
         if !is_advertisable(self.address) {
             return Err(MetadataError::Address(self.address));
@@ -174,26 +188,85 @@ impl Metadata {
         Ok(())
     }
 
+    /// Whether the owner changes the metadata entry by entry.
+    pub(crate) fn is_keyed(&self) -> bool {
+        self.wire.supports(Capability::KeyedState)
+    }
+
+    /// Checks that the metadata fits into one record as it is.
+    pub(crate) fn check_record_limits(&self) -> Result<(), MetadataError> {
+        self.check_record_limits_with(self.definition_bytes())
+    }
+
+    fn definition_bytes(&self) -> usize {
+        self.attribute(Attribute::Services).map_or(0, str::len)
+    }
+
+    /// The same for service definitions that compress to `bytes`.
+    pub(crate) fn check_record_limits_with(&self, bytes: usize) -> Result<(), MetadataError> {
+        check_count(self.tags.len(), METADATA_ENTRIES_MAX)?;
+        check_count(
+            self.tags.len() + self.service_entries(),
+            METADATA_ENTRIES_TOTAL_MAX,
+        )?;
+        check_size(
+            self.content_bytes() - self.definition_bytes() + bytes,
+            METADATA_BYTES_MAX,
+        )
+    }
+
+    fn check_keyed_limits(&self) -> Result<(), MetadataError> {
+        let (mut tags, mut bytes, mut attributes) = (0, 0, 0);
+        for (key, value) in &self.tags {
+            match super::tags::unescape_entry(key, value) {
+                Some((key, value)) => (tags, bytes) = (tags + 1, bytes + key.len() + value.len()),
+                None => attributes += value.len(),
+            }
+        }
+        check_count(tags, TAGS_MAX)?;
+        check_count(self.service_entries(), METADATA_ENTRIES_TOTAL_MAX)?;
+        check_size(bytes, TAG_BYTES_MAX)?;
+        check_size(attributes, ATTRIBUTE_BYTES_MAX)?;
+        check_size(self.service_bytes(), METADATA_BYTES_MAX)
+    }
+
+    /// Whether the owner has added to `other`. The health of instances does not count.
+    pub(crate) fn is_larger_than(&self, other: &Metadata) -> bool {
+        let size = |it: &Metadata| {
+            let health = it.attribute(Attribute::Health);
+            it.content_bytes() - health.map_or(0, |states| states.len() + it.service_bytes())
+        };
+        self.tags.len() > other.tags.len() || size(self) > size(other)
+    }
+
+    /// The number of [`services`](Self::services) and their tags.
+    pub(crate) fn service_entries(&self) -> usize {
+        self.services.iter().map(|it| 1 + it.tags.len()).sum()
+    }
+
+    pub(super) fn service_bytes(&self) -> usize {
+        self.services.iter().map(Service::content_bytes).sum()
+    }
+
     /// Whether the metadata is too large to send inline over UDP.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        // This runs for every gossiped update. The first test avoids walking many services.
-        tags_bytes(&self.tags) > METADATA_INLINE_BYTES_MAX
+        // This runs for every gossiped update. The first test avoids walking many entries.
+        tags_bytes(self.tags.iter().take(16)) > METADATA_INLINE_BYTES_MAX
             || self.content_bytes() > METADATA_INLINE_BYTES_MAX
     }
 
-    pub(super) fn content_bytes(&self) -> usize {
-        let services: usize = self.services.iter().map(Service::content_bytes).sum();
+    pub(crate) fn content_bytes(&self) -> usize {
         let reason = self
             .maintenance
             .as_ref()
             .map_or(0, |lease| lease.reason.len());
-        tags_bytes(&self.tags) + services + reason
+        tags_bytes(&self.tags) + self.service_bytes() + reason
     }
 }
 
 impl Service {
-    pub(super) fn content_bytes(&self) -> usize {
+    pub(crate) fn content_bytes(&self) -> usize {
         self.name.as_str().len() + tags_bytes(&self.tags)
     }
 }
@@ -211,10 +284,19 @@ impl Lease {
     }
 }
 
-fn check_tags(tags: &Tags) -> Result<(), MetadataError> {
-    if tags.len() > METADATA_ENTRIES_MAX {
-        return Err(MetadataError::TooMany(tags.len()));
-    }
+fn check_count(count: usize, limit: usize) -> Result<(), MetadataError> {
+    (count <= limit)
+        .then_some(())
+        .ok_or(MetadataError::TooMany(count))
+}
+
+pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), MetadataError> {
+    (bytes <= limit)
+        .then_some(())
+        .ok_or(MetadataError::TooLarge(bytes))
+}
+
+fn check_keys(tags: &Tags) -> Result<(), MetadataError> {
     match tags.keys().find(|key| !is_wire_key(key)) {
         Some(key) => Err(MetadataError::TagKey(key.clone())),
         None => Ok(()),
@@ -227,8 +309,8 @@ pub(crate) fn is_wire_key(key: &str) -> bool {
     (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(allowed)
 }
 
-fn tags_bytes(tags: &Tags) -> usize {
-    tags.iter()
+pub(super) fn tags_bytes<'a>(tags: impl IntoIterator<Item = (&'a String, &'a String)>) -> usize {
+    tags.into_iter()
         .map(|(key, value)| key.len() + value.len())
         .sum()
 }
@@ -319,6 +401,26 @@ mod tests {
         many.services.clear();
         many.tags = tags(METADATA_ENTRIES_MAX + 1);
         assert_eq!(many.check(), Err(MetadataError::TooMany(257)));
+    }
+
+    #[test]
+    fn keyed_state_has_its_own_limits_on_the_tags_as_they_were_set() {
+        let with = |count: usize, bytes: usize| {
+            let tags = (0..count).map(|n| (format!("k:{n:04}"), "v".repeat(bytes - 6)));
+            let mut tags = crate::member::tags::escape(&tags.collect());
+            tags.insert(Attribute::Voter.key().into(), "1".into());
+            let wire = WireRange::CURRENT;
+            Metadata {
+                tags,
+                wire,
+                ..metadata()
+            }
+            .check()
+            .map_err(|it| it.to_string())
+        };
+        assert_eq!(with(4096, 128), Ok(()));
+        assert!(with(4097, 6).unwrap_err().contains("limit of 4096"));
+        assert!(with(4096, 129).unwrap_err().contains("at most 524288"));
     }
 
     #[test]

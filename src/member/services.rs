@@ -4,14 +4,21 @@
 //! attributes carry the whole set, and `services` summarises it for version 1 agents: for each
 //! name, the first instance that they can represent and that is not critical.
 
+pub(crate) mod compression;
 pub(super) mod encoding;
+pub(super) mod entries;
+#[cfg(feature = "runtime")]
+pub(super) mod index;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use super::instance::within;
+use self::compression::{Compression, DEFINITION_BYTES_MAX};
+use super::instance::{APPLICATION_CHECK, within};
+use super::metadata::{check_size, tags_bytes};
 use super::{
     Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, LEASE_REASON_BYTES_MAX,
     METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, METADATA_ENTRIES_TOTAL_MAX, Metadata, Service,
@@ -62,7 +69,7 @@ impl ServiceChange {
 
 impl ServiceSet {
     pub(crate) fn new(mut instances: Vec<ServiceInstance>, node_checks: Vec<Check>) -> Self {
-        instances.sort_by(|a, b| folded(&a.id).cmp(folded(&b.id)));
+        instances.sort_by(|a, b| compare_folded(&a.id, &b.id));
         instances.dedup_by(|a, b| a.id.eq_ignore_ascii_case(&b.id));
         ServiceSet {
             instances,
@@ -135,7 +142,7 @@ impl ServiceSet {
 
     fn position(&self, id: &str) -> Result<usize, usize> {
         self.instances
-            .binary_search_by(|other| folded(&other.id).cmp(folded(id)))
+            .binary_search_by(|other| compare_folded(&other.id, id))
     }
 
     /// All checks, in the order of their encoding.
@@ -168,7 +175,14 @@ impl ServiceSet {
 
     fn validate(&self) -> Result<(), ServiceError> {
         within("service instances", self.instances.len(), INSTANCES_MAX)?;
-        within("health checks", self.checks().count(), CHECKS_MAX)?;
+        let is_reported =
+            |it: &&ServiceInstance| it.checks.iter().any(|it| it.kind == APPLICATION_CHECK);
+        let reported = self.instances.iter().filter(is_reported).count();
+        within(
+            "health checks",
+            self.checks().count() - reported,
+            CHECKS_MAX,
+        )?;
         self.instances
             .iter()
             .try_for_each(ServiceInstance::validate)?;
@@ -186,8 +200,21 @@ impl ServiceSet {
     }
 }
 
-fn folded(text: &str) -> impl Iterator<Item = u8> {
-    text.bytes().map(|byte| byte.to_ascii_lowercase())
+/// Orders two texts, ignoring case.
+fn compare_folded(a: &str, b: &str) -> Ordering {
+    if a == b {
+        return Ordering::Equal;
+    }
+    let [a, b] = [a, b].map(|text| text.bytes().map(|byte| byte.to_ascii_lowercase()));
+    a.cmp(b)
+}
+
+/// The space for a summary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, bincode::Encode, bincode::Decode)]
+pub(crate) struct SummaryBudget {
+    bytes: usize,
+    /// Services and their tags.
+    entries: usize,
 }
 
 impl Metadata {
@@ -197,54 +224,102 @@ impl Metadata {
         ServiceSet::decode(&self.tags, &self.services)
     }
 
-    /// Stores `set`. After an error the metadata must be discarded.
+    /// Stores `set`, without checking its size.
     ///
-    /// The check outputs, and then the summary, use only the space that is left, so a change of
-    /// health alone is never refused.
-    pub(crate) fn set_services(&mut self, set: &ServiceSet) -> Result<(), ServiceError> {
+    /// The check outputs, and then the summary, use only the space that is left in a record, so that
+    /// older agents see every change of health.
+    pub(crate) fn set_services(
+        &mut self,
+        set: &ServiceSet,
+        compression: &Compression,
+    ) -> Result<(), ServiceError> {
         set.validate()?;
         let (definitions, states) = (Attribute::Services.key(), Attribute::Health.key());
         if let Some(services) = set.as_plain() {
             self.tags.remove(definitions);
             self.tags.remove(states);
             self.services = services;
-        } else {
-            self.tags
-                .insert(definitions.into(), encoding::definitions(set)?);
-            self.services.clear();
-            self.tags.insert(states.into(), encoding::states(set, 0));
-            self.tags
-                .insert(states.into(), encoding::states(set, self.spare_bytes()));
-            self.summarise(set);
+            self.services.sort();
+            return Ok(());
         }
-        self.services.sort();
-        Ok(self.check()?)
+        self.tags
+            .insert(definitions.into(), encoding::definitions(set));
+        self.tags.insert(states.into(), encoding::states(set, 0));
+        let spare = self.spare_bytes(compression);
+        let with_outputs = encoding::states(set, spare);
+        let budget = SummaryBudget {
+            bytes: (spare + self.tags[states].len()).saturating_sub(with_outputs.len()),
+            entries: METADATA_ENTRIES_TOTAL_MAX - self.tags.len().min(METADATA_ENTRIES_MAX),
+        };
+        self.tags.insert(states.into(), with_outputs);
+        self.summarise(set, budget);
+        Ok(())
     }
 
     /// Encodes the services again after the tags or the address have changed.
-    pub(crate) fn refit_services(&mut self) {
+    pub(crate) fn refit_services(&mut self, compression: &Compression) {
         if let Some(set) = ServiceSet::from_attributes(&self.tags) {
-            // A decoded set is valid, and callers check the size of the result.
-            let _ = self.set_services(&set);
+            // A decoded set is valid.
+            let _ = self.set_services(&set, compression);
         }
     }
 
-    /// The unused space, less a reserve for a maintenance reason.
-    fn spare_bytes(&self) -> usize {
-        (METADATA_BYTES_MAX - LEASE_REASON_BYTES_MAX).saturating_sub(self.content_bytes())
+    /// Checks that the services would fit into a record without the tags.
+    pub(crate) fn check_service_limits(
+        &self,
+        compression: &Compression,
+    ) -> Result<(), ServiceError> {
+        let text = self.attribute(Attribute::Services);
+        // The binary form is at most twice as long.
+        let text = text.filter(|it| 2 * it.len() > DEFINITION_BYTES_MAX);
+        let bytes = text
+            .and_then(compression::to_binary)
+            .map_or(0, |it| it.len());
+        within("bytes of service definitions", bytes, DEFINITION_BYTES_MAX)?;
+        let states = self.attribute(Attribute::Health).unwrap_or_default();
+        within("health checks", states.matches('|').count(), CHECKS_MAX)?;
+        Ok(check_size(
+            self.attribute_bytes(compression),
+            METADATA_BYTES_MAX,
+        )?)
+    }
+
+    /// The size of the attributes in a record.
+    fn attribute_bytes(&self, compression: &Compression) -> usize {
+        let all = tags_bytes(self.tags.iter().filter(|it| Attribute::is_reserved(it.0)));
+        let definitions = self.attribute(Attribute::Services);
+        definitions.map_or(all, |text| all - text.len() + compression.of(text).len())
+    }
+
+    /// The space that the attributes and the tags leave in a record, less a reserve for a maintenance
+    /// reason. A part that does not fit is sent separately and takes none.
+    fn spare_bytes(&self, compression: &Compression) -> usize {
+        let tags = tags_bytes(self.tags.iter().filter(|it| !Attribute::is_reserved(it.0)));
+        let parts = [self.attribute_bytes(compression), tags].into_iter();
+        let room = parts.fold(METADATA_BYTES_MAX, |room, part| {
+            room.checked_sub(part).unwrap_or(room)
+        });
+        room.saturating_sub(LEASE_REASON_BYTES_MAX)
+    }
+
+    /// The space that the summary takes. [`derive_summary`](Self::derive_summary) fills it with the
+    /// same services as the owner's larger budget did.
+    pub(crate) fn summary_budget(&self) -> SummaryBudget {
+        SummaryBudget {
+            bytes: self.service_bytes(),
+            entries: self.service_entries(),
+        }
     }
 
     /// Derives [`services`](Self::services) from the attributes. `None` if they are malformed.
-    pub(crate) fn with_summary(mut self) -> Option<Self> {
-        let set = ServiceSet::from_attributes(&self.tags)?;
-        self.summarise(&set);
-        self.services.sort();
-        Some(self)
+    pub(crate) fn derive_summary(&mut self, budget: SummaryBudget) -> Option<()> {
+        self.summarise(&ServiceSet::from_attributes(&self.tags)?, budget);
+        Some(())
     }
 
     /// Stores the summary. The receivers of a patch may repeat this, so another result would make
     /// them fetch.
-    fn summarise(&mut self, set: &ServiceSet) {
+    fn summarise(&mut self, set: &ServiceSet, budget: SummaryBudget) {
         self.services.clear();
         let ip = self.address.ip();
         let usable = set.instances.iter().filter(|instance| {
@@ -253,8 +328,10 @@ impl Metadata {
                 .is_some_and(|address| address.ip() == ip)
                 && set.health(instance) != Health::Critical
         });
-        let mut bytes = self.spare_bytes();
-        let mut entries = METADATA_ENTRIES_TOTAL_MAX.saturating_sub(self.tags.len());
+        let SummaryBudget {
+            mut bytes,
+            mut entries,
+        } = budget;
         let mut names = BTreeSet::new();
         for service in usable.filter_map(ServiceInstance::to_service) {
             if service.content_bytes() <= bytes
@@ -267,6 +344,7 @@ impl Metadata {
                 self.services.push(service);
             }
         }
+        self.services.sort();
     }
 }
 
@@ -283,6 +361,9 @@ pub(crate) fn initial_metadata(tags: &Tags, set: &ServiceSet) -> Result<Metadata
         wire: super::WireRange::CURRENT,
         maintenance: None,
     };
-    metadata.set_services(set)?;
+    let compression = Compression::default();
+    metadata.set_services(set, &compression)?;
+    metadata.check_service_limits(&compression)?;
+    metadata.check()?;
     Ok(metadata)
 }

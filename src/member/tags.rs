@@ -5,6 +5,7 @@
 
 pub(crate) use super::metadata::is_wire_key;
 use super::{Attribute, Metadata, Tags, keyed_hash};
+use crate::sorted::outer_join;
 
 /// Maximum length of a tag key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 512;
@@ -63,6 +64,14 @@ pub(crate) fn unescape_entry<'a>(key: &'a str, value: &'a str) -> Option<(&'a st
     let original =
         original.filter(|(original, _)| needs_escaping(original) && escaped_key(original) == key);
     (!Attribute::is_reserved(key)).then(|| original.unwrap_or((key, value)))
+}
+
+/// The entries that differ, each as it is in `old` and in `new`.
+pub(crate) fn differences<'a>(
+    old: &'a Tags,
+    new: &'a Tags,
+) -> impl Iterator<Item = [Option<(&'a String, &'a String)>; 2]> {
+    outer_join(old, new, |one, other| one.0.cmp(other.0)).filter(|[old, new]| old != new)
 }
 
 /// Looks up `key` in tags of either form.

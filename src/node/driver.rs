@@ -150,7 +150,7 @@ impl Driver {
         if let Some(upto) = self.store.load_handover() {
             self.execute(Command::RestoreHandover(upto));
         }
-        self.events.log_initial_health();
+        self.events.index_local();
         self.execute(Command::ServeQueries);
         let mut is_flooded = false;
         loop {

@@ -16,3 +16,4 @@ pub(super) mod log;
 pub(super) mod marks;
 pub(super) mod memory_store;
 pub(super) mod store;
+pub(super) mod update;

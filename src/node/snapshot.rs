@@ -5,7 +5,6 @@ pub(super) mod quality;
 pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;
-pub(super) mod tag_tracker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

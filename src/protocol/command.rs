@@ -116,6 +116,16 @@ pub enum Command<'a> {
     /// Sets the number of accepted events that have yet to be passed to [`Input::Publish`]. A leave
     /// or restart waits for them.
     ExpectEvents(usize),
+    /// Finds out whether every alive member has all that this node has now, or something newer, and
+    /// then reports [`Notification::CheckpointReached`]. This works only while the table keeps
+    /// changing; use [`Input::AwaitAgreement`] along with it.
+    AwaitCheckpoint {
+        /// Names the present state of the table, and must grow with it, as its revision does. An
+        /// earlier mark continues the wait for that state.
+        mark: u64,
+        /// The maximum wait.
+        length: Duration,
+    },
     /// Answers a [`Notification::ReadEvents`].
     EventsRead {
         /// The stream named in the notification.
@@ -186,6 +196,8 @@ pub enum Notification {
     /// Peers knew a later state of this node, as after a revert to a snapshot. It has taken a new
     /// generation, and publishes again the events whose numbers may have been used before.
     Reverted(Renumbering),
+    /// The waits of [`Command::AwaitCheckpoint`] with this mark or a lower one have succeeded.
+    CheckpointReached(u64),
 }
 
 /// New identities for the last at-least-once events of a local generation.

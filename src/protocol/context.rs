@@ -16,6 +16,7 @@ mod loss;
 mod member_events;
 mod members;
 mod origins;
+mod packing;
 mod records;
 mod restarts;
 mod rngs;
@@ -41,11 +42,11 @@ use crate::member::{Metadata, NameHash, Standing};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
 use crate::wire::{ClusterTag, PeriodPhase, VerdictOrigin};
-use announcements::DigestCache;
 use backoff::Backoff;
 use health::Health;
 use leases::Leases;
 use local::Local;
+use packing::PackingCache;
 use rngs::Rngs;
 use timers::Timers;
 use wall_clock::WallClock;
@@ -55,6 +56,7 @@ pub use contacts::{Contact, Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
 pub use loss::{LossEstimate, miss_phi};
+pub use packing::with_metadata;
 pub use records::{restated, state_update};
 pub use timers::Timer;
 pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT};
@@ -96,7 +98,7 @@ pub struct Context {
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (Instance, Instant)>,
     leases: Leases,
-    digests: DigestCache,
+    packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
     /// The caller's buffer while a command runs, and empty otherwise.
@@ -148,7 +150,7 @@ impl Context {
             origins: SortedMap::new(),
             restarts: SortedMap::new(),
             leases: Leases::default(),
-            digests: DigestCache::default(),
+            packing: PackingCache::default(),
             exchanges: SortedMap::new(),
             next_exchange: 0,
             effects: Effects::new(),
@@ -170,7 +172,7 @@ impl Context {
             self.leases.drop(member);
             self.origins.remove(&member);
             self.restarts.remove(&member);
-            self.digests.drop(member);
+            self.packing.drop(member);
         }
         self.table.drop_active(self.now);
     }

@@ -23,12 +23,13 @@ use super::gossip::Piggyback;
 use super::input::Input;
 use super::lifecycle::{self, Departure, Lifecycle};
 use super::membership::Membership;
-use super::metadata::{self, MetadataServer, Patcher};
+use super::metadata::{self, MetadataServer, Parts, Patcher};
 use super::outbox::Event;
 use super::probe::Prober;
 use super::queries::Queries;
-use super::sync::AntiEntropy;
+use super::sync::{AntiEntropy, Checkpoints};
 use super::watch::Watches;
+use crate::member::NodeName;
 use crate::time::Instant;
 
 /// All subsystems of a node.
@@ -39,10 +40,12 @@ pub struct Subsystems {
     pub piggyback: Piggyback,
     pub metadata: MetadataServer,
     pub patcher: Patcher,
+    pub parts: Parts,
     pub prober: Prober,
     pub watches: Watches,
     pub membership: Membership,
     pub sync: AntiEntropy,
+    pub checkpoints: Checkpoints,
     pub lifecycle: Lifecycle,
 }
 
@@ -55,10 +58,12 @@ impl Subsystems {
             piggyback: Piggyback::new(cx),
             metadata: MetadataServer::new(),
             patcher: Patcher::new(),
+            parts: Parts::default(),
             prober: Prober::new(cx),
             watches: Watches::default(),
             membership: Membership::new(cx),
             sync: AntiEntropy::new(cx),
+            checkpoints: Checkpoints::default(),
             lifecycle: Lifecycle::new(cx),
         }
     }
@@ -76,6 +81,10 @@ impl Subsystems {
                 members,
                 timeout,
             } => self.queries.start(cx, name, payload, members, timeout),
+            Command::AwaitCheckpoint { mark, length } => {
+                let is_connected = self.is_connected(cx);
+                self.checkpoints.request(cx, mark, length, is_connected);
+            }
             Command::ServeQueries => self.queries.responder.enable(),
             Command::AnswerQuery { token, answer } => self.queries.answer(cx, token, answer),
             Command::AttachEventStore { gaps } => self.piggyback.events.attach_store(gaps),
@@ -105,17 +114,7 @@ impl Subsystems {
             Command::ExchangeRefused(exchange) => self.on_exchange_refused(cx, exchange),
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
-            Command::ForceForget(name) => {
-                let member = name.hash();
-                let stored = self.lifecycle.stored_record(cx, member);
-                let is_known = cx.table.active().contains(&member) || stored.is_some();
-                if cx.life == Life::Ready && is_known {
-                    let gossip = &mut self.piggyback.gossip;
-                    self.membership
-                        .declare_forgotten(cx, gossip, &mut self.prober, member, stored);
-                }
-                self.on_input(cx, Input::Forget { name });
-            }
+            Command::ForceForget(name) => self.force_forget(cx, name),
             Command::ChangeServices(changes) => {
                 let outcome = metadata::change_services(cx, &mut self.piggyback.gossip, changes);
                 cx.notify(Notification::ServicesChanged(outcome));
@@ -143,6 +142,11 @@ impl Subsystems {
             !is_deadline || cx.next_deadline() > now,
             "the deadline did not advance"
         );
+    }
+
+    /// Whether this node is a connected member of the cluster.
+    pub fn is_connected(&self, cx: &Context) -> bool {
+        cx.life == Life::Ready && !self.lifecycle.is_returning() && !self.membership.is_isolated()
     }
 
     fn on_input(&mut self, cx: &mut Context, input: Input<'_>) {
@@ -198,6 +202,18 @@ impl Subsystems {
                 piggyback.gossip.await_convergence(cx, length, pause)
             }
         }
+    }
+
+    fn force_forget(&mut self, cx: &mut Context, name: &NodeName) {
+        let member = name.hash();
+        let stored = self.lifecycle.stored_record(cx, member);
+        let is_known = cx.table.active().contains(&member) || stored.is_some();
+        if cx.life == Life::Ready && is_known {
+            let gossip = &mut self.piggyback.gossip;
+            self.membership
+                .declare_forgotten(cx, gossip, &mut self.prober, member, stored);
+        }
+        self.on_input(cx, Input::Forget { name });
     }
 
     /// Announces a departure. The watches end now, so that nobody takes it for a process exit.

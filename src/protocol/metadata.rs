@@ -9,6 +9,7 @@
 //! failed fetch. The metadata itself and pending announcements are part of the shared member table.
 
 mod correction;
+mod excerpts;
 mod fetch;
 mod local;
 mod patching;
@@ -18,10 +19,13 @@ mod tests;
 use super::context::Context;
 use super::outbox::StreamId;
 use super::stats::Queue;
+use crate::member::Capability;
 use crate::time::TokenBucket;
-use crate::wire::{self, Message, Pull, Update, Values};
+use crate::wire::packing::PART_BYTES_MAX;
+use crate::wire::{Message, MessageV2, Pull, Values};
 
 pub use correction::{correct_announcement, correct_record};
+pub use excerpts::{Parts, announce_excerpt};
 pub use fetch::{
     accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
 };
@@ -63,20 +67,25 @@ impl MetadataServer {
             entry.record.standing.instance() == asked
                 && current.is_some_and(|held| held.version >= pull.digest.version)
         });
-        let update = held.map(|entry| cx.record_update(entry));
+        let update = held.map(|entry| cx.unpacked_update(entry));
         let served = self.serve_budget.wait(cx.now).is_zero();
         if update.is_some() && !served {
             cx.drop_for_limit(Queue::Pulls);
         }
-        let records: Vec<_> = update.into_iter().filter(|_| served).collect();
-        for record in &records {
-            let bytes = wire::update_bytes(&Update::Record(record.clone()));
-            self.serve_budget.take(cx.now, bytes);
-        }
+        let (record, content) = update.filter(|_| served).map(|it| cx.pack(it)).unzip();
+        let is_older = cx.supports(pull.sender.member, Capability::KeyedState) == Some(false);
+        let content = content.filter(|_| !is_older).unwrap_or_default();
+        let part = |part: &[u8]| MessageV2::MetadataPart(part.to_vec().into()).encode(cx.cluster);
+        let mut frames: Vec<_> = content.chunks(PART_BYTES_MAX).map(part).collect();
         let values = Values {
             sender: cx.sender(),
-            records: records.into(),
+            records: Vec::from_iter(record).into(),
         };
-        cx.answer(stream, &[Message::Values(values)]);
+        frames.extend(cx.encode_stream(&[Message::Values(values)]));
+        if served {
+            self.serve_budget
+                .take(cx.now, frames.iter().map(Vec::len).sum());
+        }
+        cx.answer_frames(stream, frames);
     }
 }

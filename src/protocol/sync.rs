@@ -11,6 +11,7 @@
 //! unverified address no more bytes than it received.
 
 mod batch_check;
+mod checkpoints;
 mod digest;
 mod initiator;
 mod parts;
@@ -36,6 +37,7 @@ use batch_check::BatchCheck;
 use digest::RecordHash;
 use session::{Path, Session};
 
+pub use checkpoints::{Checkpoints, answer_checkpoint};
 pub use initiator::ReplySource;
 pub use parts::table_frames;
 pub use responder::HASHED_PER_SECOND;

@@ -338,10 +338,14 @@ impl Node {
     /// member of the cluster.
     #[must_use]
     pub fn has_converged(&self) -> bool {
-        let belongs = self.cx.life == Life::Ready
-            && !self.subsystems.lifecycle.is_returning()
-            && !self.subsystems.membership.is_isolated();
-        self.subsystems.piggyback.gossip.all_agree() && belongs
+        self.subsystems.piggyback.gossip.all_agree() && self.subsystems.is_connected(&self.cx)
+    }
+
+    /// The members for which [`Command::AwaitCheckpoint`](super::Command::AwaitCheckpoint) is still
+    /// waiting, sorted by name.
+    #[must_use]
+    pub fn checkpoint_laggards(&self) -> Vec<NodeName> {
+        self.subsystems.checkpoints.laggards(&self.cx)
     }
 
     /// Whether the node will reset its state when it is next called at `now`. That happens after a

@@ -367,15 +367,6 @@ pub(super) fn metadata_bytes(metadata: &Metadata) -> Vec<u8> {
     bytes
 }
 
-/// Decodes the metadata of `instance` at the start of `bytes`, and returns the remaining bytes too.
-pub(super) fn split_metadata(
-    bytes: &[u8],
-    instance: (Generation, NodeId),
-) -> Option<(Metadata, &[u8])> {
-    let (wire, read) = bincode::decode_from_slice(bytes, BOUNDED).ok()?;
-    Some((metadata_from_wire(wire, instance).ok()?.0, &bytes[read..]))
-}
-
 wire_as!(
     Announcement => (NodeName, Standing, Version, Age, SocketAddr, MetadataDigest, NameHash),
     |told| (

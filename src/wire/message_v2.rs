@@ -3,8 +3,11 @@
 
 use super::coordinate::CoordinateExchange;
 use super::event::{EventAcks, EventAges, EventSamples, Events};
+use super::packing::PART_BYTES_MAX;
 use super::query::{QueryRequest, QueryStatus};
-use super::{Carrier, ClusterTag, DecodeError, codec, put_head, split_frame};
+use super::{
+    Carrier, Checkpoint, ClusterTag, DecodeError, List, Target, codec, put_head, split_frame,
+};
 
 const QUERY_REQUEST: u8 = 56;
 const QUERY_STATUS: u8 = 57;
@@ -12,6 +15,9 @@ const COORDINATE: u8 = 58;
 const EVENT_AGES: u8 = 59;
 const AGED_EVENTS: u8 = 60;
 const SAMPLED_ACKS: u8 = 61;
+const METADATA_PART: u8 = 62;
+const CHECKPOINT: u8 = 54;
+const CHECKPOINT_REACHED: u8 = 55;
 
 /// A message that a version 1 peer would drop.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +31,11 @@ pub enum MessageV2 {
     AgedEvents((EventAges, Events)),
     /// Acks for their origin, with a sample of the last event that they cover.
     SampledAcks((EventSamples, EventAcks)),
+    /// A part of the whole content, before the reply to a pull that holds an excerpt.
+    MetadataPart(List<u8, PART_BYTES_MAX>),
+    Checkpoint(Checkpoint),
+    /// The reply of this process, which has reached the checkpoint. Others do not reply.
+    CheckpointReached(Target),
 }
 
 impl MessageV2 {
@@ -37,6 +48,9 @@ impl MessageV2 {
             Self::EventAges(body) => frame(cluster, EVENT_AGES, body),
             Self::AgedEvents(body) => frame(cluster, AGED_EVENTS, body),
             Self::SampledAcks(body) => frame(cluster, SAMPLED_ACKS, body),
+            Self::MetadataPart(body) => frame(cluster, METADATA_PART, body),
+            Self::Checkpoint(body) => frame(cluster, CHECKPOINT, body),
+            Self::CheckpointReached(body) => frame(cluster, CHECKPOINT_REACHED, body),
         }
     }
 
@@ -53,6 +67,9 @@ impl MessageV2 {
             (EVENT_AGES, body) => codec::decode(body, carrier).map(Self::EventAges),
             (AGED_EVENTS, body) => codec::decode(body, carrier).map(Self::AgedEvents),
             (SAMPLED_ACKS, body) => codec::decode(body, carrier).map(Self::SampledAcks),
+            (METADATA_PART, body) => codec::decode(body, carrier).map(Self::MetadataPart),
+            (CHECKPOINT, body) => codec::decode(body, carrier).map(Self::Checkpoint),
+            (CHECKPOINT_REACHED, body) => codec::decode(body, carrier).map(Self::CheckpointReached),
             _ => Err(DecodeError::UnknownType),
         }
     }

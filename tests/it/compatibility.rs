@@ -7,6 +7,7 @@ mod events;
 mod exits;
 mod forget;
 mod interfaces;
+mod keyed_state;
 #[cfg(feature = "locks")]
 mod lock_command;
 #[cfg(feature = "locks")]

@@ -7,22 +7,29 @@ use rand::RngExt;
 use rumord::protocol::{Command, Notification};
 
 use super::catalog::Catalog;
+use super::checkpoints::Checkpoints;
 use super::failure::Failure;
 use super::operations::{Kind, Operation};
 use super::queries::Queries;
 use super::run::{POLL_INTERVAL, Run};
+use super::subscribers::Subscribers;
 use crate::engine::process::ProcessId;
 use crate::rng::{Consumer, fork};
 
 /// The longest timeout of a query. It also bounds a refresh of coordinates.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 pub(super) const CATALOG_INVARIANT: &str = "catalogs-match-accepted-changes";
+const SUBSCRIBER_INVARIANT: &str = "subscribers-get-the-latest-tags";
+/// The share of changes after which their member waits for a checkpoint.
+const AWAITED_SHARE: f64 = 0.1;
 
 /// The state of the applications.
 #[derive(Default)]
 pub(super) struct Application {
     pub catalog: Catalog,
     pub queries: Queries,
+    subscribers: Subscribers,
+    checkpoints: Checkpoints,
     /// The processes that wait for a refresh of coordinates.
     refreshing: BTreeSet<ProcessId>,
 }
@@ -38,6 +45,9 @@ impl Run<'_> {
         let applied = match operation.kind {
             Kind::Edit(edit) => {
                 let edited = application.catalog.edit(world, id, edit, rng);
+                if rng.random_bool(AWAITED_SHARE) {
+                    application.checkpoints.start(world, id);
+                }
                 self.require(CATALOG_INVARIANT, edited)?
             }
             Kind::Query => {
@@ -99,6 +109,15 @@ impl Run<'_> {
             if notification == Notification::CoordinatesRefreshed {
                 self.application.refreshing.remove(&id);
             }
+            if let Notification::CheckpointReached(mark) = notification
+                && is_checked
+            {
+                let reached = self
+                    .application
+                    .checkpoints
+                    .on_reached(&self.world, id, mark);
+                self.require("checkpoints-are-reached", reached)?;
+            }
             let observed = self.application.queries.observe(id, notification);
             if is_checked {
                 self.require("queries-have-one-result-per-member", observed)?;
@@ -108,6 +127,8 @@ impl Run<'_> {
         if is_checked {
             let copies = self.application.catalog.check_copies(&self.world);
             self.require("metadata-equals-its-owners", copies)?;
+            let reads = self.application.subscribers.poll(&self.world);
+            self.require(SUBSCRIBER_INVARIANT, reads)?;
         }
         Ok(())
     }
@@ -116,6 +137,8 @@ impl Run<'_> {
     pub(super) fn check_applications(&mut self, core: &[ProcessId]) -> Result<(), Failure> {
         let catalogs = self.application.catalog.check_model(&self.world, core);
         self.require(CATALOG_INVARIANT, catalogs)?;
+        let copies = self.application.subscribers.check(&self.world, core);
+        self.require(SUBSCRIBER_INVARIANT, copies)?;
         self.require("only-running-members-are-watched", self.check_watches())?;
         let Some(&origin) = core.first() else {
             return Ok(());

@@ -187,7 +187,13 @@ fn key(metadata: &Metadata) -> (NodeId, Generation, u32) {
 /// Changes or removes one tag, after adding many if there are few.
 fn edit_tag(mut tags: Tags, rng: &mut impl Rng) -> Tags {
     if tags.len() < TAGS / 2 {
-        tags.extend((0..TAGS).map(|number| (format!("tag{number}"), hex(24, rng))));
+        // Some members have more than one record holds.
+        let count = if rng.random_bool(0.15) {
+            9 * TAGS
+        } else {
+            TAGS
+        };
+        tags.extend((0..count).map(|number| (format!("tag{number}"), hex(24, rng))));
     }
     let key = format!("tag{}", rng.random_range(0..TAGS));
     if rng.random_bool(0.2) {

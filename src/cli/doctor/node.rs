@@ -164,6 +164,24 @@ pub(super) fn named(names: &[&str]) -> String {
     }
 }
 
+/// Reports the members of whose state older agents see only a part.
+fn oversized(facts: &Facts) -> Vec<Check> {
+    let alive = || facts.table.members.iter().filter(|it| it.status == "alive");
+    let is_older = |version| version < crate::member::Capability::KeyedState.since();
+    let older = alive().filter(|it| it.wire_version.is_some_and(is_older));
+    let older: Vec<_> = older.map(|it| &*it.name).collect();
+    let detail = format!(
+        "has more than 256 tags and attributes, or 64 KiB with its services, and only a part of \
+         them is visible on {}",
+        named(&older)
+    );
+    let remedy = "upgrade those agents, or remove tags from this member";
+    alive()
+        .filter(|it| it.oversized && !older.is_empty())
+        .map(|it| Check::fail("version", "version", detail.clone(), remedy).about(&it.name))
+        .collect()
+}
+
 /// Reports older members, and traffic from other versions or clusters.
 fn versions(facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
@@ -178,6 +196,7 @@ fn versions(facts: &Facts) -> Vec<Check> {
         let remedy = "finish the upgrade; until then peers use the older format with this member";
         all.push(Check::note("version", detail, remedy).about(&member.name));
     }
+    all.extend(oversized(facts));
     for (reason, what, remedy) in [
         (
             "version",

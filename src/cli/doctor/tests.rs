@@ -300,6 +300,8 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         text.contains("note  version  n4") && text.contains("others support version 2"),
         "{text}"
     );
+    older.table.members[0] = member(json!({"wire_version": 3, "oversized": true}));
+    only_failure(&older, ("version", "n3", "version"), &["visible on n4"]);
     let mut foreign = healthy();
     foreign.own.counters.rejected.insert("version".into(), 9);
     assert_eq!(failures(&foreign).0, [], "long ago");

@@ -209,7 +209,7 @@ fn service_entry(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: 
 
 /// As in Consul, an instance whose address is the `queried` name itself has its member's address.
 fn locate(one: &Instance<'_>, queried: &DnsName) -> Option<Location> {
-    let Some(address) = one.service.address.as_deref() else {
+    let Some(address) = one.indexed.address() else {
         return Some(Location::Member(one.host.ip));
     };
     if let Some(ip) = ip_on(one.host, Some(address)) {
@@ -229,7 +229,7 @@ fn srv_record(zone: &Zone, one: &Instance<'_>, location: Location) -> Option<Dat
         Location::Name(name) => (name, Vec::new()),
     };
     Some(Data::Service {
-        port: one.service.port,
+        port: one.service().port,
         weight: one.weight(),
         host,
         ips,
@@ -250,7 +250,7 @@ fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
     let hosts = catalog.hosts().filter(|host| host.ip == ip);
     match hosts.min_by_key(|host| host.health()) {
         Some(host) => zone.host(&host.member.name, ip),
-        None => zone.service(&instance_at(catalog, ip)?.service.name, ip),
+        None => zone.service(instance_at(catalog, ip)?.indexed.name(), ip),
     }
 }
 
@@ -374,7 +374,7 @@ fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance
 
 /// Whether `fits` accepts any lower-case spelling of one of the service's tags.
 fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
-    one.service.tags.iter().any(|tag| {
+    one.service().tags().any(|tag| {
         let tag = tag.to_ascii_lowercase();
         ["=", "-", ":"]
             .iter()

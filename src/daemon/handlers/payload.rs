@@ -38,7 +38,12 @@ impl<'a> Payload<'a> {
         snapshot: &'a Snapshot,
         tags: Option<&'a Tags>,
     ) -> Self {
-        let tags = tags.filter(|_| matches!(entry.what, Logged::Member(_) | Logged::Health(_)));
+        let tags = tags.filter(|_| {
+            matches!(
+                entry.what,
+                Logged::Member(_) | Logged::Update(_) | Logged::Health(_)
+            )
+        });
         Payload {
             event: EventJson::new(entry),
             reporter: snapshot.local.as_str(),

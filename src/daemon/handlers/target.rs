@@ -91,6 +91,7 @@ impl<'a> Subject<'a> {
             kind: json::kind(what),
             name: match what {
                 Logged::Member(event) => event.member.as_str(),
+                Logged::Update(update) => update.event.member.as_str(),
                 Logged::User(event) => event.name.as_str(),
                 Logged::Conflict(conflict) => conflict.event.name.as_str(),
                 Logged::Health(event) => &event.service,

@@ -48,6 +48,18 @@ pub trait Membership: Send + Sync + 'static {
         length: Duration,
         pause: Duration,
     ) -> Pending<Result<watch::Receiver<bool>, Stopped>>;
+    /// Waits up to `length` until the members of a changing cluster have all that the table had at
+    /// `index`. Otherwise names those that have not confirmed it.
+    fn await_checkpoint(
+        &self,
+        _index: u64,
+        length: Duration,
+    ) -> Pending<Result<(), Vec<NodeName>>> {
+        Box::pin(async move {
+            tokio::time::sleep(length).await;
+            Err(Vec::new())
+        })
+    }
     /// Returns the event log.
     fn events(&self) -> EventLog;
     /// Returns the backlog of outgoing events.
@@ -146,6 +158,15 @@ impl Membership for Node {
     ) -> Pending<Result<watch::Receiver<bool>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.await_agreement(length, pause).await })
+    }
+
+    fn await_checkpoint(&self, index: u64, length: Duration) -> Pending<Result<(), Vec<NodeName>>> {
+        let node = self.clone();
+        Box::pin(async move {
+            node.await_checkpoint(index, length)
+                .await
+                .unwrap_or(Err(Vec::new()))
+        })
     }
 
     fn events(&self) -> EventLog {

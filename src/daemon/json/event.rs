@@ -9,9 +9,10 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use super::format::timestamp;
 use crate::api::{self, CONFLICT_KIND, GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::member::{
-    Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status, UserEvent,
+    ChangedKey, Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status,
+    UserEvent,
 };
-use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged};
+use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged, MemberUpdate};
 use crate::protocol::{EventKind, MemberEvent};
 
 impl From<&EventRange> for api::Gap {
@@ -29,6 +30,7 @@ impl From<&EventRange> for api::Gap {
 pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
     match what {
         Logged::Member(event) => event.kind.as_str(),
+        Logged::Update(update) => update.event.kind.as_str(),
         Logged::User(_) => USER_KIND,
         Logged::Conflict(_) => CONFLICT_KIND,
         Logged::Gap(_) => GAP_KIND,
@@ -46,6 +48,11 @@ impl api::Event {
                 Logged::Member(event) => {
                     api::EventFields::Member(api::MemberEvent::new(event, entry.time).into())
                 }
+                Logged::Update(update) => api::EventFields::Member(Box::new(api::MemberEvent {
+                    keys: update.keys.iter().map(ToString::to_string).collect(),
+                    more_keys: Some(update.more_keys).filter(|&count| count > 0),
+                    ..api::MemberEvent::new(&update.event, entry.time)
+                })),
                 Logged::User(event) => api::EventFields::User(api::UserEvent::new(event).into()),
                 Logged::Conflict(conflict) => {
                     api::EventFields::User(api::UserEvent::overruling(conflict).into())
@@ -68,7 +75,21 @@ impl api::Event {
         let time = humantime::parse_rfc3339(&self.time).ok()?;
         let what = match self.what {
             api::EventFields::Member(member) => {
-                Logged::Member(member.into_event(&self.kind, time)?)
+                let keys: Vec<_> = member
+                    .keys
+                    .iter()
+                    .filter_map(|it| ChangedKey::parse(it))
+                    .collect();
+                let more_keys = member.more_keys.unwrap_or(0);
+                let event = member.into_event(&self.kind, time)?;
+                match keys.is_empty() {
+                    true => Logged::Member(event),
+                    false => Logged::Update(Box::new(MemberUpdate {
+                        event,
+                        keys,
+                        more_keys,
+                    })),
+                }
             }
             api::EventFields::User(user) => user.into_logged()?,
             api::EventFields::Health(event) => Logged::Health(HealthEvent {
@@ -105,6 +126,8 @@ impl api::MemberEvent {
             from: event.from.map(|status| status.as_str().into()),
             to: event.to.as_str().into(),
             evidence: evidence.map(|evidence| api::Evidence::new(evidence, time)),
+            keys: Vec::new(),
+            more_keys: None,
         }
     }
 

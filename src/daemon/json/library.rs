@@ -26,10 +26,16 @@ impl Serialize for LogEntry {
     }
 }
 
-/// Reads an event from `/v1/events`, or the payload of a handler or webhook.
+/// Reads an event from `/v1/events`, or the payload of a handler or webhook. The keys of a
+/// `member-updated` event are left out.
 impl<'de> Deserialize<'de> for LogEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let entry = api::Event::deserialize(deserializer)?.into_entry();
+        let mut event = api::Event::deserialize(deserializer)?;
+        // Callers match on `Logged::Member`.
+        if let api::EventFields::Member(member) = &mut event.what {
+            member.keys.clear();
+        }
+        let entry = event.into_entry();
         entry.ok_or_else(|| D::Error::custom("the event has an unknown kind or an invalid field"))
     }
 }

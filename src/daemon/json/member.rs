@@ -4,12 +4,19 @@ use std::borrow::Cow;
 
 use super::format::{thousandths, timestamp};
 use crate::api;
-use crate::member::{Attribute, Metadata, NodeName, Service};
-use crate::node::MemberView;
+use crate::member::{Attribute, Metadata, NodeName, Service, compress_definitions};
+use crate::node::{MemberView, ServiceCache};
 
 impl<'a> api::Member<'a> {
     pub(crate) fn new(member: &'a MemberView) -> Self {
+        Self::cached(member, None)
+    }
+
+    /// Like [`new`](Self::new), but compresses a member's definitions only once.
+    pub(crate) fn cached(member: &'a MemberView, cache: Option<&ServiceCache>) -> Self {
         let metadata = member.metadata.as_deref();
+        let definitions = compressed_definitions(member, cache);
+        let definition_bytes = definitions.as_ref().map_or(0, |it| it.len());
         api::Member {
             name: member.name.as_str().into(),
             full_name: full_name(member).map(Cow::from),
@@ -28,10 +35,13 @@ impl<'a> api::Member<'a> {
             services: metadata
                 .map(|metadata| metadata.services.iter().map(api::Service::new).collect())
                 .unwrap_or_default(),
-            attributes: [Attribute::Services, Attribute::Health, Attribute::Voter]
+            attributes: [Attribute::Health, Attribute::Voter]
                 .into_iter()
                 .filter_map(|it| Some((it.key().into(), metadata?.attribute(it)?.into())))
+                .chain(definitions.map(|it| (Attribute::Services.key().into(), it)))
                 .collect(),
+            oversized: metadata
+                .is_some_and(|it| it.check_record_limits_with(definition_bytes).is_err()),
             maintenance: api::Maintenance::new(member),
             ephemeral_s: metadata
                 .and_then(Metadata::ephemeral_retention)
@@ -41,6 +51,20 @@ impl<'a> api::Member<'a> {
             rule: member.stored.then_some("stored".into()),
         }
     }
+}
+
+/// The service definitions in the form that followers of all releases read.
+fn compressed_definitions<'a>(
+    member: &'a MemberView,
+    cache: Option<&ServiceCache>,
+) -> Option<Cow<'a, str>> {
+    let metadata = member.metadata.as_ref()?;
+    let attribute = metadata.attribute(Attribute::Services)?;
+    let compressed = match cache.and_then(|it| it.get(&member.name, metadata)) {
+        Some(index) => index.compressed().map(Into::into),
+        None => compress_definitions(attribute),
+    };
+    Some(compressed.map_or(attribute.into(), Cow::Owned))
 }
 
 impl<'a> api::UserTags<'a> {

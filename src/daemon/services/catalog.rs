@@ -9,7 +9,7 @@ pub(crate) use super::directory::versions::Versions;
 use super::directory::{Directory, Scope};
 use super::table::ServiceTable;
 pub(crate) use super::table::{Host, Instance, routable};
-use crate::member::{NodeName, PackedInstance, Tags};
+use crate::member::{IndexedInstance, NodeName, Tags};
 use crate::node::MemberView;
 
 /// A view of the members in a snapshot that have not left.
@@ -95,9 +95,11 @@ impl<'a> Catalog<'a> {
     ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
         let service = |name| {
             let mut instances = self.instances(name).filter(|one| keeps(*one)).peekable();
-            let name = instances.peek()?.service.name.as_str();
-            let tags = instances.flat_map(|one| &one.service.tags);
-            Some((name, tags.map(String::as_str).collect()))
+            let name = instances.peek()?.indexed.name();
+            Some((
+                name,
+                instances.flat_map(|one| one.service().tags()).collect(),
+            ))
         };
         self.names().filter_map(service).collect()
     }
@@ -114,13 +116,13 @@ impl<'a> Host<'a> {
         self.instances_where(|_| true)
     }
 
-    /// The instances that `keeps` selects. The others are not decoded.
+    /// The instances that `keeps` selects.
     pub(crate) fn instances_where(
         self,
-        keeps: impl Fn(&PackedInstance<'a>) -> bool,
+        keeps: impl Fn(&IndexedInstance<'a>) -> bool,
     ) -> impl Iterator<Item = Instance<'a>> {
         let kept = self.row.services.instances().filter(keeps);
-        kept.map(move |packed| self.instance(packed))
+        kept.map(move |indexed| self.instance(indexed))
     }
 
     pub(crate) fn versions(self) -> &'a Versions {
@@ -140,12 +142,12 @@ impl<'a> Host<'a> {
 impl<'a> Instance<'a> {
     /// The version of its definition.
     pub(crate) fn version(self) -> u64 {
-        self.host.versions().of_instance(self.packed)
+        self.host.versions().of_instance(self.indexed)
     }
 
     /// The versions of its own checks.
     pub(crate) fn check_versions(self) -> &'a [u64] {
-        self.host.versions().of_checks(self.packed)
+        self.host.versions().of_checks(self.indexed)
     }
 }
 

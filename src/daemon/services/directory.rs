@@ -1,6 +1,6 @@
 //! Indexes the members' services by name, and records when each scope last changed.
 //!
-//! An update compares a few fields of the replaced members, and the instances of those that differ.
+//! An update compares a few fields of the replaced members, and reads only their changed keys.
 
 mod row;
 mod scope;
@@ -11,6 +11,7 @@ pub(super) mod versions;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use self::row::Difference;
 pub(super) use self::row::Row;
 pub(crate) use self::scope::Scope;
 use crate::member::Status;
@@ -62,10 +63,11 @@ impl Directory {
             let member = &members[position];
             let (old, status) = (&self.rows[position], self.status(member));
             if !old.describes(member, status) {
-                let new = Arc::new(Row::new(member, status, Some(old), &self.cache));
+                let (new, keys) = Row::new(member, status, Some(old), &self.cache);
+                let new = Arc::new(new);
                 let old = std::mem::replace(&mut self.rows[position], Arc::clone(&new));
-                self.withdraw(position, &old, Some(&new), &mut changed);
-                self.offer(position, &new, Some(&old), &mut changed);
+                self.withdraw(position, &old, Some((&new, &keys)), &mut changed);
+                self.offer(position, &new, Some((&old, &keys)), &mut changed);
             }
         }
         self.record(&changed, index);
@@ -96,7 +98,7 @@ impl Directory {
         }
         for (position, (member, row)) in members.iter().zip(kept).enumerate() {
             let row = row.unwrap_or_else(|| {
-                let row = Row::new(member, self.status(member), None, &self.cache);
+                let (row, _) = Row::new(member, self.status(member), None, &self.cache);
                 self.offer(position, &row, None, changed);
                 Arc::new(row)
             });
@@ -109,7 +111,7 @@ impl Directory {
         &mut self,
         position: usize,
         new: &Row,
-        old: Option<&Row>,
+        old: Option<Difference<'_>>,
         changed: &mut BTreeSet<Scope>,
     ) {
         for instance in new.compare(old, changed) {
@@ -128,12 +130,12 @@ impl Directory {
         &mut self,
         position: usize,
         old: &Row,
-        new: Option<&Row>,
+        new: Option<Difference<'_>>,
         changed: &mut BTreeSet<Scope>,
     ) {
         for instance in old.compare(new, changed) {
             let name = instance.name().to_ascii_lowercase();
-            if new.is_none_or(|new| new.services.named(&name).next().is_none())
+            if new.is_none_or(|(new, _)| !new.services.has_service(&name))
                 && let Some(providers) = self.providers.get_mut(&name)
             {
                 providers.retain(|&other| other != position);

@@ -10,9 +10,6 @@ use super::saved::FILE_NAME;
 use super::state::{Origin, Output, State};
 use crate::member::{self, Tags};
 
-/// The space to leave for attributes that the node adds after it has started.
-const RESERVE_BYTES: usize = 1024;
-
 /// Returns as much of `restored` as fits. `configured` has only the settings, which are known to fit.
 pub(super) fn fit(mut restored: State, configured: State, data_dir: &Path) -> io::Result<State> {
     if make_room(&mut restored) {
@@ -35,7 +32,7 @@ pub(super) fn fit(mut restored: State, configured: State, data_dir: &Path) -> io
 
 /// Withholds saved instances until the rest fits, and returns whether it does.
 fn make_room(state: &mut State) -> bool {
-    let mut tags = state.tags();
+    let tags = state.tags();
     state.withheld.clear();
     if fits(state, &tags) {
         return true;
@@ -43,21 +40,19 @@ fn make_room(state: &mut State) -> bool {
     let instances = state.instances.iter();
     let saved = instances.filter(|(_, local)| local.origin == Origin::Persistent);
     let keys: Vec<String> = saved.map(|(key, _)| key.clone()).collect();
-    let reserve = tags.entry("reserve".into()).or_default();
-    reserve.push_str(&"-".repeat(RESERVE_BYTES));
     let first_withheld = keys.partition_point(|last_kept| {
         let rest = keys.iter().filter(|key| *key > last_kept);
         state.withheld = rest.cloned().collect();
         fits(state, &tags)
     });
     state.withheld = keys.into_iter().skip(first_withheld).collect();
-    if !fits(state, &state.tags()) {
+    if !fits(state, &tags) {
         return false;
     }
     tracing::error!(
         instances = ?state.withheld,
         "these saved service instances do not fit with the settings and get no traffic; remove \
-         tags or instances to make room"
+         instances to make room"
     );
     true
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use super::View;
 use super::directory::{Directory, Row};
-use crate::member::{Availability, Check, Health, PackedInstance, ServiceInstance, Status};
+use crate::member::{Availability, Check, Health, IndexedInstance, InstanceRef, Status};
 use crate::node::MemberView;
 
 /// The instances on the members that have not left, by service.
@@ -32,8 +32,7 @@ pub(crate) struct Host<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Instance<'a> {
     pub(crate) host: Host<'a>,
-    pub(crate) service: &'a ServiceInstance,
-    pub(super) packed: PackedInstance<'a>,
+    pub(crate) indexed: IndexedInstance<'a>,
 }
 
 impl<'a> ServiceTable<'a> {
@@ -64,7 +63,7 @@ impl<'a> ServiceTable<'a> {
             host.row
                 .services
                 .named(name)
-                .map(move |packed| host.instance(packed))
+                .map(move |indexed| host.instance(indexed))
         })
     }
 
@@ -102,19 +101,23 @@ impl<'a> Host<'a> {
         self.row.services.node_checks()
     }
 
-    pub(super) fn instance(self, packed: PackedInstance<'a>) -> Instance<'a> {
+    pub(super) fn instance(self, indexed: IndexedInstance<'a>) -> Instance<'a> {
         Instance {
             host: self,
-            service: packed.get(),
-            packed,
+            indexed,
         }
     }
 }
 
-impl Instance<'_> {
+impl<'a> Instance<'a> {
+    /// Reads the definition and the checks in place.
+    pub(crate) fn service(&self) -> InstanceRef<'a> {
+        self.indexed.get()
+    }
+
     /// The worst state of the instance's checks and its node's checks.
     pub(crate) fn check_health(&self) -> Health {
-        self.packed.health()
+        self.indexed.health()
     }
 
     /// The worst of [`check_health`](Self::check_health) and the member's health.
@@ -124,11 +127,11 @@ impl Instance<'_> {
 
     /// The cause of a state other than passing.
     pub(crate) fn reason(&self) -> String {
-        match self.host.row.services.worst_check(self.service) {
-            Some(check) if check.status > self.host.health() => check.reason(),
+        match self.host.status {
+            _ if self.check_health() > self.host.health() => self.indexed.reason(),
             _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
-            _ if self.host.status == Status::Alive => String::new(),
-            _ => format!("the member is {}", self.host.status.as_str()),
+            Status::Alive => String::new(),
+            status => format!("the member is {}", status.as_str()),
         }
     }
 
@@ -150,14 +153,14 @@ impl Instance<'_> {
     /// The load-balancing weight for the state of its checks.
     pub(crate) fn weight(&self) -> u16 {
         match self.check_health() {
-            Health::Passing => self.service.weight,
-            Health::Warning | Health::Critical => self.service.warning_weight,
+            Health::Passing => self.service().weight,
+            Health::Warning | Health::Critical => self.service().warning_weight,
         }
     }
 
     /// The instance's own address or host name, or else its member's IP address.
     pub(crate) fn address(&self) -> String {
-        let own = self.packed.address().map(str::to_owned);
+        let own = self.indexed.address().map(str::to_owned);
         own.unwrap_or_else(|| self.host.ip.to_string())
     }
 }

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Scope};
-use crate::member::{PackedServices, Tags};
-use crate::node::{MemberView, Node, RowCursor, Snapshot};
+use crate::member::{ServiceIndex, Tags};
+use crate::node::{MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -23,6 +23,7 @@ pub(crate) struct View {
 /// The source of views for one node.
 #[derive(Default)]
 pub(crate) struct Views {
+    pub(crate) cache: ServiceCache,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
     used: Notify,
@@ -47,6 +48,7 @@ impl Views {
             ..State::default()
         };
         Views {
+            cache: node.services.clone(),
             state: Mutex::new(state),
             used: Notify::new(),
         }
@@ -93,8 +95,8 @@ impl View {
     }
 
     /// Every member with its tags and services.
-    pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &PackedServices)> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &ServiceIndex)> {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);
-        members.map(|(member, row)| (member, &row.tags, &*row.services))
+        members.map(|(member, row)| (member, &*row.tags, &*row.services))
     }
 }

@@ -124,19 +124,19 @@ fn services_are_sorted_and_duplicates_are_rejected() {
 
 #[test]
 fn metadata_that_does_not_fit_is_refused_with_the_limit() {
-    let tag = format!("k={}", "v".repeat(70_000));
+    let tag = format!("k={}", "v".repeat(524_288));
     let error = load(&[], &[("RUMORD_TAG", &tag)])
         .expect_err("too large")
         .to_string();
     assert!(
-        error.starts_with("RUMORD_TAG: ") && error.contains("at most 65536"),
+        error.starts_with("RUMORD_TAG: ") && error.contains("at most 524288"),
         "{error}"
     );
-    let many: Vec<_> = (0..257).map(|n| format!("k{n}=")).collect();
+    let many: Vec<_> = (0..4097).map(|n| format!("k{n}=")).collect();
     let error = load(&[], &[("RUMORD_TAG", &many.join(","))])
         .expect_err("too many")
         .to_string();
-    assert!(error.contains("limit of 256"), "{error}");
+    assert!(error.contains("limit of 4096"), "{error}");
 }
 
 #[test]

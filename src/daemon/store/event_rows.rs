@@ -63,7 +63,9 @@ pub(super) fn log(transaction: &Transaction, entry: &LogEntry) -> rusqlite::Resu
             write_body(transaction, entry)?;
             write_key(transaction, &conflict.event, entry)
         }
-        Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) => write_body(transaction, entry),
+        Logged::Member(_) | Logged::Update(_) | Logged::Gap(_) | Logged::Health(_) => {
+            write_body(transaction, entry)
+        }
     }
 }
 

@@ -1,53 +1,28 @@
-//! The values of the service attributes. `docs/wire-format.md` specifies the layout.
+//! The values of the service attributes in a member table. `docs/wire-format.md` has the layout.
 //!
-//! Definitions repeat much of their text, so they are compressed. Check states are kept apart from
-//! them, so that their size does not depend on health.
+//! Definitions are text with length prefixes, so that they can be read in place. Check states are
+//! kept apart from them, so that their size does not depend on health.
 
-#[cfg(feature = "runtime")]
-pub(in crate::member) mod packed;
+use std::borrow::Cow;
+use std::fmt::Write;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use miniz_oxide::{deflate, inflate};
-
-use super::ServiceSet;
-use crate::member::instance::within;
+use super::{ServiceSet, compression};
 use crate::member::{
-    CHECKS_MAX, Check, Health, INSTANCES_MAX, METADATA_ENTRIES_MAX, ServiceError, ServiceInstance,
+    CHECKS_MAX, Check, Health, INSTANCES_MAX, METADATA_ENTRIES_MAX, ServiceInstance,
 };
 
-/// Maximum size of the definitions before compression. It bounds the memory used per member.
-const EXPANDED_BYTES_MAX: usize = 512 * 1024;
+/// The first character of the definitions. Their compressed form never contains it.
+pub(super) const MARK: char = '=';
 /// Maximum gossiped output of one check.
 const OUTPUT_BYTES_MAX: usize = 200;
-const COMPRESSION_LEVEL: u8 = 4;
+/// Maximum checks of all kinds.
+const ALL_CHECKS_MAX: usize = CHECKS_MAX + INSTANCES_MAX;
 
-pub(super) fn definitions(set: &ServiceSet) -> Result<String, ServiceError> {
-    let bytes = expanded(set);
-    within(
-        "bytes of service definitions",
-        bytes.len(),
-        EXPANDED_BYTES_MAX,
-    )?;
-    Ok(compress(&bytes))
-}
-
-fn expanded(set: &ServiceSet) -> Vec<u8> {
-    let mut writer = Writer(Vec::new());
+pub(super) fn definitions(set: &ServiceSet) -> String {
+    let mut writer = Writer(MARK.into());
     writer.list(set.instances.iter(), Writer::instance);
     writer.list(set.node_checks.iter(), Writer::check);
     writer.0
-}
-
-/// The attribute value that carries `definitions`.
-pub(crate) fn compress(definitions: &[u8]) -> String {
-    BASE64.encode(deflate::compress_to_vec(definitions, COMPRESSION_LEVEL))
-}
-
-/// Reverses [`compress`]. Returns `None` if the value is malformed or expands beyond the limit.
-pub(crate) fn expand(attribute: &str) -> Option<Vec<u8>> {
-    let compressed = BASE64.decode(attribute).ok()?;
-    inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()
 }
 
 /// One item per check, ended by `|`. Every check has an equal share of `output_bytes`, even while it
@@ -72,44 +47,50 @@ pub(super) fn states(set: &ServiceSet, output_bytes: usize) -> String {
     text
 }
 
-fn letter(health: Health) -> &'static str {
+pub(super) fn letter(health: Health) -> &'static str {
     &health.as_str()[..1]
 }
 
-/// Splits one item of the states into the status and the output.
-fn state(item: &str) -> Option<(Health, &str)> {
-    let (first, output) = item.split_at_checked(1)?;
-    let status = Health::ALL
-        .into_iter()
-        .find(|&health| letter(health) == first)?;
-    Some((status, output))
+/// The status and output of each check, up to the first malformed one.
+pub(super) fn read_states(states: &str) -> impl Iterator<Item = (Health, &str)> + Clone {
+    states.split('|').map_while(|item| {
+        let (first, output) = item.split_at_checked(1)?;
+        let status = Health::ALL.into_iter().find(|&it| letter(it) == first)?;
+        Some((status, output))
+    })
+}
+
+/// The definitions in an attribute of either form.
+pub(super) fn as_text(attribute: &str) -> Option<Cow<'_, str>> {
+    match attribute.starts_with(MARK) {
+        true => Some(attribute.into()),
+        false => compression::expand_known(attribute).map(|(text, _)| text.into()),
+    }
 }
 
 /// Returns `None` for malformed input. Trailing data is ignored, so that later versions can add to it.
 pub(super) fn decode(definitions: &str, states: &str) -> Option<ServiceSet> {
-    let bytes = expand(definitions)?;
-    let mut reader = Reader::new(&bytes, states);
-    Some(ServiceSet::new(
-        reader.list(INSTANCES_MAX, Reader::instance)?,
-        reader.checks()?,
-    ))
+    let text = as_text(definitions)?;
+    let (mut reader, count) = Reader::open(&text, states)?;
+    let instances = (0..count).map(|_| reader.instance().map(InstanceRef::decode));
+    let instances = instances.collect::<Option<_>>()?;
+    Some(ServiceSet::new(instances, reader.checks()?.decode()))
 }
 
-struct Writer(Vec<u8>);
+struct Writer(String);
 
 impl Writer {
-    fn length(&mut self, length: usize) {
-        self.0
-            .extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    fn number(&mut self, number: usize) {
+        write!(self.0, "{number}:").expect("a string grows as needed");
     }
 
     fn text(&mut self, text: &str) {
-        self.length(text.len());
-        self.0.extend_from_slice(text.as_bytes());
+        self.number(text.len());
+        self.0.push_str(text);
     }
 
     fn list<T>(&mut self, items: impl ExactSizeIterator<Item = T>, write: impl Fn(&mut Self, T)) {
-        self.length(items.len());
+        self.number(items.len());
         items.for_each(|item| write(self, item));
     }
 
@@ -124,7 +105,7 @@ impl Writer {
             instance.warning_weight,
             flags,
         ] {
-            self.0.extend_from_slice(&number.to_be_bytes());
+            self.number(number.into());
         }
         self.list(instance.tags.iter(), |writer, tag| writer.text(tag));
         self.list(instance.meta.iter(), |writer, (key, value)| {
@@ -141,88 +122,226 @@ impl Writer {
     }
 }
 
-struct Reader<'a> {
-    bytes: &'a [u8],
-    states: std::str::Split<'a, char>,
-    /// The number of checks that the member may still have.
-    checks_left: usize,
+/// The decimal number at the start of `bytes`, and its length including the colon.
+pub(super) fn leading_number(bytes: &[u8]) -> Option<(usize, usize)> {
+    let (mut number, mut digits) = (0, 0);
+    loop {
+        match *bytes.get(digits)? {
+            b':' if digits > 0 => return Some((number, digits + 1)),
+            digit @ b'0'..=b'9' if digits < 8 => number = 10 * number + usize::from(digit - b'0'),
+            _ => return None,
+        }
+        digits += 1;
+    }
+}
+
+/// Consecutive encoded fields. Iteration reads them as texts.
+#[derive(Clone, Default)]
+pub(crate) struct Texts<'a>(pub(super) &'a str);
+
+impl<'a> Iterator for Texts<'a> {
+    type Item = &'a str;
+
+    fn next(&mut self) -> Option<&'a str> {
+        let length = self.number()?;
+        let text;
+        (text, self.0) = self.0.split_at_checked(length)?;
+        Some(text)
+    }
+}
+
+impl<'a> Texts<'a> {
+    fn number(&mut self) -> Option<usize> {
+        let (number, length) = leading_number(self.0.as_bytes())?;
+        self.0 = &self.0[length..];
+        Some(number)
+    }
+
+    fn short(&mut self) -> Option<u16> {
+        self.number()?.try_into().ok()
+    }
+
+    /// Takes a list of up to `limit` items with `fields` texts each, and returns its length too.
+    fn list(&mut self, limit: usize, fields: usize) -> Option<(usize, &'a str)> {
+        let count = self.number().filter(|&count| count <= limit)?;
+        let start = self.0;
+        (0..count * fields).try_for_each(|_| self.next().map(drop))?;
+        Some((count, consumed(start, self.0)))
+    }
+
+    /// Reads the texts as keys and values.
+    pub(crate) fn pairs(mut self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        std::iter::from_fn(move || self.next().zip(self.next()))
+    }
+}
+
+/// The part of `start` that precedes its `rest`.
+pub(super) fn consumed<'a>(start: &'a str, rest: &str) -> &'a str {
+    &start[..start.len() - rest.len()]
+}
+
+/// Reads definitions along with the states of their checks.
+#[derive(Clone)]
+pub(super) struct Reader<'a> {
+    pub(super) fields: Texts<'a>,
+    pub(super) states: &'a str,
+    /// The number of checks read so far.
+    pub(super) checks: usize,
 }
 
 impl<'a> Reader<'a> {
-    fn new(bytes: &'a [u8], states: &'a str) -> Self {
+    pub(super) fn new(fields: &'a str, states: &'a str) -> Self {
         Reader {
-            bytes,
-            states: states.split('|'),
-            checks_left: CHECKS_MAX,
+            fields: Texts(fields),
+            states,
+            checks: 0,
         }
     }
 
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.bytes.split_off(..N)?.try_into().ok()
+    /// A reader at the first instance, and the number of instances.
+    pub(super) fn open(definitions: &'a str, states: &'a str) -> Option<(Self, usize)> {
+        let mut reader = Self::new(definitions.strip_prefix(MARK)?, states);
+        let count = reader.fields.number().filter(|&it| it <= INSTANCES_MAX)?;
+        Some((reader, count))
     }
 
-    fn number(&mut self) -> Option<u16> {
-        self.array().map(u16::from_be_bytes)
-    }
-
-    fn length(&mut self) -> Option<usize> {
-        u32::from_be_bytes(self.array()?).try_into().ok()
-    }
-
-    fn field(&mut self) -> Option<&'a [u8]> {
-        let length = self.length()?;
-        self.bytes.split_off(..length)
-    }
-
-    fn text(&mut self) -> Option<String> {
-        str::from_utf8(self.field()?).ok().map(str::to_owned)
-    }
-
-    /// Refuses a list of more than `limit` items before it reads or allocates any.
-    fn list<T>(&mut self, limit: usize, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        let length = self.length().filter(|&length| length <= limit)?;
-        let mut items = Vec::with_capacity(length);
-        for _ in 0..length {
-            items.push(read(self)?);
-        }
-        Some(items)
-    }
-
-    fn checks(&mut self) -> Option<Vec<Check>> {
-        let checks = self.list(self.checks_left, Self::check)?;
-        self.checks_left -= checks.len();
-        Some(checks)
-    }
-
-    fn instance(&mut self) -> Option<ServiceInstance> {
-        Some(ServiceInstance {
-            id: self.text()?,
-            name: self.text()?,
-            address: Some(self.text()?).filter(|address| !address.is_empty()),
-            port: self.number()?,
-            weight: self.number()?,
-            warning_weight: self.number()?,
-            enable_tag_override: self.number()? & 1 != 0,
-            tags: self.list(METADATA_ENTRIES_MAX, Self::text)?,
-            meta: self
-                .list(METADATA_ENTRIES_MAX, |reader| {
-                    reader.text().zip(reader.text())
-                })?
-                .into_iter()
-                .collect(),
+    pub(super) fn instance(&mut self) -> Option<InstanceRef<'a>> {
+        let fields = &mut self.fields;
+        Some(InstanceRef {
+            id: fields.next()?,
+            name: fields.next()?,
+            address: Some(fields.next()?).filter(|address| !address.is_empty()),
+            port: fields.short()?,
+            weight: fields.short()?,
+            warning_weight: fields.short()?,
+            enable_tag_override: fields.short()? & 1 != 0,
+            tags: fields.list(METADATA_ENTRIES_MAX, 1)?.1,
+            meta: fields.list(METADATA_ENTRIES_MAX, 2)?.1,
             checks: self.checks()?,
         })
     }
 
-    fn check(&mut self) -> Option<Check> {
-        let (status, output) = state(self.states.next()?)?;
-        Some(Check {
-            id: self.text()?,
-            name: self.text()?,
-            kind: self.text()?,
-            notes: self.text()?,
-            status,
-            output: output.to_owned(),
+    pub(super) fn checks(&mut self) -> Option<Checks<'a>> {
+        let (count, fields) = self.fields.list(ALL_CHECKS_MAX - self.checks, 4)?;
+        let start = self.states;
+        for _ in 0..count {
+            let (_, output) = read_states(self.states).next()?;
+            self.states = self.states.get(output.len() + 2..).unwrap_or_default();
+        }
+        self.checks += count;
+        Some(Checks {
+            fields,
+            states: consumed(start, self.states),
         })
+    }
+}
+
+/// A [`ServiceInstance`] that borrows from its encoding.
+#[derive(Clone, Copy)]
+pub(crate) struct InstanceRef<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) address: Option<&'a str>,
+    pub(crate) port: u16,
+    pub(crate) weight: u16,
+    pub(crate) warning_weight: u16,
+    pub(crate) enable_tag_override: bool,
+    tags: &'a str,
+    meta: &'a str,
+    pub(crate) checks: Checks<'a>,
+}
+
+impl<'a> InstanceRef<'a> {
+    pub(crate) fn tags(self) -> Texts<'a> {
+        Texts(self.tags)
+    }
+
+    /// The tags, each split at its first `=`.
+    #[cfg(feature = "status")]
+    pub(crate) fn tag_pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.tags().map(crate::member::tags::split_tag)
+    }
+
+    /// The keys and values, in turn.
+    pub(crate) fn meta(self) -> Texts<'a> {
+        Texts(self.meta)
+    }
+
+    pub(crate) fn decode(self) -> ServiceInstance {
+        ServiceInstance {
+            id: self.id.into(),
+            name: self.name.into(),
+            address: self.address.map(Into::into),
+            port: self.port,
+            tags: self.tags().map(Into::into).collect(),
+            meta: self
+                .meta()
+                .pairs()
+                .map(|(key, value)| (key.into(), value.into()))
+                .collect(),
+            weight: self.weight,
+            warning_weight: self.warning_weight,
+            enable_tag_override: self.enable_tag_override,
+            checks: self.checks.decode(),
+        }
+    }
+}
+
+/// Encoded checks.
+#[derive(Clone, Copy)]
+pub(crate) struct Checks<'a> {
+    fields: &'a str,
+    pub(super) states: &'a str,
+}
+
+impl<'a> Checks<'a> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = CheckRef<'a>> {
+        let mut fields = Texts(self.fields);
+        read_states(self.states).map_while(move |(status, output)| {
+            Some(CheckRef {
+                id: fields.next()?,
+                name: fields.next()?,
+                kind: fields.next()?,
+                notes: fields.next()?,
+                status,
+                output,
+            })
+        })
+    }
+
+    pub(crate) fn decode(self) -> Vec<Check> {
+        let decode = |check: CheckRef<'_>| Check {
+            id: check.id.into(),
+            name: check.name.into(),
+            kind: check.kind.into(),
+            notes: check.notes.into(),
+            status: check.status,
+            output: check.output.into(),
+        };
+        self.iter().map(decode).collect()
+    }
+}
+
+/// A borrowed [`Check`].
+#[derive(Clone, Copy)]
+pub(crate) struct CheckRef<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) notes: &'a str,
+    pub(crate) status: Health,
+    pub(crate) output: &'a str,
+}
+
+impl<'a> From<&'a Check> for CheckRef<'a> {
+    fn from(check: &'a Check) -> Self {
+        CheckRef {
+            id: &check.id,
+            name: &check.name,
+            kind: &check.kind,
+            notes: &check.notes,
+            status: check.status,
+            output: &check.output,
+        }
     }
 }

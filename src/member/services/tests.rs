@@ -42,7 +42,14 @@ fn the_layout_is_fixed() {
         .with_meta("k", "v");
     let metadata = encode([instance.with_health(Health::Warning, "x|y\n")]).unwrap();
     assert_eq!(metadata.tags["_rumord.health"], "wx y|");
-    let compressed = BASE64.decode(&metadata.tags["_rumord.services"]).unwrap();
+    let text = &metadata.tags["_rumord.services"];
+    assert_eq!(
+        text,
+        "=1:1:i1:n1:a80:2:1:0:1:1:t1:1:k1:v1:13:application:i18:Application health11:application0:0:"
+    );
+    let compressed = compression::compress(text).unwrap();
+    assert_eq!(compression::expand(&compressed).as_ref(), Some(text));
+    let compressed = BASE64.decode(compressed).unwrap();
     assert_eq!(
         miniz_oxide::inflate::decompress_to_vec(&compressed).unwrap(),
         b"\0\0\0\x01\0\0\0\x01i\0\0\0\x01n\0\0\0\x01a\0\x50\0\x02\0\x01\0\0\
@@ -136,7 +143,7 @@ fn suspects_are_selected_only_if_nothing_else_is_available() {
 
 proptest! {
     #[test]
-    fn instances_and_tags_round_trip_through_valid_version_1_metadata(
+    fn instances_and_tags_round_trip_through_metadata(
         key in "[a-z/:\\[\\]é]{1,100}",
         value in ".*",
         list in prop::collection::vec(".*", 0..4),

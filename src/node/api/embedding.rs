@@ -117,19 +117,25 @@ impl Node {
         }
     }
 
-    /// Returns the first snapshot in which all members are known to have the same table. Meanwhile
-    /// members report their progress five times a second. Use `tokio::time::timeout` to limit the
-    /// wait.
+    /// Waits until every alive member has all that this node has now, or something newer. Unless the
+    /// cluster keeps changing, the returned snapshot shows that all members have the same table.
+    /// Meanwhile members report their progress five times a second. Use `tokio::time::timeout` to limit
+    /// the wait.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_converged(&self) -> Result<Arc<Snapshot>, Stopped> {
+        let index = self.snapshot().index;
         loop {
             let length = AGREEMENT_ROUND;
             let mut converged = self.await_agreement(length, AGREEMENT_PAUSE).await?;
-            match tokio::time::timeout(length, agreed(&mut converged)).await {
-                Ok(agreed) => agreed?,
-                Err(_) => continue,
+            tokio::select! {
+                biased;
+                agreed = agreed(&mut converged) => agreed?,
+                outcome = self.await_checkpoint(index, length) => match outcome? {
+                    Ok(()) => return Ok(self.snapshot()),
+                    Err(_) => continue,
+                }
             }
             let snapshot = self.snapshot();
             if snapshot.agreement.converged {
@@ -138,6 +144,25 @@ impl Node {
             // The table has changed again since.
             converged.changed().await.map_err(|_| Stopped)?;
         }
+    }
+
+    /// Waits up to `length` until the members of a changing cluster have all that the snapshot with
+    /// `index` had. Otherwise names those that have not confirmed it.
+    pub(crate) async fn await_checkpoint(
+        &self,
+        index: u64,
+        length: Duration,
+    ) -> Result<Result<(), Vec<NodeName>>, Stopped> {
+        let (reply, mut reached) = tokio::sync::oneshot::channel();
+        self.submit(move |driver| driver.await_checkpoint(index, length, reply))
+            .await?;
+        if let Ok(reached) = tokio::time::timeout(length, &mut reached).await {
+            return reached.map(Ok).map_err(|_| Stopped);
+        }
+        let laggards = self
+            .call(|driver| driver.core().checkpoint_laggards())
+            .await?;
+        Ok(reached.try_recv().map_err(|_| laggards))
     }
 
     /// The progress of convergence, including the members that lag.

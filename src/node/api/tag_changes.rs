@@ -11,9 +11,11 @@ use futures_core::Stream;
 use tokio::sync::watch;
 
 use super::handle::Node;
-use crate::node::snapshot::Snapshot;
+use crate::member::{TagChange, TagTracker};
+use crate::node::driver::Driver;
 use crate::node::snapshot::row_history::RowCursor;
-use crate::node::snapshot::tag_tracker::{TagChange, TagTracker};
+use crate::node::snapshot::service_cache::ServiceCache;
+use crate::node::snapshot::{Snapshot, position};
 
 /// The tags under a prefix on all members, including this one: first the current values, then the
 /// changes. Use it as a [`Stream`] or call [`next`](Self::next).
@@ -28,12 +30,21 @@ pub struct TagChanges {
     snapshot: Arc<ArcSwap<Snapshot>>,
     cursor: RowCursor,
     tracker: TagTracker,
+    /// Supplies the changed keys, unless this reader has skipped versions.
+    indexes: ServiceCache,
     changes: watch::Receiver<u64>,
     /// Resolves when the table has changed or the node has stopped.
     changed: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
 }
 
 impl Node {
+    /// From now on, logs changes of tags and services as [`Logged::Update`](crate::node::Logged::Update),
+    /// which names their keys.
+    pub async fn log_changed_keys(&self) {
+        // A stopped node logs nothing anyway.
+        let _ = self.submit(Driver::log_changed_keys).await;
+    }
+
     /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.
     #[must_use]
     pub fn follow_tags(&self, prefix: impl Into<String>) -> TagChanges {
@@ -41,6 +52,7 @@ impl Node {
             snapshot: Arc::clone(&self.snapshot),
             cursor: self.history.cursor(),
             tracker: TagTracker::new(prefix.into()),
+            indexes: self.services.clone(),
             changes: self.changes(),
             changed: None,
         }
@@ -57,8 +69,17 @@ impl TagChanges {
     /// The next change, without waiting. After `None`, the reader has all that the node knows.
     pub fn try_next(&mut self) -> Option<TagChange> {
         let snapshot = self.snapshot.load();
-        let replaced = self.cursor.advance(&snapshot);
-        self.tracker.update(&snapshot.members, replaced);
+        let members = &snapshot.members;
+        let replaced = self.cursor.advance(&snapshot).unwrap_or_else(|| {
+            self.tracker.retain(|name| position(members, name).is_ok());
+            (0..members.len()).collect()
+        });
+        for member in replaced.into_iter().map(|at| &members[at]) {
+            let new = member.metadata.as_ref().filter(|_| member.is_present());
+            self.tracker.replace_with(&member.name, new, |old| {
+                self.indexes.get(&member.name, new?)?.known_changes(old)
+            });
+        }
         self.tracker.pop()
     }
 }

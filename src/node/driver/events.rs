@@ -8,17 +8,18 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::publisher::Publisher;
-use crate::member::{EventRange, EventRef, NodeName, UserEvent};
+use crate::member::{ChangedKey, EventRange, EventRef, NodeName, UserEvent};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
-use crate::node::events::health::HealthTracker;
+use crate::node::events::health::{HealthEvent, health_events};
 use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
+use crate::node::events::update::MemberUpdate;
 use crate::node::options::Options;
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{Event, EventStall, Node, StreamId};
+use crate::protocol::{Event, EventKind, EventStall, MemberEvent, Node, StreamId};
 
 /// The result of a store read for the peer on a stream; `None` if the read failed.
 pub(super) type EventsRead = (StreamId, Option<Vec<Arc<UserEvent>>>);
@@ -43,8 +44,10 @@ pub(in crate::node) struct EventPipeline {
     log: EventLog,
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
-    health: HealthTracker,
-    /// The index of the snapshot against which `health` was last pruned.
+    /// Whether `member-updated` entries name their keys.
+    logs_keys: bool,
+    services: ServiceCache,
+    /// The index of the snapshot against which `services` was last pruned.
     pruned_at: u64,
     backlog: Backlog,
     /// Received events to pass to the store at the next flush.
@@ -90,7 +93,8 @@ impl EventPipeline {
             store: Arc::clone(&options.store),
             log,
             log_grown: false,
-            health: HealthTracker(services),
+            logs_keys: false,
+            services,
             pruned_at: 0,
             backlog: publisher.backlog().clone(),
             arrivals: Vec::new(),
@@ -150,7 +154,7 @@ impl EventPipeline {
         let snapshot = self.snapshot.load();
         if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {
             let listed = snapshot.members.iter().map(|member| &member.name);
-            self.health.0.retain(listed);
+            self.services.retain(listed);
         }
         self.marks_due = true;
     }
@@ -164,21 +168,20 @@ impl EventPipeline {
         }
     }
 
-    /// Records this node's health, which no member event announces at startup.
-    pub(super) fn log_initial_health(&mut self) {
-        self.log_health(&self.local.clone());
+    /// Indexes this node's services, which no member event announces at startup.
+    pub(super) fn index_local(&self) {
+        self.reindex(&self.local);
+    }
+
+    pub(super) fn log_changed_keys(&mut self) {
+        self.logs_keys = true;
     }
 
     /// Handles an event of `core` whose effects are in the snapshot.
     pub(super) fn on_event(&mut self, event: &Event, core: &Node) {
         match event {
             Event::Join { .. } => self.marks_due = true,
-            Event::Member(event) => {
-                self.log
-                    .append(SystemTime::now(), Logged::Member(event.clone()));
-                self.log_health(&event.member);
-                self.log_grown = true;
-            }
+            Event::Member(event) => self.log_member(event.clone()),
             Event::User(event) => {
                 self.marks.advance(&event.event_ref());
                 self.arrivals.push(Arrival::Event(Arc::clone(event)));
@@ -190,17 +193,31 @@ impl EventPipeline {
         }
     }
 
-    /// Logs the changes in the health of a member's instances since the last call.
-    fn log_health(&mut self, name: &NodeName) {
+    fn log_member(&mut self, event: MemberEvent) {
+        let (keys, health) = self.reindex(&event.member).unwrap_or_default();
+        let entry =
+            match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
+                true => Logged::Update(MemberUpdate::new(event, &keys).into()),
+                false => Logged::Member(event),
+            };
+        for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
+            self.log.append(SystemTime::now(), entry);
+        }
+        self.log_grown = true;
+    }
+
+    /// Brings the index of a member up to date, and returns what has changed since the last call.
+    fn reindex(&self, name: &NodeName) -> Option<(Arc<[ChangedKey]>, Vec<HealthEvent>)> {
         let snapshot = self.snapshot.load();
         let Some(member) = snapshot.member(name) else {
-            return self.health.remove(name);
+            self.services.remove(name);
+            return None;
         };
-        if let Some(metadata) = &member.metadata {
-            for event in self.health.update(name, metadata) {
-                self.log.append(SystemTime::now(), Logged::Health(event));
-            }
-        }
+        let new = self.services.read(name, member.metadata.as_ref()?, None);
+        let old = self.services.replace(name, Arc::clone(&new))?;
+        let keys = new.changes_since(&old);
+        let health = health_events(name, [&old, &new], &keys);
+        Some((keys, health))
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.

@@ -36,6 +36,7 @@ impl Driver {
                          snapshot; taking a new generation and resending unacknowledged events"
                     );
                 }
+                Notification::CheckpointReached(mark) => self.waiters.on_checkpoint_reached(mark),
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {
                     self.publish_coordinates();

@@ -79,6 +79,22 @@ impl Driver {
         self.execute(Command::RefreshCoordinates);
     }
 
+    pub(in crate::node) fn log_changed_keys(&mut self) {
+        self.events.log_changed_keys();
+    }
+
+    /// `index` is that of an earlier snapshot. A higher one stands for the latest.
+    pub(in crate::node) fn await_checkpoint(
+        &mut self,
+        index: u64,
+        length: std::time::Duration,
+        reply: Sender<()>,
+    ) {
+        let mark = index.min(self.publisher.slot().load().index);
+        self.waiters.await_checkpoint(mark, reply);
+        self.execute(Command::AwaitCheckpoint { mark, length });
+    }
+
     pub(in crate::node) fn sample_on_demand(&mut self) {
         self.publisher.sample_on_demand();
     }

@@ -12,6 +12,8 @@ pub(super) struct Waiters {
     keyrings: Vec<Sender<KeyringReport>>,
     paths: Vec<Sender<PathsReport>>,
     coordinates: Vec<Sender<()>>,
+    /// Each with the mark that it waits for.
+    checkpoints: Vec<(u64, Sender<()>)>,
     flush: Vec<Box<dyn FnOnce() + Send>>,
 }
 
@@ -30,6 +32,17 @@ impl Waiters {
 
     pub(super) fn await_coordinates(&mut self, reply: Sender<()>) {
         self.coordinates.push(reply);
+    }
+
+    pub(super) fn await_checkpoint(&mut self, mark: u64, reply: Sender<()>) {
+        self.checkpoints.retain(|(_, reply)| !reply.is_closed());
+        self.checkpoints.push((mark, reply));
+    }
+
+    pub(super) fn on_checkpoint_reached(&mut self, mark: u64) {
+        for (_, reply) in self.checkpoints.extract_if(.., |it| it.0 <= mark) {
+            let _ = reply.send(());
+        }
     }
 
     /// Holds back a `result` that is already known until the next flush.

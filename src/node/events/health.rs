@@ -1,9 +1,6 @@
 //! Derives service health events from changes of member metadata.
 
-use std::sync::Arc;
-
-use crate::member::{Check, Health, Metadata, NodeName};
-use crate::node::snapshot::service_cache::ServiceCache;
+use crate::member::{ChangedKey, Health, NodeName, ServiceIndex};
 
 /// A change in the combined state of a service instance's checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,40 +20,26 @@ pub struct HealthEvent {
     pub reason: String,
 }
 
-/// Keeps the service cache current and compares each entry with the one that it replaces.
-#[derive(Default)]
-pub(in crate::node) struct HealthTracker(pub(in crate::node) ServiceCache);
-
-impl HealthTracker {
-    pub(in crate::node) fn remove(&mut self, member: &NodeName) {
-        self.0.remove(member);
-    }
-
-    /// Returns an event for each instance that was already known and whose health has changed.
-    pub(in crate::node) fn update(
-        &mut self,
-        member: &NodeName,
-        metadata: &Arc<Metadata>,
-    ) -> Vec<HealthEvent> {
-        let new = self.0.read(member, metadata, None);
-        let Some(old) = self.0.replace(member, Arc::clone(&new)) else {
-            return Vec::new();
-        };
-        let events = new.instances().filter_map(|packed| {
-            let (previous, health) = (packed.counterpart(&old)?.health(), packed.health());
-            let instance = (previous != health).then(|| packed.decode())?;
-            Some(HealthEvent {
-                member: member.clone(),
-                reason: new
-                    .worst_check(&instance)
-                    .map(Check::reason)
-                    .unwrap_or_default(),
-                service: instance.name,
-                instance: instance.id,
-                previous,
-                health,
-            })
-        });
-        events.collect()
-    }
+/// An event for each instance of `old` whose health differs in `new`, in which `keys` have changed.
+pub(in crate::node) fn health_events(
+    member: &NodeName,
+    [old, new]: [&ServiceIndex; 2],
+    keys: &[ChangedKey],
+) -> Vec<HealthEvent> {
+    let affected: Vec<_> = match keys.contains(&ChangedKey::NodeChecks) {
+        true => new.instances().collect(),
+        false => new.select(keys).collect(),
+    };
+    let events = affected.into_iter().filter_map(|one| {
+        let (previous, health) = (old.instance(one.id())?.health(), one.health());
+        (previous != health).then(|| HealthEvent {
+            member: member.clone(),
+            service: one.name().into(),
+            instance: one.id().into(),
+            previous,
+            health,
+            reason: one.reason(),
+        })
+    });
+    events.collect()
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 
 use super::health::HealthEvent;
+use super::update::MemberUpdate;
 use crate::member::{EventRange, Generation, NodeName, UserEvent};
 use crate::protocol::{EventKind, MemberEvent, Renumbering};
 use entries::Entries;
@@ -49,6 +50,9 @@ pub enum Logged {
     Gap(EventRange),
     /// The health of a service instance has changed.
     Health(HealthEvent),
+    /// A member's tags or services have changed. Only after
+    /// [`log_changed_keys`](crate::node::Node::log_changed_keys) does this replace [`Self::Member`].
+    Update(Box<MemberUpdate>),
 }
 
 /// Two different events that share an idempotency key.
@@ -73,7 +77,7 @@ impl Logged {
     pub fn is_routine(&self) -> bool {
         match self {
             Logged::Member(event) => event.kind == EventKind::MemberUpdated,
-            Logged::Health(_) => true,
+            Logged::Health(_) | Logged::Update(_) => true,
             Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) => false,
         }
     }
@@ -82,7 +86,7 @@ impl Logged {
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) => 0,
+            Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) | Logged::Update(_) => 0,
             Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) => {
                 event.payload.len()
             }

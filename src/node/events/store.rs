@@ -259,6 +259,7 @@ impl Restored {
     pub(in crate::node) fn has_known_others(&self, local: &NodeName) -> bool {
         let is_about_other = |entry: &LogEntry| match &entry.what {
             Logged::Member(event) => event.member.hash() != local.hash(),
+            Logged::Update(update) => update.event.member.hash() != local.hash(),
             _ => false,
         };
         !self.members.is_empty()

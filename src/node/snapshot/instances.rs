@@ -7,7 +7,7 @@ use super::Snapshot;
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
 use crate::member::{
-    Availability, Generation, Health, Metadata, NodeName, PackedInstance, ServiceInstance,
+    Availability, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
     ServiceSet, Status, Tags,
 };
 
@@ -107,7 +107,7 @@ impl Snapshot {
         cache: &ServiceCache,
     ) -> Vec<DiscoveredInstance> {
         self.discover(selection, &|member, metadata, name| {
-            let decode = |one: PackedInstance<'_>| (one.decode(), one.health());
+            let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
             cache
                 .read(member, metadata, None)
                 .serving(name)

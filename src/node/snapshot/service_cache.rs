@@ -1,13 +1,13 @@
-//! Shares the members' packed services between the driver and the readers of its snapshots.
+//! Shares the members' indexed services between the driver and the readers of its snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::member::{Metadata, NameHash, NodeName, PackedServices};
+use crate::member::{Metadata, NameHash, NodeName, ServiceIndex};
 
 /// The latest services of each member. Only the driver changes the entries.
 #[derive(Clone, Default)]
-pub(crate) struct ServiceCache(Arc<Mutex<BTreeMap<NameHash, Arc<PackedServices>>>>);
+pub(crate) struct ServiceCache(Arc<Mutex<BTreeMap<NameHash, Arc<ServiceIndex>>>>);
 
 impl ServiceCache {
     /// The services in `metadata`. If the cache holds another version, they are derived from that
@@ -16,21 +16,33 @@ impl ServiceCache {
         &self,
         member: &NodeName,
         metadata: &Arc<Metadata>,
-        fallback: Option<&PackedServices>,
-    ) -> Arc<PackedServices> {
+        fallback: Option<&ServiceIndex>,
+    ) -> Arc<ServiceIndex> {
         let cached = self.lock().get(&member.hash()).cloned();
         match cached {
             Some(cached) if cached.is_from(Some(metadata)) => cached,
-            other => Arc::new(PackedServices::new(metadata, other.as_deref().or(fallback))),
+            other => Arc::new(ServiceIndex::new(metadata, other.as_deref().or(fallback))),
         }
+    }
+
+    /// The entry of `member`, if it was read from `metadata`.
+    pub(crate) fn get(
+        &self,
+        member: &NodeName,
+        metadata: &Arc<Metadata>,
+    ) -> Option<Arc<ServiceIndex>> {
+        self.lock()
+            .get(&member.hash())
+            .filter(|it| it.is_from(Some(metadata)))
+            .cloned()
     }
 
     /// Stores `services` and returns the previous entry.
     pub(in crate::node) fn replace(
         &self,
         member: &NodeName,
-        services: Arc<PackedServices>,
-    ) -> Option<Arc<PackedServices>> {
+        services: Arc<ServiceIndex>,
+    ) -> Option<Arc<ServiceIndex>> {
         self.lock().insert(member.hash(), services)
     }
 
@@ -44,7 +56,7 @@ impl ServiceCache {
         self.lock().retain(|member, _| listed.contains(member));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NameHash, Arc<PackedServices>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NameHash, Arc<ServiceIndex>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -58,7 +70,7 @@ mod tests {
         let cache = ServiceCache::default();
         let names = ["listed", "expired"].map(|name| name.parse::<NodeName>().unwrap());
         let held = names.each_ref().map(|name| {
-            let services = Arc::<PackedServices>::default();
+            let services = Arc::<ServiceIndex>::default();
             cache.replace(name, Arc::clone(&services));
             Arc::downgrade(&services)
         });

@@ -178,36 +178,6 @@ impl Announcements {
     }
 }
 
-/// Cached digests of large metadata, which are expensive to compute.
-#[derive(Clone, Debug, Default)]
-pub struct DigestCache {
-    digests: BTreeMap<NameHash, (Instance, MetadataDigest)>,
-}
-
-impl DigestCache {
-    /// The cached digest of this version of the metadata.
-    #[must_use]
-    pub fn get(
-        &self,
-        member: NameHash,
-        instance: Instance,
-        version: u32,
-    ) -> Option<MetadataDigest> {
-        let &(held, digest) = self.digests.get(&member)?;
-        ((held, digest.version) == (instance, version)).then_some(digest)
-    }
-
-    /// Caches the digest for `member`.
-    pub fn keep(&mut self, member: NameHash, instance: Instance, digest: MetadataDigest) {
-        self.digests.insert(member, (instance, digest));
-    }
-
-    /// Drops the digest of `member`.
-    pub fn drop(&mut self, member: NameHash) {
-        self.digests.remove(&member);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -290,16 +260,5 @@ mod tests {
             pulls.announced(who(1), life(1), digest(1), from);
         }
         assert_eq!(pulls.wanted[&who(1)].sources.len(), SOURCES_MAX);
-    }
-
-    #[test]
-    fn digests_are_cached_per_process_and_version() {
-        let mut digests = DigestCache::default();
-        digests.keep(who(1), life(2), digest(3));
-        assert_eq!(digests.get(who(1), life(2), 3), Some(digest(3)));
-        assert_eq!(digests.get(who(1), life(2), 4), None);
-        assert_eq!(digests.get(who(1), life(3), 3), None);
-        digests.drop(who(1));
-        assert_eq!(digests.get(who(1), life(2), 3), None);
     }
 }

@@ -12,7 +12,7 @@ use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::stats::{Queue, Rejection};
 use crate::protocol::table::{Change, Entry};
 use crate::time::Instant;
-use crate::wire::{self, Age, Announcement, MetadataDigest, RecordUpdate, Update};
+use crate::wire::{Age, Announcement, MetadataDigest, RecordUpdate, Update};
 
 /// The maximum heartbeat version accepted for an unknown member.
 const VERSION_FIRST_MAX: u64 = 1 << 32;
@@ -61,6 +61,9 @@ impl Context {
 
     /// Merges a record into the table and its side tables, without gossiping or reporting it.
     pub fn merge(&mut self, incoming: &RecordUpdate) -> Option<Change> {
+        if self.conflicts_with_table(&incoming.record) {
+            self.packing.drop(incoming.record.name.hash());
+        }
         let no_arrivals = || ArrivalWindow::new(self.config.probe_period);
         let change = self.table.merge(self.now, incoming, no_arrivals);
         if change.is_none() && self.table.is_full_for(incoming.record.name.hash()) {
@@ -70,7 +73,7 @@ impl Context {
         change
     }
 
-    /// Updates leases, digests and announcements after a merge.
+    /// Updates leases and announcements after a merge.
     fn update_side_tables(&mut self, incoming: &RecordUpdate) {
         self.update_lease(incoming);
         if incoming.record.metadata.is_none() {
@@ -83,12 +86,6 @@ impl Context {
         };
         let instance = (held.generation, held.node_id);
         self.announced.held(member, instance, held.version);
-        if !held.is_large() {
-            self.digests.drop(member);
-        } else if self.digests.get(member, instance, held.version).is_none() {
-            self.digests
-                .keep(member, instance, wire::metadata_digest(held));
-        }
     }
 
     /// Brings a member's lease into line with its merged record.
@@ -158,7 +155,7 @@ impl Context {
             self.restarts.remove(&member);
             self.leases.drop(member);
             self.announced.drop(member);
-            self.digests.drop(member);
+            self.packing.drop(member);
         }
         purged
     }
@@ -210,6 +207,11 @@ impl Context {
 
     /// The full record of `entry` in wire form.
     pub fn record_update(&self, entry: &Entry<ArrivalWindow>) -> RecordUpdate {
+        self.pack(self.unpacked_update(entry)).0
+    }
+
+    /// The full record of `entry` in the form of the table.
+    pub fn unpacked_update(&self, entry: &Entry<ArrivalWindow>) -> RecordUpdate {
         RecordUpdate {
             record: self.released_record(entry),
             version: entry.version,
@@ -259,13 +261,6 @@ impl Context {
         });
         let holder = self.announced.holder(member)?;
         newer.then_some((address, digest, holder))
-    }
-
-    /// The digest of `metadata`, from the cache if possible.
-    pub fn metadata_digest(&self, member: NameHash, metadata: &Metadata) -> MetadataDigest {
-        let instance = (metadata.generation, metadata.node_id);
-        let kept = self.digests.get(member, instance, metadata.version);
-        kept.unwrap_or_else(|| wire::metadata_digest(metadata))
     }
 }
 

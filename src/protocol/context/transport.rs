@@ -45,6 +45,8 @@ pub enum Exchange {
     EventPull { member: NameHash },
     /// A query request to this member.
     Query { id: u64, member: NameHash },
+    /// A question about the checkpoint of the round that began at this time.
+    Checkpoint { began: Instant },
     /// A ping, tracked as a pending probe.
     Ping,
     /// A ping to the holder of a contested name.

@@ -116,6 +116,8 @@ impl Subsystems {
             &ack.gossip,
             (quiet, learnt),
         );
+        self.checkpoints
+            .on_fingerprint(cx, &ack.sender, ack.gossip.fingerprint);
         self.piggyback.events.note_answer(&ack.sender);
         self.piggyback
             .events

@@ -106,8 +106,28 @@ impl Subsystems {
         } else {
             cx.observe_generation(generation);
         }
+        match metadata::announce_excerpt(incoming) {
+            Some(announcement) => self.merge_excerpt(cx, announcement),
+            None => self.merge_whole(cx, incoming.clone(), source),
+        }
+    }
+
+    /// Fetches the whole metadata from the sender, or else from its owner.
+    fn merge_excerpt(&mut self, cx: &mut Context, mut announcement: Announcement) -> bool {
+        let mut changed = false;
+        for holder in cx.current_sender.into_iter().chain([announcement.holder]) {
+            announcement.holder = holder;
+            changed |= self.merge_announcement(cx, &announcement, Attachment::default());
+        }
+        changed
+    }
+
+    fn merge_whole(&mut self, cx: &mut Context, incoming: RecordUpdate, source: Source) -> bool {
+        let incoming = cx.unpack(incoming);
         metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
-        self.validate_and_merge(cx, incoming, source)
+        let changed = self.validate_and_merge(cx, &incoming, source);
+        cx.discard_unlisted(incoming.record.name.hash());
+        changed
     }
 
     fn validate_and_merge(
@@ -193,11 +213,14 @@ impl Subsystems {
             values.sender.member,
         );
         for record in values.records.iter() {
-            if metadata::is_as_announced(cx, member, &record.record) {
-                cx.notify(Notification::MetadataFetched);
-                self.merge_record(cx, record, Source::Peer);
-            } else {
+            if !metadata::is_as_announced(cx, member, &record.record) {
                 cx.reject(Rejection::Metadata);
+            } else if let Some(whole) = self.parts.complete(cx, exchange, record) {
+                cx.notify(Notification::MetadataFetched);
+                cx.observe_generation(whole.record.standing.generation);
+                self.merge_whole(cx, whole, Source::Peer);
+            } else if let Some(announcement) = metadata::announce_excerpt(record) {
+                self.merge_excerpt(cx, announcement);
             }
         }
         metadata::on_fetch_ended(cx, exchange, member);

@@ -204,6 +204,7 @@ impl Subsystems {
             Some(Exchange::Query { id, member }) => {
                 self.queries.origin.on_stream_ended(cx, id, member)
             }
+            Some(Exchange::Checkpoint { .. }) => self.checkpoints.ask(cx),
             Some(Exchange::Pull { member }) => metadata::on_fetch_ended(cx, exchange, member),
             Some(Exchange::EventPull { member }) => self
                 .piggyback

@@ -108,6 +108,7 @@ impl Subsystems {
 
     /// Runs the work of one probe period.
     fn on_period(&mut self, cx: &mut Context, deadline: Instant) {
+        let is_connected = self.is_connected(cx);
         let Self {
             piggyback,
             prober,
@@ -136,6 +137,8 @@ impl Subsystems {
         lifecycle.retry_lost_seeds(cx);
         lifecycle.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
+        self.checkpoints
+            .on_period(cx, piggyback, prober, is_connected);
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
             membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);

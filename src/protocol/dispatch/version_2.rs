@@ -6,6 +6,7 @@ use super::Subsystems;
 use crate::protocol::context::{Context, Exchange, RequestSource};
 use crate::protocol::outbox::{ExchangeId, StreamId};
 use crate::protocol::stats::{Direction, Rejection, Transport};
+use crate::protocol::sync;
 use crate::wire::{Carrier, MessageKind, MessageV2};
 
 impl Subsystems {
@@ -34,7 +35,7 @@ impl Subsystems {
                 );
                 self.piggyback.events.on_event_acks(cx, &acks, &samples);
             }
-            Some(MessageV2::EventAges(_)) => cx.reject(Rejection::WrongTransport),
+            Some(_) => cx.reject(Rejection::WrongTransport),
             None => {}
         }
     }
@@ -45,6 +46,9 @@ impl Subsystems {
                 return self
                     .queries
                     .on_request(cx, RequestSource::Stream(stream), request);
+            }
+            Some(MessageV2::Checkpoint(checkpoint)) => {
+                return sync::answer_checkpoint(cx, stream, &checkpoint);
             }
             Some(_) => cx.reject(Rejection::WrongTransport),
             None => {}
@@ -61,6 +65,12 @@ impl Subsystems {
                 self.piggyback
                     .events
                     .on_event_ages(cx, exchange, member, &ages);
+            }
+            (Some(MessageV2::MetadataPart(part)), Some(Exchange::Pull { .. })) => {
+                self.parts.add(cx, exchange, &part);
+            }
+            (Some(MessageV2::CheckpointReached(member)), Some(Exchange::Checkpoint { began })) => {
+                self.checkpoints.on_reached(cx, began, member);
             }
             (Some(MessageV2::QueryStatus(status)), _) => {
                 self.prober.on_stream_reply(cx, exchange);

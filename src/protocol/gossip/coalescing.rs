@@ -12,7 +12,7 @@ use crate::member::Metadata;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{Context, Life};
 use crate::time::{Instant, TokenBucket};
-use crate::wire::Patch;
+use crate::wire::{MetadataDigest, Patch};
 
 /// The versions released per second, and their burst.
 const RELEASE_RATE: u32 = 10;
@@ -24,7 +24,7 @@ const LULL_MIN: Duration = Duration::from_millis(200);
 const LULL_MAX: Duration = Duration::from_millis(500);
 /// The maximum delay of a registration during a burst, as a multiple of that pause.
 const DELAY_MAX_LULLS: u32 = 10;
-/// A patch includes the previous one if it follows within this time, since it may overtake it.
+/// A patch includes the earlier ones from within this time, since it may overtake them.
 const CHAIN_WINDOW: Duration = Duration::from_millis(500);
 
 /// How soon peers need a change of the local metadata.
@@ -46,8 +46,10 @@ pub struct Coalescer {
     deadline: Option<Instant>,
     /// The time at which the current burst of registrations ends.
     lull_at: Instant,
-    /// The patch that leads to the released version, and its time.
-    last_patch: Option<(Instant, Arc<Patch>)>,
+    /// The patch that leads to the released version.
+    last_patch: Option<Arc<Patch>>,
+    /// The times of the releases within [`CHAIN_WINDOW`] of the latest.
+    released_at: Vec<Instant>,
 }
 
 impl Coalescer {
@@ -57,6 +59,7 @@ impl Coalescer {
             deadline: None,
             lull_at: now,
             last_patch: None,
+            released_at: Vec::new(),
         }
     }
 
@@ -76,16 +79,24 @@ impl Coalescer {
     }
 
     /// Records a release and returns its patch.
-    fn release(&mut self, now: Instant, base: &Metadata, next: &Metadata) -> Option<Arc<Patch>> {
+    fn release(
+        &mut self,
+        now: Instant,
+        base: &Metadata,
+        next: &Metadata,
+        digest: MetadataDigest,
+    ) -> Option<Arc<Patch>> {
         self.deadline = None;
         self.budget.take(now, 1);
         let last = self.last_patch.take();
-        let patch = Patch::between(base, next)?;
+        let patch = Patch::between(base, next, digest)?;
+        self.released_at.retain(|&at| now.since(at) < CHAIN_WINDOW);
         let patch = Arc::new(match last {
-            Some((at, last)) if now.since(at) < CHAIN_WINDOW => patch.after(&last),
-            _ => patch,
+            Some(last) => patch.after(&last, self.released_at.len()),
+            None => patch,
         });
-        self.last_patch = Some((now, Arc::clone(&patch)));
+        self.released_at.push(now);
+        self.last_patch = Some(Arc::clone(&patch));
         Some(patch)
     }
 }
@@ -126,8 +137,9 @@ impl Disseminator {
         if let Some(base) = base
             && let Some(next) = cx.metadata_of(own, (base.generation, base.node_id))
         {
-            let patch = self.coalescer.release(cx.now, &base, next);
-            self.broadcast(cx, cx.metadata_digest(own, next), patch);
+            let digest = cx.metadata_digest(own, next);
+            let patch = self.coalescer.release(cx.now, &base, next, digest);
+            self.broadcast(cx, digest, patch);
         } else {
             // The node has taken a new generation meanwhile.
             self.push_local(cx);

@@ -104,7 +104,8 @@ impl Membership {
             .as_ref()
             .is_some_and(|metadata| !metadata.is_large())
         {
-            gossip::send_update(cx, owner, Update::Record(received.clone()));
+            let (received, _) = cx.pack(received.clone());
+            gossip::send_update(cx, owner, Update::Record(received));
         }
     }
 

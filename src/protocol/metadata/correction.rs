@@ -17,8 +17,9 @@ pub fn correct_record(cx: &mut Context, gossip: &mut Disseminator, record: &Reco
     if record.name.hash() == cx.local.hash
         && record.standing.instance() == cx.own_standing().instance()
         && let (Some(own), Some(copy)) = (cx.own_metadata(), record.current_metadata())
+        && copy.version >= own.version
         // Compare encodings, because the wire rounds durations.
-&& wire::metadata_digest(copy) != cx.metadata_digest(cx.local.hash, own)
+        && wire::metadata_digest(copy) != wire::metadata_digest(own)
         // A copy with another address is handled as a name conflict.
         && copy.address == own.address
     {
@@ -35,6 +36,7 @@ pub fn correct_announcement(
     if announcement.name.hash() == cx.local.hash
         && announcement.standing.instance() == cx.own_standing().instance()
         && let Some(own) = cx.own_metadata()
+        && announcement.digest.version >= own.version
         && announcement.digest != cx.metadata_digest(cx.local.hash, own)
         && announcement.address == own.address
     {
@@ -42,11 +44,11 @@ pub fn correct_announcement(
     }
 }
 
-/// Publishes the local metadata above `version`, unless that version is merely outdated.
+/// Publishes the local metadata above `version`.
 fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
     if cx.life == Life::Ready
         && let Some(own) = cx.own_metadata()
-        && (own.version..u32::MAX).contains(&version)
+        && version < u32::MAX
     {
         let metadata = Metadata {
             version,

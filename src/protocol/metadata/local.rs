@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
-    ServiceSet,
+    Attribute, Capability, Metadata, MetadataError, NodeName, Record, Service, ServiceChange,
+    ServiceError, ServiceSet,
 };
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
@@ -49,7 +49,17 @@ fn try_change(
     ) {
         return Ok(outcome);
     }
-
+    if matches!(change, MetadataChange::Tags(_)) {
+        cx.with_compression(own, |it| metadata.refit_services(it));
+    }
+    // A member can always be drained.
+    if !matches!(change, MetadataChange::BeginMaintenance(_))
+        && cx
+            .own_metadata()
+            .is_some_and(|own| metadata.is_larger_than(own))
+    {
+        check_older_peers(cx, &metadata)?;
+    }
     let lease_left = match (change, &metadata.maintenance) {
         (MetadataChange::BeginMaintenance(lease), _) => lease.length,
         (_, Some(_)) => cx.lease_left(own),
@@ -99,13 +109,23 @@ pub fn change_services(
         return Ok(MetadataOutcome::Unchanged);
     };
     let mut set = current.service_set();
+    let instances = set.instances().len();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
     let released = cx.released.as_ref().map(|released| released.service_set());
     let pace = pace_of(changes, released.as_ref().unwrap_or(&set));
     changes.iter().try_for_each(|change| set.apply(change))?;
     let mut metadata = (**current).clone();
-    metadata.set_services(&set)?;
+    cx.with_compression(cx.local.hash, |it| metadata.set_services(&set, it))?;
+    // A failing instance must lose its traffic, even if its first report adds a check.
+    let is_health = |change: &ServiceChange| matches!(change, ServiceChange::SetHealth { .. });
+    if !changes.iter().all(is_health) && metadata.is_larger_than(current) {
+        cx.with_compression(cx.local.hash, |it| metadata.check_service_limits(it))?;
+    }
+    // An excerpt has all services, so only a registration that would begin to hide tags is refused.
+    if set.instances().len() > instances && check_older_peers(cx, current).is_ok() {
+        check_older_peers(cx, &metadata)?;
+    }
     let changed = metadata != **current;
     if changed {
         let lease_left = cx.lease_left(cx.local.hash);
@@ -117,6 +137,19 @@ pub fn change_services(
         None if changed => MetadataOutcome::Changed,
         None => MetadataOutcome::Unchanged,
     })
+}
+
+/// Checks that the running agents of older releases can see all of `metadata`.
+fn check_older_peers(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
+    let is_older = |&member: &_| cx.supports(member, Capability::KeyedState) == Some(false);
+    let compressed = |text| cx.with_compression(cx.local.hash, |it| it.of(text).len());
+    let bytes = metadata
+        .attribute(Attribute::Services)
+        .map_or(0, compressed);
+    match metadata.check_record_limits_with(bytes) {
+        Err(error) if cx.table.active().iter().any(is_older) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Changes can wait if they concern only instances that peers have not been told about.
@@ -143,7 +176,7 @@ pub fn set_attribute(
         Some(current) if current.attribute(attribute) != Some(value) => {
             let mut metadata = (**current).clone();
             metadata.tags.insert(attribute.key().into(), value.into());
-            metadata.refit_services();
+            cx.with_compression(cx.local.hash, |it| metadata.refit_services(it));
             let lease_left = cx.lease_left(cx.local.hash);
             replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
                 .map(|_| MetadataOutcome::Changed)

@@ -51,15 +51,15 @@ impl Patcher {
         {
             return None;
         }
-        // Patches leave the lease alone, because they do not carry its remaining time.
         let patched = patch.apply(base, announced.digest);
-        let patched = patched.filter(|it| it.maintenance == base.maintenance && it.check().is_ok());
+        let patched = patched.filter(|it| it.check().is_ok());
         let Some(metadata) = patched else {
             attachment.patch = None;
             self.fault_budget.take(cx.now, 1);
             cx.reject(Rejection::Metadata);
             return None;
         };
+        cx.keep_digest(member, announced.standing.instance(), announced.digest);
         cx.notify(Notification::MetadataPatched);
         let record = Record {
             name: announced.name.clone(),

@@ -4,6 +4,7 @@ use super::*;
 use crate::protocol::MetadataChange;
 use crate::protocol::context::testing::{context, member};
 use crate::protocol::gossip::Disseminator;
+use crate::wire::Update;
 
 /// Returns the owner of large metadata and a peer that has received its announcement.
 fn announced() -> (Context, Context) {

@@ -38,9 +38,13 @@ fn tagged(version: u32, value: &str) -> Metadata {
     }
 }
 
+fn between(base: &Metadata, target: &Metadata) -> Option<Patch> {
+    Patch::between(base, target, metadata_digest(target))
+}
+
 #[test]
 fn an_attachment_has_a_fixed_layout() {
-    let patch = Patch::between(&tagged(6, "a"), &tagged(7, "b")).map(Arc::new);
+    let patch = between(&tagged(6, "a"), &tagged(7, "b")).map(Arc::new);
     let attachments = vec![(
         2,
         Attachment {
@@ -50,13 +54,13 @@ fn an_attachment_has_a_fixed_layout() {
     )]
     .into();
     let extension = Extension::patches(&attachments);
-    let (entry, step) = ([1, 2, 1, 9, 1], [0, 0, 1, 6, 2]);
-    let (copy, rest) = (
-        [1, 7, 0, 0, 1, 0, 0, 13],
-        [5, b'b', 0, 1, 2, 0, 0, 0, 0, 0, 0, 0],
+    let (entry, step, edits) = ([1, 2, 1, 9, 1], [1, 6], b"\x01\x04zone\x01\x01b\0\0");
+    let checksum = [42, 175, 112, 144];
+    assert_eq!(extension.tag, 27);
+    assert_eq!(
+        *extension.bytes,
+        [&entry[..], &step, edits, &checksum].concat()
     );
-    assert_eq!(extension.tag, 19);
-    assert_eq!(*extension.bytes, [&entry[..], &step, &copy, &rest].concat());
     assert_eq!(extension.as_patches(), Some(Ok(attachments)));
 }
 
@@ -71,18 +75,31 @@ fn one_change_makes_a_small_patch_at_any_size() {
             services(2, count + 1, &failing),
             services(2, count - 1, &failing),
         ] {
-            let patch = Patch::between(&base, &target).unwrap();
+            let patch = between(&base, &target).unwrap();
             assert!(codec::encoded_bytes(&patch) < 200, "{count}: {patch:?}");
             assert_eq!(patch.apply(&base, metadata_digest(&target)), Some(target));
         }
     }
 }
 
-/// Receivers compress and summarise for themselves. If this fails, released agents would count
-/// this build's patches as faulty and fetch instead.
+#[test]
+fn the_edits_do_not_depend_on_the_other_entries() {
+    let steps = |count| {
+        let mut target = services(2, count, &[5]);
+        target.tags.insert("zone".into(), "a".into());
+        between(&services(1, count, &[3]), &target).unwrap().steps
+    };
+    assert_eq!(steps(6), steps(250));
+}
+
+/// Any holder compresses a record for a fetch, and the receivers of a patch may summarise. If this
+/// fails, agents of other builds would reject this one's results.
 #[test]
 fn compression_and_summary_give_fixed_bytes() {
-    let digest = metadata_digest(&services(1, 300, &[3, 5]));
+    let mut metadata = services(1, 300, &[3, 5]);
+    let definitions = metadata.tags.get_mut("_rumord.services").unwrap();
+    *definitions = crate::member::compress_definitions(definitions).unwrap();
+    let digest = metadata_digest(&metadata);
     assert_eq!(
         (digest.bytes, digest.hash),
         (19_536, 4_873_482_383_526_495_664)
@@ -98,7 +115,7 @@ fn a_full_summary_has_room_for_every_healthy_service() {
 #[test]
 fn a_large_change_makes_no_patch() {
     let (base, target) = (services(1, 10, &[]), services(2, 100, &[]));
-    assert_eq!(Patch::between(&base, &target), None);
+    assert_eq!(between(&base, &target), None);
 }
 
 #[test]
@@ -106,9 +123,9 @@ fn a_chain_starts_from_each_of_the_last_versions() {
     let versions: Vec<_> = (0..7).map(|n| services(n.into(), 10, &[n])).collect();
     let patches = versions
         .windows(2)
-        .map(|pair| Patch::between(&pair[0], &pair[1]).unwrap());
+        .map(|pair| between(&pair[0], &pair[1]).unwrap());
     let chain = patches
-        .reduce(|earlier, next| next.after(&earlier))
+        .reduce(|earlier, next| next.after(&earlier, STEPS_MAX))
         .unwrap();
     let (last, bases) = versions.split_last().unwrap();
     for base in bases {
@@ -118,21 +135,23 @@ fn a_chain_starts_from_each_of_the_last_versions() {
     }
 }
 
-#[test]
-fn a_result_beyond_the_limit_is_refused() {
-    let edits = edits::diff(&[7; 100], &[7; 1000]).unwrap();
-    assert!(edits::apply(&[7; 100], &edits, 1000).is_some());
-    assert_eq!(edits::apply(&[7; 100], &edits, 999), None);
-}
-
 proptest! {
     #[test]
-    fn edits_rebuild_the_target(
-        base in prop::collection::vec(0..3u8, 0..600),
-        target in prop::collection::vec(0..3u8, 0..600),
+    fn a_patch_rebuilds_the_target(
+        sides in prop::array::uniform2((
+            0..4u16,
+            prop::collection::vec(0..4u16, 0..3),
+            prop::collection::btree_map("[abc]", "[xy]?", 0..3),
+        )),
     ) {
-        let edits = edits::diff(&base, &target).unwrap();
-        prop_assert_eq!(edits::apply(&base, &edits, RESULT_BYTES_MAX), Some(target));
+        let [base, mut target] = sides.map(|(count, failing, tags)| {
+            let mut metadata = services(1, count, &failing);
+            metadata.tags.extend(tags);
+            metadata
+        });
+        target.version = 2;
+        let patched = between(&base, &target).unwrap().apply(&base, metadata_digest(&target));
+        prop_assert_eq!(patched, Some(target));
     }
 
     #[test]
@@ -143,7 +162,7 @@ proptest! {
     ) {
         let (base, target) = (services(1, 4, &[]), services(2, count, &[1]));
         let mut bytes = Vec::new();
-        codec::encode_into(&Patch::between(&base, &target).unwrap(), &mut bytes);
+        codec::encode_into(&between(&base, &target).unwrap(), &mut bytes);
         *position.get_mut(&mut bytes) = byte;
         let patch = codec::decode::<Patch>(&bytes, Carrier::Datagram).ok();
         let result = patch.and_then(|patch| patch.apply(&base, metadata_digest(&target)));

@@ -139,7 +139,7 @@ fn a_maintenance_ends_by_itself() {
     }
 }
 
-/// Tags of exactly the 64 KiB limit propagate, and more are refused.
+/// Tags that fill a request of 512 KiB propagate, and more are refused.
 #[test]
 fn tags_of_the_maximum_size_reach_all_members() {
     let first = Agent::start("n1", &[]);
@@ -148,15 +148,19 @@ fn tags_of_the_maximum_size_reach_all_members() {
     for agent in &others {
         agent.wait_for("four alive", |table| count(table, "alive") == 4);
     }
-    let value = "v".repeat(64 * 1024 - 3 - 3);
+    let value = "v".repeat(64 * 1024 - 12);
+    let tags: Vec<_> = (0..8).map(|n| format!("big{n}={value}")).collect();
+    let command = ["tags", "set"]
+        .into_iter()
+        .chain(tags.iter().map(String::as_str));
     assert_eq!(
-        done(&others[0], &["tags", "set", &format!("big={value}")]),
-        "this node has 1 tag\n"
+        done(&others[0], &Vec::from_iter(command)),
+        "this node has 8 tags\n"
     );
     let late = Agent::start("n5", &join);
     for agent in others.iter().chain([&first, &late]) {
         agent.wait_for("the tag of n2", |table| {
-            member(table, "n2")["tags"]["big"] == value
+            member(table, "n2")["tags"]["big7"] == value
         });
     }
     // Later small changes still propagate.
@@ -168,8 +172,8 @@ fn tags_of_the_maximum_size_reach_all_members() {
                 && member(table, "n3")["tags"]["zone"] == "a"
         });
     }
-    let more = others[0].command(&["tags", "set", "one=more"]);
+    let more = others[0].command(&["tags", "set", &format!("one={value}")]);
     assert_eq!(more.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&more.stderr);
-    assert!(stderr.contains("at most 65536 fit"), "{stderr}");
+    assert!(stderr.contains("524288"), "{stderr}");
 }

@@ -70,8 +70,11 @@ fn events_from_the_api_round_trip() {
     let agent = Agent::start("n1", &[]);
     clean(&agent.command(&["tags", "set", "zone=a"]));
     clean(&agent.command(&["event", "deploy", "v1"]));
-    let page = agent.json("/v1/events");
+    let mut page = agent.json("/v1/events");
     let entries = Vec::<LogEntry>::deserialize(&page["events"]).unwrap();
     assert!(!entries.is_empty());
+    // An update is read as `Logged::Member`, which has no field for the keys.
+    let keys = page["events"][0].as_object_mut().unwrap().remove("keys");
+    assert_eq!(keys, Some(json!(["tag:zone"])));
     assert_eq!(json!(entries), page["events"]);
 }

@@ -1,7 +1,7 @@
 //! Following the tags under a prefix.
 
 use rumord::member::{Health, ServiceInstance};
-use rumord::node::TagChanges;
+use rumord::node::{Logged, TagChanges};
 use support::BOUND;
 use tokio::time::timeout;
 
@@ -63,4 +63,48 @@ async fn a_slow_reader_gets_the_latest_values_and_no_attributes() {
     }
     assert_eq!(next(changes).await, "n1 c 200");
     assert_eq!(changes.try_next(), None);
+}
+
+#[tokio::test]
+async fn the_log_names_changed_keys_on_request() {
+    let node = node("n1", 1, &[]).await;
+    let last = || node.events().read(0, 100).entries.pop().unwrap();
+    node.set_tag("a:b", "1").await.unwrap();
+    assert!(matches!(last().what, Logged::Member(_)));
+    node.log_changed_keys().await;
+    node.set_tag("a:b", "2").await.unwrap();
+    let json = serde_json::to_value(&*last()).unwrap();
+    assert_eq!(
+        (&json["kind"], &json["keys"]),
+        (&"member-updated".into(), &["tag:a:b"].into())
+    );
+    let read: rumord::node::LogEntry = serde_json::from_value(json).unwrap();
+    assert!(matches!(read.what, Logged::Member(_)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wait_for_convergence_ends_while_tags_keep_changing() {
+    let first = node("n1", 1, &[]).await;
+    let second = node("n2", 2, &[&first]).await;
+    timeout(BOUND, first.wait_until(|it| it.members.len() == 2))
+        .await
+        .unwrap()
+        .unwrap();
+    for number in 0..300 {
+        first.set_tag(format!("k{number}"), "v").await.unwrap();
+    }
+    let churn = async {
+        for count in 0u64.. {
+            for node in [&first, &second] {
+                node.set_tag("count", count.to_string()).await.unwrap();
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = churn => unreachable!(),
+        converged = timeout(BOUND, first.wait_converged()) => converged.unwrap().unwrap(),
+    };
+    let copy = second.snapshot().members[0].metadata.clone().unwrap();
+    assert_eq!(copy.tag("k299"), Some("v"));
 }

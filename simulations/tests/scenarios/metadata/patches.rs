@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rumord::member::{Health, Lease, ServiceChange, ServiceInstance, Tags, keyed_hash};
+use rumord::member::{Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash};
 use rumord::protocol::{Command, Direction, MetadataChange, Notification, Rejection, Transport};
-use rumord_sim::{Carried, Link, ProcessId, World};
+use rumord_sim::{Carried, Link, ProcessId, Start, World};
 
 use crate::support::{quiet_cluster, seconds, sent};
 
@@ -61,6 +61,14 @@ impl Fleet {
     fn change(&mut self, change: ServiceChange) {
         self.world
             .command(self.owner, Command::ChangeServices(&[change]));
+    }
+
+    fn own(&self) -> &Metadata {
+        self.world
+            .process(self.owner)
+            .node
+            .own_metadata()
+            .expect("a node has metadata")
     }
 
     #[track_caller]
@@ -286,4 +294,129 @@ fn a_patch_neither_extends_nor_ends_a_maintenance_window() {
     fleet.change(report(1, Health::Critical));
     fleet.assert_known_within(0.01);
     assert_eq!((end(&fleet), fleet.transfers()[0]), (before, 4));
+}
+
+fn numbered_tags(count: usize, bytes: usize) -> Tags {
+    (0..count)
+        .map(|n| (format!("k:{n:04}"), "v".repeat(bytes - 6)))
+        .collect()
+}
+
+#[test]
+fn the_largest_state_reaches_members_and_joiners_and_is_then_patched() {
+    let mut fleet = Fleet::new(9, 5, 50);
+    let mut tags = numbered_tags(4096, 128);
+    fleet
+        .world
+        .describe(fleet.owner, &MetadataChange::Tags(tags.clone()));
+    fleet.assert_known_within(1.0);
+    let seed = fleet.world.address(fleet.nodes[1]);
+    fleet.world.start(Start::named("new").joining([seed]));
+    fleet.assert_known_within(1.0);
+    fleet.world.run_for(seconds(5.0));
+    fleet.transfers();
+    tags.insert("k:0007".into(), "changed".into());
+    fleet
+        .world
+        .describe(fleet.owner, &MetadataChange::Tags(tags.clone()));
+    fleet.assert_known_within(0.01);
+    fleet.change(report(1, Health::Critical));
+    fleet.assert_known_within(0.01);
+    assert_eq!(fleet.transfers(), [10, 0]);
+    assert_eq!(fleet.own().user_tags(), tags);
+}
+
+#[test]
+fn a_first_health_report_fits_at_every_limit() {
+    let web = || ServiceInstance::new("web", 80);
+    let noise =
+        |words: u64| String::from_iter((0..words).map(|n| format!("{:016x}", keyed_hash(n, b""))));
+    let mut checked = web();
+    checked.checks = vec![web().with_health(Health::Passing, "").checks.remove(0); 2048];
+    checked
+        .checks
+        .iter_mut()
+        .for_each(|it| it.kind = "ttl".into());
+    let fillers: [&dyn Fn(u64) -> ServiceInstance; 4] = [
+        &|_| web(),
+        &|_| checked.clone(),
+        &|size| web().with_meta("k", "x".repeat(size as usize)),
+        &|size| web().with_meta("k", noise(size / 64)),
+    ];
+    for (filler, tags) in fillers.into_iter().zip([256, 4096, 0, 0]) {
+        let mut fleet = Fleet::new(10, 2, 0);
+        fleet
+            .world
+            .describe(fleet.owner, &MetadataChange::Tags(numbered_tags(tags, 128)));
+        // Finds the largest instance that is accepted.
+        let mut size = 0;
+        for bit in (0..20).rev() {
+            let instance = filler(size | 1 << bit);
+            fleet.change(ServiceChange::Put(instance.clone()));
+            size |= u64::from(fleet.own().service_set().instances() == [instance]) << bit;
+        }
+        let (id, output) = ("web".into(), "down".into());
+        fleet.change(ServiceChange::SetHealth {
+            id,
+            status: Health::Critical,
+            output,
+        });
+        fleet.assert_known_within(2.0);
+        let set = fleet.own().service_set();
+        assert_eq!(
+            set.health(&set.instances()[0]),
+            Health::Critical,
+            "{tags} tags, size {size}"
+        );
+    }
+}
+
+#[test]
+fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() {
+    let mut fleet = Fleet::new(11, 20, 10);
+    let (owner, slow) = (fleet.owner, fleet.nodes[7]);
+    let no_fetches = [
+        fleet.world.mute(slow, Carried::Streams),
+        fleet.world.deafen(slow, Carried::Streams),
+    ];
+    fleet
+        .world
+        .describe(owner, &MetadataChange::Tags(numbered_tags(200, 100)));
+    fleet.world.command(
+        owner,
+        Command::AwaitCheckpoint {
+            mark: 5,
+            length: seconds(60.0),
+        },
+    );
+    let churn = |fleet: &mut Fleet| {
+        for step in 0..400 {
+            let tags = Tags::from([("step".into(), step.to_string())]);
+            fleet
+                .world
+                .describe(fleet.nodes[1 + step % 12], &MetadataChange::Tags(tags));
+            fleet.world.run_for(seconds(0.05));
+            assert!(!fleet.world.process(owner).node.has_converged());
+        }
+        fleet
+            .world
+            .take_notifications()
+            .contains(&(owner, Notification::CheckpointReached(5)))
+    };
+    assert!(!churn(&mut fleet));
+    let laggards = fleet.world.process(owner).node.checkpoint_laggards();
+    assert_eq!(laggards, [fleet.world.process(slow).name.clone()]);
+    no_fetches
+        .into_iter()
+        .for_each(|rule| fleet.world.lift(rule));
+    assert!(churn(&mut fleet));
+    let length = Duration::ZERO;
+    fleet
+        .world
+        .command(owner, Command::AwaitCheckpoint { mark: 4, length });
+    assert_eq!(
+        fleet.world.take_notifications(),
+        [(owner, Notification::CheckpointReached(4))]
+    );
+    assert!(fleet.world.everyone_reads(owner));
 }

@@ -82,7 +82,7 @@ pub(crate) fn targets_doc() -> Operation {
 fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Problem> {
     let catalog = Catalog::of(view).ok_or_else(|| not_ready(&view.snapshot))?;
     let wanted =
-        |one: &Instance<'_>| one.service.port != 0 && filter.matches_member(one.host.member);
+        |one: &Instance<'_>| one.service().port != 0 && filter.matches_member(one.host.member);
     let mut targets = Vec::new();
     for name in catalog.names().filter(|name| filter.matches_service(name)) {
         output
@@ -100,7 +100,7 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
 
 impl Group {
     fn new(catalog: &Catalog<'_>, instance: Instance<'_>) -> Self {
-        let Instance { host, service, .. } = instance;
+        let (host, service) = (instance.host, instance.indexed.decode());
         let member = host.member;
         let port = service.port;
         let plain = [

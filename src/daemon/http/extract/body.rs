@@ -15,7 +15,7 @@ use crate::daemon::http::problem::Problem;
 
 /// Largest request body, in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// The limit for tags and services. JSON escaping can make a value six times longer.
+/// The limit for tags and services. JSON escaping can make a service six times longer.
 pub(crate) const METADATA_BODY_BYTES_MAX: usize = 512 * 1024;
 /// The limit for events, with the same allowance for escaping.
 pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;

@@ -1,6 +1,5 @@
 //! `GET /v1/agreement`: convergence of the members on this node's table.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -10,11 +9,11 @@ use axum::response::{IntoResponse, Response};
 
 use crate::api;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
-use crate::node::Snapshot;
+use crate::member::NodeName;
 
 /// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
@@ -26,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Reports convergence, optionally waiting for it.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
-    query.allow(&["wait", "pause"])?;
+    query.allow(&["wait", "pause", "checkpoint"])?;
     let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
     if !(PAUSE_MIN..=PAUSE_MAX).contains(&pause) {
         return Err(Problem::parameter(
@@ -34,12 +33,29 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
             "expected a duration from 50ms to 1s",
         ));
     }
-    let snapshot = match query.duration("wait")? {
-        Some(wait) => converged(&app, wait.min(WAIT_MAX), pause).await?,
-        None => app.sampled().await,
-    };
+    let index = query.integer("checkpoint")?;
+    let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
+    let outcome = converge(&app, index, wait, pause).await?;
+    let mut agreement = api::Agreement::new(&*app.sampled().await);
+    agreement.checkpoint = index.map(|_| {
+        let mut laggards = agreement.laggards.clone();
+        // The members that hold the present table have reached every earlier one.
+        laggards.retain(|name| match &outcome {
+            Ok(()) => false,
+            Err(names) => {
+                names.is_empty()
+                    || names
+                        .binary_search_by_key(&&**name, NodeName::as_str)
+                        .is_ok()
+            }
+        });
+        api::Checkpoint {
+            reached: outcome.is_ok() || agreement.converged,
+            laggards,
+        }
+    });
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    Ok((head, Json(api::Agreement::new(&snapshot))).into_response())
+    Ok((head, Json(agreement)).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
@@ -55,29 +71,48 @@ pub(crate) fn show_doc() -> Operation {
             "The interval between members' convergence messages while blocking: 50ms to 1s, \
              default 200ms.",
         )
+        .query(
+            "checkpoint",
+            integer(0),
+            "An earlier `index`. The wait then also ends once all members have what this node had \
+             at that index, which happens even if the cluster keeps changing.",
+        )
         .json::<api::Agreement>(200, "The state of convergence.")
         .error(503, "There are too many blocking queries.")
 }
 
-/// Returns a snapshot once the cluster converges, `wait` elapses, or the node or server stops.
-async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Snapshot>, Problem> {
-    if app.node.snapshot().agreement.converged || wait.is_zero() {
-        return Ok(app.sampled().await);
+/// Waits until the cluster converges or reaches the `checkpoint`, `wait` elapses, or the node or server
+/// stops. The inner error names the members that lag behind the checkpoint, if they are known.
+async fn converge(
+    app: &App,
+    checkpoint: Option<u64>,
+    wait: Duration,
+    pause: Duration,
+) -> Result<Result<(), Vec<NodeName>>, Problem> {
+    let unknown = Err(Vec::new());
+    if app.node.snapshot().agreement.converged {
+        return Ok(Ok(()));
+    } else if wait.is_zero() && checkpoint.is_none() {
+        return Ok(unknown);
     }
     let _permit = app
         .permits
         .take(Pool::Blocked)
         .ok_or_else(|| too_many_blocked("wait"))?;
+    // An error means that the node has stopped.
     let agreed = async {
-        if let Ok(mut converged) = app.node.await_agreement(wait, pause).await {
-            // An error means that the node has stopped.
-            let _ = converged.wait_for(|converged| *converged).await;
-        }
+        let mut converged = app.node.await_agreement(wait, pause).await.ok()?;
+        converged
+            .wait_for(|converged| *converged)
+            .await
+            .ok()
+            .map(drop)
     };
-    tokio::select! {
-        () = agreed => {}
-        () = tokio::time::sleep(wait) => {}
-        () = app.stopping() => {}
-    }
-    Ok(app.sampled().await)
+    let reached = async { Some(app.node.await_checkpoint(checkpoint?, wait).await) };
+    Ok(tokio::select! {
+        agreed = agreed => agreed.ok_or_else(Vec::new),
+        Some(outcome) = reached => outcome,
+        () = tokio::time::sleep(wait), if checkpoint.is_none() => unknown,
+        () = app.stopping() => unknown,
+    })
 }

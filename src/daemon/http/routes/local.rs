@@ -173,6 +173,8 @@ impl api::Agreement {
             converged: agreement.converged,
             stable_for_ms: millis(snapshot.stable_for()),
             fingerprint: fingerprint(snapshot),
+            index: snapshot.index,
+            checkpoint: None,
             laggard_ages: laggards()
                 .map(|laggard| api::Laggard {
                     name: laggard.name.to_string(),

@@ -20,7 +20,7 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::member::NodeName;
-use crate::node::{MemberView, Snapshot};
+use crate::node::{MemberView, ServiceCache, Snapshot};
 
 /// The default `wait` of a blocking query.
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
@@ -67,18 +67,19 @@ fn conditions(headers: HeaderMap) -> HeaderMap {
 /// The index and the matching members of the latest snapshot.
 async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
     let key = format!("members {filter:?}");
+    let cache = app.views.cache.clone();
     // Only a service filter needs the directory.
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
             let members = filter.select(view).map(|(member, ..)| member);
-            write(&view.snapshot, &filter, members, output)
+            write(&view.snapshot, &cache, &filter, members, output)
         });
         return read.await;
     }
     let read = app.read_snapshot(&key, move |app, output| {
         let snapshot = app.node.snapshot();
         let members = snapshot.members.iter().filter(|it| filter.matches(it));
-        write(&snapshot, &filter, members, output)?;
+        write(&snapshot, &cache, &filter, members, output)?;
         Ok(snapshot.index)
     });
     read.await
@@ -86,13 +87,14 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
 
 fn write<'a>(
     snapshot: &'a Snapshot,
+    cache: &ServiceCache,
     filter: &Filter,
     members: impl Iterator<Item = &'a MemberView>,
     output: &mut Output<'_>,
 ) -> Result<(), Problem> {
     let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
     output.meter.spend(steps)?;
-    output.json(&api::Table::new(snapshot, members))
+    output.json(&api::Table::new(snapshot, members, cache))
 }
 
 pub(crate) fn list_doc() -> Operation {

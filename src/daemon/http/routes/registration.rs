@@ -96,9 +96,8 @@ pub(crate) async fn show(
     let view = app.view();
     let own = view.members().find(|(member, ..)| member.local);
     let instance = own.and_then(|(_, _, services)| services.instance(&id));
-    let json = Json(api::LocalService::new(
-        instance.ok_or_else(|| no_service(&id))?.get(),
-    ));
+    let instance = instance.ok_or_else(|| no_service(&id))?.decode();
+    let json = Json(api::LocalService::new(&instance));
     Ok((entity_tag(&view.snapshot).map(etag_header), json).into_response())
 }
 

@@ -169,7 +169,11 @@ fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> R
         .filter(|(member, ..)| member.is_present())
         .filter(|(member, ..)| matched.is_none_or(|it| it.contains(&member.name.hash())));
     Ring::new(eligible.map(|(member, tags, instance)| {
-        Selection::place_instance(&member.name, tags, instance.map(|one| one.get()))
+        Selection::place_instance(
+            &member.name,
+            tags,
+            instance.map(|one| one.decode()).as_ref(),
+        )
     }))
 }
 

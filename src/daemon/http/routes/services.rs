@@ -23,7 +23,7 @@ use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
 use crate::daemon::services::table::{Instance, ServiceTable, routable};
 use crate::daemon::services::{Scope, View};
-use crate::member::{Check, Health};
+use crate::member::{CheckRef, Health};
 
 const PARAMETERS: [&str; 8] = [
     "service",
@@ -178,8 +178,8 @@ impl Selection {
 
     fn matches(&self, one: &Instance<'_>) -> bool {
         let has = |wanted: &String| {
-            let keys = one.service.tag_pairs().map(|(key, _)| key);
-            let tags = one.service.tags.iter().map(String::as_str);
+            let service = one.service();
+            let (tags, keys) = (service.tags(), service.tag_pairs().map(|(key, _)| key));
             tags.chain(keys).any(|tag| tag.eq_ignore_ascii_case(wanted))
         };
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
@@ -199,7 +199,7 @@ impl Selection {
         let mut selected = Vec::new();
         for name in table.names().filter(|it| self.filter.matches_service(it)) {
             for one in table.instances(name) {
-                let comparisons = self.instance_tags.len() * one.service.tags.len();
+                let comparisons = self.instance_tags.len() * one.service().tags().count();
                 output.meter.spend(self.filter.steps() + 2 * comparisons)?;
             }
             let matching = || table.instances(name).filter(|one| self.matches(one));
@@ -210,7 +210,7 @@ impl Selection {
                 }
                 selected.extend(chosen.into_iter().map(|one| (one, true)));
             } else {
-                let key = |one: &Instance<'_>| std::ptr::from_ref(one.service);
+                let key = |one: &Instance<'_>| (one.host.member.name.hash(), one.indexed.position);
                 let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
                 selected.extend(matching().map(|one| (one, chosen.contains(&key(&one)))));
             }
@@ -223,24 +223,30 @@ impl Selection {
 
 impl<'a> api::ServiceInstance<'a> {
     fn new(instance: Instance<'a>, routable: bool) -> Self {
-        let Instance { host, service, .. } = instance;
+        let (host, service) = (instance.host, instance.service());
         let own = service
             .checks
             .iter()
-            .map(|check| api::CheckState::new(Some(&service.id), check));
+            .map(|check| api::CheckState::new(Some(service.id), check));
         let of_node = host
             .checks()
             .iter()
             .map(|check| api::CheckState::new(None, check));
         api::ServiceInstance {
-            service: Cow::Borrowed(&service.name),
-            id: Cow::Borrowed(&service.id),
+            service: Cow::Borrowed(service.name),
+            id: Cow::Borrowed(service.id),
             member: host.member.name.as_str().into(),
             address: instance.address(),
             port: service.port,
             weight: instance.weight(),
-            tags: Cow::Borrowed(&service.tags),
-            meta: Cow::Borrowed(&service.meta),
+            tags: service.tags().map(Into::into).collect(),
+            meta: Cow::Owned(
+                service
+                    .meta()
+                    .pairs()
+                    .map(|(key, value)| (key.into(), value.into()))
+                    .collect(),
+            ),
             health: instance.health().as_str().into(),
             reason: instance.reason(),
             routable,
@@ -250,15 +256,16 @@ impl<'a> api::ServiceInstance<'a> {
 }
 
 impl<'a> api::CheckState<'a> {
-    pub(super) fn new(instance: Option<&'a str>, check: &'a Check) -> Self {
+    pub(super) fn new(instance: Option<&'a str>, check: impl Into<CheckRef<'a>>) -> Self {
+        let check = check.into();
         api::CheckState {
-            id: Cow::Borrowed(&check.id),
-            name: Cow::Borrowed(&check.name),
+            id: Cow::Borrowed(check.id),
+            name: Cow::Borrowed(check.name),
             instance: instance.map(Cow::from),
-            kind: Cow::Borrowed(&check.kind),
+            kind: Cow::Borrowed(check.kind),
             status: check.status.as_str().into(),
-            output: Cow::Borrowed(&check.output),
-            notes: Cow::Borrowed(&check.notes),
+            output: Cow::Borrowed(check.output),
+            notes: Cow::Borrowed(check.notes),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::daemon::http::extract::query::{Parameters, split_tag};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::services::View;
 use crate::member::tags::is_tag_key;
-use crate::member::{NameHash, NodeName, PackedInstance, Status, Tags, keyed_hash};
+use crate::member::{IndexedInstance, NameHash, NodeName, Status, Tags, keyed_hash};
 use crate::node::MemberView;
 
 /// Domain separator for the keyed hash.
@@ -56,7 +56,7 @@ impl Filter {
     pub(crate) fn select<'a>(
         &self,
         view: &'a View,
-    ) -> impl Iterator<Item = (&'a MemberView, &'a Tags, Option<PackedInstance<'a>>)> {
+    ) -> impl Iterator<Item = (&'a MemberView, &'a Tags, Option<IndexedInstance<'a>>)> {
         view.members().filter_map(|(member, tags, services)| {
             let instance = match self.service() {
                 Some(name) => Some(services.serving(name).next()?),

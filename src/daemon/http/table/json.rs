@@ -2,11 +2,15 @@
 
 use crate::api;
 use crate::member::Status;
-use crate::node::{MemberView, Snapshot};
+use crate::node::{MemberView, ServiceCache, Snapshot};
 
 impl<'a> api::Table<'a> {
     /// The members in `kept`, with the counts of the whole table.
-    pub(crate) fn new(snapshot: &'a Snapshot, kept: impl Iterator<Item = &'a MemberView>) -> Self {
+    pub(crate) fn new(
+        snapshot: &'a Snapshot,
+        kept: impl Iterator<Item = &'a MemberView>,
+        cache: &ServiceCache,
+    ) -> Self {
         api::Table {
             cluster: snapshot.cluster.as_str().into(),
             local: snapshot.local.as_str().into(),
@@ -14,7 +18,9 @@ impl<'a> api::Table<'a> {
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
             incomplete: !snapshot.is_complete(),
-            members: kept.map(api::Member::new).collect(),
+            members: kept
+                .map(|member| api::Member::cached(member, Some(cache)))
+                .collect(),
         }
     }
 }

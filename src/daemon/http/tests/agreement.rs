@@ -30,6 +30,7 @@ async fn agreement_has_the_promised_shape() {
     assert_eq!(
         body,
         json!({"alive": 2, "agree": 2, "laggards": [], "converged": true, "stable_for_ms": null,
+               "index": 42,
             "fingerprint": "00009f86d081884c", "laggard_ages": []})
     );
     let api = Api::serve(differing()).await;

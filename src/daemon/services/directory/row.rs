@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Scope;
 use super::versions::Versions;
 use crate::member::{
-    Generation, Metadata, NodeId, NodeName, PackedInstance, PackedServices, Status, Tags,
+    ChangedKey, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex, Status, Tags,
 };
 use crate::node::{MemberView, ServiceCache};
 
@@ -19,10 +19,13 @@ pub(in crate::daemon::services) struct Row {
     isolated_verdict: bool,
     /// The reason for the current maintenance window.
     maintenance: Option<String>,
-    pub(in crate::daemon::services) tags: Tags,
-    pub(in crate::daemon::services) services: Arc<PackedServices>,
+    pub(in crate::daemon::services) tags: Arc<Tags>,
+    pub(in crate::daemon::services) services: Arc<ServiceIndex>,
     pub(in crate::daemon::services) versions: Versions,
 }
+
+/// Another row of the same member, and the keys in which it differs.
+pub(super) type Difference<'a> = (&'a Row, &'a [ChangedKey]);
 
 /// The fields that decide whether and where the catalog lists a member.
 #[derive(PartialEq, Eq)]
@@ -45,30 +48,41 @@ impl Identity {
 }
 
 impl Row {
-    /// `status` is the member's status for discovery, and `old` is its previous row.
+    /// `status` is the member's status for discovery, and `old` is its previous row. Also returns the
+    /// keys that differ from that.
     pub(super) fn new(
         member: &MemberView,
         status: Status,
         old: Option<&Row>,
         cache: &ServiceCache,
-    ) -> Self {
+    ) -> (Self, Arc<[ChangedKey]>) {
         let metadata = member.metadata.as_deref();
         let lease = metadata.and_then(|metadata| metadata.maintenance.as_ref());
         let reason = lease.map_or("", |lease| &lease.reason);
         let read = |metadata| cache.read(&member.name, metadata, old.map(|old| &*old.services));
+        let services: Arc<ServiceIndex> = member.metadata.as_ref().map(read).unwrap_or_default();
+        let keys = old
+            .map(|old| services.changes_since(&old.services))
+            .unwrap_or_default();
+        let tags = match old {
+            Some(old) if !keys.iter().any(|key| matches!(key, ChangedKey::Tag(_))) => {
+                Arc::clone(&old.tags)
+            }
+            _ => Arc::new(metadata.map(Metadata::user_tags).unwrap_or_default()),
+        };
         let mut row = Row {
             name: member.name.clone(),
             identity: Identity::of(member),
             status,
             isolated_verdict: member.isolated_verdict,
             maintenance: member.maintenance_until.map(|_| reason.to_owned()),
-            tags: metadata.map(Metadata::user_tags).unwrap_or_default(),
-            services: member.metadata.as_ref().map(read).unwrap_or_default(),
+            tags,
+            services,
             versions: Versions::default(),
         };
         let old = old.filter(|old| old.identity.generation == member.generation);
         row.versions = row.versions_after(old, Versions::latest(member));
-        row
+        (row, keys)
     }
 
     /// Whether the row is up to date with `member`, which has the same name.
@@ -80,7 +94,7 @@ impl Row {
     }
 
     fn has_host_of(&self, other: &Row) -> bool {
-        self.identity == other.identity && self.tags == other.tags
+        self.identity == other.identity && Arc::ptr_eq(&self.tags, &other.tags)
     }
 
     fn has_status_of(&self, other: &Row) -> bool {
@@ -107,26 +121,28 @@ impl Row {
     /// instances that `other` lacks or defines differently.
     pub(super) fn compare(
         &self,
-        other: Option<&Row>,
+        other: Option<Difference<'_>>,
         changed: &mut BTreeSet<Scope>,
-    ) -> Vec<PackedInstance<'_>> {
-        let same_host = other.filter(|it| it.has_host_of(self));
-        let same_health = same_host.is_some_and(|other| {
+    ) -> Vec<IndexedInstance<'_>> {
+        let same_host = other.filter(|(it, _)| it.has_host_of(self));
+        let same_health = same_host.filter(|(other, keys)| {
             self.has_status_of(other)
                 && self.maintenance == other.maintenance
-                && self.services.node_checks() == other.services.node_checks()
+                && !keys.contains(&ChangedKey::NodeChecks)
         });
-        let (mut redefined, mut differs) = (Vec::new(), !same_health);
-        for instance in self.services.instances() {
-            let twin = other.and_then(|other| instance.counterpart(&other.services));
-            match twin.filter(|twin| twin.has_definition_of(instance)) {
-                Some(twin) if same_health && twin.has_states_of(instance) => continue,
-                Some(_) => {}
-                None => redefined.push(instance),
-            }
-            changed.insert(Scope::service(instance.name()));
-            differs = true;
-        }
+        let affected: Vec<_> = match same_health {
+            Some((_, keys)) => self.services.select(keys).collect(),
+            None => self.services.instances().collect(),
+        };
+        changed.extend(affected.iter().map(|one| Scope::service(one.name())));
+        let differs = same_health.is_none() || !affected.is_empty();
+        let redefined = other.map_or(affected, |(_, keys)| {
+            let keys = keys
+                .iter()
+                .filter(|key| matches!(key, ChangedKey::Instance(_)));
+            keys.filter_map(|key| self.services.instance(key.instance()?))
+                .collect()
+        });
         if same_host.is_none() {
             changed.insert(Scope::Hosts);
         }

@@ -1,6 +1,6 @@
 //! The modification versions of a member's parts, which Consul's routes show as `ModifyIndex`.
 
-use crate::member::{Check, PackedInstance, PackedServices, ServiceInstance};
+use crate::member::{Check, IndexedInstance, ServiceIndex, ServiceInstance};
 use crate::node::MemberView;
 
 /// For each part of a member, the member's version when the directory last saw that part change.
@@ -30,8 +30,8 @@ impl Versions {
 
     /// Unchanged instances and checks keep their `previous` versions. All else gets `latest`.
     pub(super) fn new(
-        services: &PackedServices,
-        previous: Option<(&PackedServices, &Versions)>,
+        services: &ServiceIndex,
+        previous: Option<(&ServiceIndex, &Versions)>,
         latest: u64,
     ) -> Self {
         let checks = services.instances().map(|one| one.checks().len()).sum();
@@ -48,8 +48,8 @@ impl Versions {
                 (services.node_checks(), &mut versions.node_checks),
                 (before.node_checks(), &known.node_checks),
             );
-            for new in services.instances() {
-                if let Some(old) = new.counterpart(before) {
+            for pair in services.pairs(before) {
+                if let [Some(old), Some(new)] = pair {
                     versions.inherit(new, old, known);
                 }
             }
@@ -57,7 +57,7 @@ impl Versions {
         versions
     }
 
-    fn inherit(&mut self, new: PackedInstance<'_>, old: PackedInstance<'_>, known: &Versions) {
+    fn inherit(&mut self, new: IndexedInstance<'_>, old: IndexedInstance<'_>, known: &Versions) {
         let checks = &mut self.checks[new.checks()];
         let mut same_definition = new.has_definition_of(old);
         if same_definition && new.has_states_of(old) {
@@ -82,11 +82,11 @@ impl Versions {
         }
     }
 
-    pub(in crate::daemon::services) fn of_instance(&self, instance: PackedInstance<'_>) -> u64 {
+    pub(in crate::daemon::services) fn of_instance(&self, instance: IndexedInstance<'_>) -> u64 {
         self.instances[instance.position]
     }
 
-    pub(in crate::daemon::services) fn of_checks(&self, instance: PackedInstance<'_>) -> &[u64] {
+    pub(in crate::daemon::services) fn of_checks(&self, instance: IndexedInstance<'_>) -> &[u64] {
         &self.checks[instance.checks()]
     }
 }

@@ -51,17 +51,22 @@ fn saved_instances_that_no_longer_fit_are_withheld_until_there_is_room() {
     let (count, _) = fill(&agent, service);
     agent.kill();
 
-    let tag = format!("--tag=new={}", "x".repeat(4000));
-    let mut agent = start(&[&tag]);
-    assert!(get(&agent, "/v1/self/tags")["new"].is_string());
+    let settings = dir.path("n1.toml");
+    let configured = format!(
+        "[[service]]\nname = 'new'\nport = 1\ntags = ['{}']",
+        noise(500, 350)
+    );
+    fs::write(&settings, configured).unwrap();
+    let mut agent = start(&["--config", &settings]);
+    assert_eq!(get(&agent, "/v1/self/services/new")["port"], 1);
     assert!((count - 5..count).contains(&published(&agent)));
     // The last instance in the order of IDs is among those withheld.
     run(&agent, "service remove s9");
     agent.kill();
 
-    let agent = start(&[&tag]);
-    assert!(published(&agent) < count - 1);
-    run(&agent, "tags unset new");
+    let agent = start(&["--config", &settings]);
+    assert!(published(&agent) < count);
+    fs::write(&settings, "# No services").unwrap();
     agent.signal(rustix::process::Signal::HUP);
     poll("all instances", || {
         (published(&agent) == count - 1).then_some(())
@@ -74,7 +79,7 @@ fn saved_tags_that_no_longer_fit_are_set_aside() {
     let data = ["--data-dir", &dir.path("n1")];
     let mut agent = Agent::start("n1", &data);
     run(&agent, "service add web --port 1 --persist");
-    let tags = json!({"saved": "x".repeat(63_000)});
+    let tags = json!({"saved": "x".repeat(522_000)});
     assert_eq!(put(&agent, "tags?persist", &tags).0, 200);
     agent.kill();
     let tag = format!("--tag=new={}", "x".repeat(4000));

@@ -10,7 +10,9 @@ use utoipa::ToSchema;
 
 use crate::daemon::json::schema;
 use crate::daemon::services::catalog::{Catalog, Host, Instance, Versions};
-use crate::member::{Check, Health, NodeId, ServiceInstance, Status, Tags};
+use crate::member::{
+    Check, CheckRef, Health, InstanceRef, NodeId, ServiceInstance, Status, Tags, Texts,
+};
 use crate::node::{MemberView, Snapshot};
 
 /// The type of maintenance checks.
@@ -31,6 +33,19 @@ struct Addresses(IpAddr);
 enum Address<'a> {
     Own(&'a str),
     Node(IpAddr),
+}
+
+/// The tags of an instance in the local registry or in the catalog.
+#[derive(Clone)]
+enum TagList<'a> {
+    Local(&'a [String]),
+    Catalog(Texts<'a>),
+}
+
+/// The same for its metadata.
+enum Meta<'a> {
+    Local(&'a Tags),
+    Catalog(Texts<'a>),
 }
 
 /// The checks of an instance's member, followed by its own.
@@ -84,14 +99,15 @@ pub(super) struct LocalServiceJson<'a> {
     #[serde(rename = "ID")]
     pub(super) id: &'a str,
     service: &'a str,
-    tags: &'a [String],
+    #[schema(value_type = Vec<String>)]
+    tags: TagList<'a>,
     /// Without an address of its own, the node's address; below `/v1/agent`, an empty string.
     #[schema(value_type = String)]
     address: Address<'a>,
     #[schema(value_type = Object)]
     tagged_addresses: EmptyObject,
     #[schema(value_type = schema::Tags)]
-    meta: &'a Tags,
+    meta: Meta<'a>,
     port: u16,
     weights: WeightsJson,
     enable_tag_override: bool,
@@ -130,14 +146,15 @@ pub(super) struct CatalogServiceJson<'a> {
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
-    service_tags: &'a [String],
+    #[schema(value_type = Vec<String>)]
+    service_tags: TagList<'a>,
     #[schema(value_type = String)]
     service_address: Address<'a>,
     #[schema(value_type = Object)]
     service_tagged_addresses: EmptyObject,
     service_weights: WeightsJson,
     #[schema(value_type = schema::Tags)]
-    service_meta: &'a Tags,
+    service_meta: Meta<'a>,
     service_port: u16,
     service_enable_tag_override: bool,
     #[serde(flatten)]
@@ -204,7 +221,8 @@ pub(super) struct CheckJson<'a> {
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
-    service_tags: &'a [String],
+    #[schema(value_type = Vec<String>)]
+    service_tags: TagList<'a>,
     pub(super) r#type: &'a str,
     #[schema(value_type = Object)]
     definition: EmptyObject,
@@ -236,7 +254,7 @@ impl IndexesJson {
 }
 
 impl WeightsJson {
-    fn new(service: &ServiceInstance) -> Self {
+    fn new(service: InstanceRef<'_>) -> Self {
         WeightsJson {
             passing: service.weight,
             warning: service.warning_weight,
@@ -250,12 +268,15 @@ impl<'a> LocalServiceJson<'a> {
             kind: "",
             id: &service.id,
             service: &service.name,
-            tags: &service.tags,
+            tags: TagList::Local(&service.tags),
             address: Address::Own(service.address.as_deref().unwrap_or_default()),
             tagged_addresses: EmptyObject::new(),
-            meta: &service.meta,
+            meta: Meta::Local(&service.meta),
             port: service.port,
-            weights: WeightsJson::new(service),
+            weights: WeightsJson {
+                passing: service.weight,
+                warning: service.warning_weight,
+            },
             enable_tag_override: service.enable_tag_override,
         }
     }
@@ -263,10 +284,19 @@ impl<'a> LocalServiceJson<'a> {
 
 impl<'a> ServiceJson<'a> {
     pub(super) fn new(instance: Instance<'a>) -> Self {
+        let service = instance.service();
         ServiceJson {
             definition: LocalServiceJson {
+                kind: "",
+                id: service.id,
+                service: service.name,
+                tags: TagList::Catalog(service.tags()),
                 address: Address::of(instance),
-                ..LocalServiceJson::new(instance.service)
+                tagged_addresses: EmptyObject::new(),
+                meta: Meta::Catalog(service.meta()),
+                port: service.port,
+                weights: WeightsJson::new(service),
+                enable_tag_override: service.enable_tag_override,
             },
             indexes: IndexesJson::new(instance.host.member, instance.version()),
         }
@@ -275,7 +305,7 @@ impl<'a> ServiceJson<'a> {
 
 impl<'a> CatalogServiceJson<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
-        let Instance { host, service, .. } = instance;
+        let (host, service) = (instance.host, instance.service());
         CatalogServiceJson {
             id: Uuid(host.member.node_id),
             node: host.member.name.as_str(),
@@ -284,13 +314,13 @@ impl<'a> CatalogServiceJson<'a> {
             tagged_addresses: Addresses(host.ip),
             node_meta: host.tags(),
             service_kind: "",
-            service_id: &service.id,
-            service_name: &service.name,
-            service_tags: &service.tags,
+            service_id: service.id,
+            service_name: service.name,
+            service_tags: TagList::Catalog(service.tags()),
             service_address: Address::of(instance),
             service_tagged_addresses: EmptyObject::new(),
             service_weights: WeightsJson::new(service),
-            service_meta: &service.meta,
+            service_meta: Meta::Catalog(service.meta()),
             service_port: service.port,
             service_enable_tag_override: service.enable_tag_override,
             indexes: IndexesJson::new(host.member, instance.version().max(host.versions().host)),
@@ -338,8 +368,8 @@ impl<'a> CheckJson<'a> {
 
     /// An instance's checks. If it has none, its member's checks are attributed to it.
     pub(super) fn own_or_inherited(instance: Instance<'a>) -> Vec<Self> {
-        let Instance { host, service, .. } = instance;
-        if service.checks.is_empty() {
+        let (host, service) = (instance.host, instance.service());
+        if instance.indexed.checks().is_empty() {
             return Self::of_host(host)
                 .map(|check| check.for_service(service))
                 .collect();
@@ -414,7 +444,8 @@ impl<'a> CheckJson<'a> {
         })
     }
 
-    fn suspicion(Instance { host, service, .. }: Instance<'a>) -> Self {
+    fn suspicion(instance: Instance<'a>) -> Self {
+        let (host, service) = (instance.host, instance.service());
         let check = CheckJson {
             output: "suspected of being dead; other instances are available",
             ..Self::new(host.member, "_suspicion", "Suspicion", Health::Critical)
@@ -425,7 +456,11 @@ impl<'a> CheckJson<'a> {
     }
 
     fn of_instance(instance: Instance<'a>) -> impl Iterator<Item = Self> {
-        Self::of_service(instance.host.member, instance.service)
+        let (member, service) = (instance.host.member, instance.service());
+        service
+            .checks
+            .iter()
+            .map(move |check| Self::registered(member, check).for_service(service))
             .zip(instance.check_versions())
             .map(|(check, &version)| check.with_version(version))
     }
@@ -440,27 +475,33 @@ impl<'a> CheckJson<'a> {
         service: &'a ServiceInstance,
     ) -> impl Iterator<Item = Self> {
         let checks = service.checks.iter();
-        checks.map(move |check| Self::registered(member, check).for_service(service))
-    }
-
-    fn for_service(self, service: &'a ServiceInstance) -> Self {
-        CheckJson {
+        checks.map(move |check| CheckJson {
             service_id: &service.id,
             service_name: &service.name,
-            service_tags: &service.tags,
+            service_tags: TagList::Local(&service.tags),
+            ..Self::registered(member, check)
+        })
+    }
+
+    fn for_service(self, service: InstanceRef<'a>) -> Self {
+        CheckJson {
+            service_id: service.id,
+            service_name: service.name,
+            service_tags: TagList::Catalog(service.tags()),
             ..self
         }
     }
 
-    fn registered(member: &'a MemberView, check: &'a Check) -> Self {
+    fn registered(member: &'a MemberView, check: impl Into<CheckRef<'a>>) -> Self {
+        let check = check.into();
         CheckJson {
-            notes: &check.notes,
-            output: &check.output,
-            r#type: match check.kind.as_str() {
+            notes: check.notes,
+            output: check.output,
+            r#type: match check.kind {
                 "command" => "script",
                 kind => kind,
             },
-            ..Self::new(member, &check.id, &check.name, check.status)
+            ..Self::new(member, check.id, check.name, check.status)
         }
     }
 
@@ -474,7 +515,7 @@ impl<'a> CheckJson<'a> {
             output: "",
             service_id: "",
             service_name: "",
-            service_tags: &[],
+            service_tags: TagList::Local(&[]),
             r#type: "",
             definition: EmptyObject::new(),
             indexes: IndexesJson::new(member, Versions::latest(member)),
@@ -484,7 +525,7 @@ impl<'a> CheckJson<'a> {
 
 impl<'a> Address<'a> {
     fn of(instance: Instance<'a>) -> Self {
-        let own = instance.service.address.as_deref();
+        let own = instance.indexed.address();
         own.map_or(Address::Node(instance.host.ip), Address::Own)
     }
 }
@@ -495,6 +536,24 @@ impl Serialize for Checks<'_> {
         let suspicion = self.is_bypassed.then(|| CheckJson::suspicion(instance));
         let own = CheckJson::of_instance(instance).chain(suspicion);
         serializer.collect_seq(CheckJson::of_host(instance.host).chain(own))
+    }
+}
+
+impl Serialize for TagList<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Local(tags) => tags.serialize(serializer),
+            Self::Catalog(tags) => serializer.collect_seq(tags.clone()),
+        }
+    }
+}
+
+impl Serialize for Meta<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Local(meta) => meta.serialize(serializer),
+            Self::Catalog(meta) => serializer.collect_map(meta.clone().pairs()),
+        }
     }
 }
 

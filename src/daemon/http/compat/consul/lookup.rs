@@ -87,9 +87,10 @@ impl<'a> Reading<'a> {
         };
         let mut instances = Vec::new();
         for one in self.catalog.instances(name) {
+            let service = one.service();
             self.meter
-                .spend(self.steps_per_tag * one.service.tags.len())?;
-            if self.keeps(one.host)? && self.query.keeps_service(one.service) {
+                .spend(self.steps_per_tag * service.tags().count())?;
+            if self.keeps(one.host)? && self.query.keeps_service(service) {
                 instances.push(one);
             }
         }

@@ -11,7 +11,7 @@ use crate::daemon::http::pattern::Pattern;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::work::Meter;
 use crate::daemon::services::catalog::Host;
-use crate::member::ServiceInstance;
+use crate::member::InstanceRef;
 use crate::node::Snapshot;
 
 /// The default `wait` of a blocking query.
@@ -115,7 +115,7 @@ impl ConsulQuery {
     }
 
     /// Whether `service` has the required tags.
-    pub(super) fn keeps_service(&self, service: &ServiceInstance) -> bool {
+    pub(super) fn keeps_service(&self, service: InstanceRef<'_>) -> bool {
         let held = |(key, value): (&str, &str)| {
             let mut tags = service.tag_pairs();
             tags.any(|tag| tag.0.eq_ignore_ascii_case(key) && tag.1.eq_ignore_ascii_case(value))

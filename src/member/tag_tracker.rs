@@ -1,12 +1,10 @@
 //! Finds the tags under a prefix that differ from what a reader was last told.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::MemberView;
-use crate::member::{Metadata, NodeName, Tags, tags};
-use crate::sorted::outer_join;
+use super::{ChangedKey, Metadata, NodeName, Tags, tags};
 
 /// The new value of one member's tag.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,8 +21,10 @@ pub struct TagChange {
 /// A member and one of its keys.
 type MemberKey = (NodeName, String);
 
-/// One reader's state. It is bounded by the tags that exist and those that the reader believes in.
-pub(in crate::node) struct TagTracker {
+/// Follows the tags under a prefix for one reader. Its size is bounded by the tags that exist and
+/// those that the reader was told of.
+#[derive(Clone, Debug)]
+pub struct TagTracker {
     prefix: String,
     /// The latest metadata of the present members.
     latest: BTreeMap<NodeName, Arc<Metadata>>,
@@ -35,7 +35,9 @@ pub(in crate::node) struct TagTracker {
 }
 
 impl TagTracker {
-    pub(in crate::node) fn new(prefix: String) -> Self {
+    /// Creates a tracker without members. An empty prefix selects all tags.
+    #[must_use]
+    pub fn new(prefix: String) -> Self {
         TagTracker {
             prefix,
             latest: BTreeMap::new(),
@@ -44,28 +46,25 @@ impl TagTracker {
         }
     }
 
-    /// Catches up with `members`. If `replaced` is given, those at all other positions are as before.
-    pub(in crate::node) fn update(
-        &mut self,
-        members: &[MemberView],
-        replaced: Option<BTreeSet<usize>>,
-    ) {
-        if replaced.is_none() {
-            let is_unlisted = |name: &&NodeName| super::position(members, name).is_err();
-            for name in Vec::from_iter(self.latest.keys().filter(is_unlisted).cloned()) {
-                self.replace(&name, None);
-            }
-        }
-        for position in replaced.unwrap_or_else(|| (0..members.len()).collect()) {
-            let member = &members[position];
-            self.replace(
-                &member.name,
-                member.metadata.as_ref().filter(|_| member.is_present()),
-            );
+    /// Removes the members that `keeps` rejects.
+    pub fn retain(&mut self, keeps: impl Fn(&NodeName) -> bool) {
+        for name in Vec::from_iter(self.latest.keys().filter(|it| !keeps(it)).cloned()) {
+            self.replace(&name, None);
         }
     }
 
-    fn replace(&mut self, member: &NodeName, new: Option<&Arc<Metadata>>) {
+    /// Sets the metadata of `member`, or removes the member.
+    pub fn replace(&mut self, member: &NodeName, new: Option<&Arc<Metadata>>) {
+        self.replace_with(member, new, |_| None);
+    }
+
+    /// Like [`replace`](Self::replace). `known` may supply the changes since the previous metadata.
+    pub(crate) fn replace_with(
+        &mut self,
+        member: &NodeName,
+        new: Option<&Arc<Metadata>>,
+        known: impl FnOnce(&Arc<Metadata>) -> Option<Arc<[ChangedKey]>>,
+    ) {
         if self.latest.get(member).map(Arc::as_ptr) == new.map(Arc::as_ptr) {
             return;
         }
@@ -73,9 +72,13 @@ impl TagTracker {
             Some(new) => self.latest.insert(member.clone(), Arc::clone(new)),
             None => self.latest.remove(member),
         };
-        let none = Tags::new();
+        let (known, none) = (old.as_ref().and_then(known), Tags::new());
         let [old, new] = [old.as_ref(), new].map(|it| it.map_or(&none, |it| &it.tags));
-        for key in changed_keys(old, new).filter(|key| key.starts_with(&self.prefix)) {
+        for key in &*known.unwrap_or_else(|| ChangedKey::of_tags(old, new).collect()) {
+            let key = match key {
+                ChangedKey::Tag(key) if key.starts_with(&self.prefix) => key,
+                _ => continue,
+            };
             match self.outdated.entry((member.clone(), key.into())) {
                 Entry::Vacant(told) => _ = told.insert(tags::get(old, key).map(Into::into)),
                 Entry::Occupied(told) if told.get().as_deref() == tags::get(new, key) => {
@@ -87,7 +90,7 @@ impl TagTracker {
     }
 
     /// The next change, which then counts as told.
-    pub(in crate::node) fn pop(&mut self) -> Option<TagChange> {
+    pub fn pop(&mut self) -> Option<TagChange> {
         loop {
             if self.round.is_empty() {
                 self.round.extend(self.outdated.keys().cloned());
@@ -106,26 +109,16 @@ impl TagTracker {
     }
 }
 
-/// The keys, as their owner set them, of the tags that differ.
-fn changed_keys<'a>(old: &'a Tags, new: &'a Tags) -> impl Iterator<Item = &'a str> {
-    outer_join(old, new, |one, other| one.0.cmp(other.0))
-        .filter_map(|[old, new]| old.or(new).filter(|_| old != new))
-        .filter_map(|(key, value)| Some(tags::unescape_entry(key, value)?.0))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::member::Status;
-    use crate::node::snapshot::tests::member;
+    use crate::member::{ServiceSet, initial_metadata};
 
-    fn tagged(name: &str, status: Status, tags: &Tags) -> MemberView {
-        let mut member = member(name, status);
-        Arc::make_mut(member.metadata.as_mut().unwrap()).tags = tags::escape(tags);
-        member
+    fn tagged(tags: &Tags) -> Arc<Metadata> {
+        Arc::new(initial_metadata(tags, &ServiceSet::default()).unwrap())
     }
 
     #[test]
@@ -133,17 +126,17 @@ mod tests {
         let mut tracker = TagTracker::new(String::new());
         let keys = ["1", "2", "3"].map(|value| {
             let tags = ["a", "b", "c"].map(|key| (key.into(), value.into()));
-            tracker.update(&[tagged("n1", Status::Alive, &tags.into())], None);
+            tracker.replace(&"n1".parse().unwrap(), Some(&tagged(&tags.into())));
             tracker.pop().unwrap().key
         });
         assert_eq!(keys, ["a", "b", "c"]);
     }
 
-    /// Members with the index of their status and their tags. Some keys need escaping.
-    fn table() -> impl Strategy<Value = BTreeMap<String, (usize, Tags)>> {
+    /// Members with their presence and their tags. Some keys need escaping.
+    fn table() -> impl Strategy<Value = BTreeMap<String, (bool, Tags)>> {
         btree_map(
             "n[123]",
-            (0..4usize, btree_map("[ab][.:][xy]", "=?v?", 0..6)),
+            (any::<bool>(), btree_map("[ab][.:][xy]", "=?v?", 0..6)),
             0..3,
         )
     }
@@ -156,16 +149,16 @@ mod tests {
         ) {
             let (mut tracker, mut copy) = (TagTracker::new("a".into()), BTreeMap::new());
             for (table, reads) in steps.into_iter().chain([(last, usize::MAX)]) {
-                let (mut members, mut expected) = (Vec::new(), BTreeMap::new());
-                for (name, (status, mut tags)) in table {
-                    let member = tagged(&name, Status::ALL[status], &tags);
-                    tags.retain(|key, _| key.starts_with('a') && member.status.is_active());
+                let mut expected = BTreeMap::new();
+                tracker.retain(|name| table.contains_key(name.as_str()));
+                for (name, (is_present, mut tags)) in table {
+                    let name: NodeName = name.parse().unwrap();
+                    tracker.replace(&name, is_present.then_some(&tagged(&tags)));
+                    tags.retain(|key, _| key.starts_with('a') && is_present);
                     for (key, value) in tags {
-                        expected.insert((member.name.clone(), key), value);
+                        expected.insert((name.clone(), key), value);
                     }
-                    members.push(member);
                 }
-                tracker.update(&members, None);
                 for _ in 0..reads {
                     let Some(change) = tracker.pop() else {
                         prop_assert_eq!(&copy, &expected);

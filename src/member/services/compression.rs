@@ -1,0 +1,154 @@
+//! The compressed form of service definitions, in which whole records and `/v1/members` carry them.
+//!
+//! It has the fields of the [text form](super::encoding) in the same order, with big-endian numbers.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::io::Write;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use miniz_oxide::{deflate, inflate};
+
+use super::encoding::{MARK, leading_number};
+use crate::member::keyed_hash;
+
+/// Maximum size of the registered definitions before compression.
+pub(super) const DEFINITION_BYTES_MAX: usize = 512 * 1024;
+/// The same with room for an application's check on every instance. It bounds the memory per member.
+const EXPANDED_BYTES_MAX: usize = DEFINITION_BYTES_MAX + 576 * 1024;
+const LEVEL: u8 = 4;
+const HASH_DOMAIN: u64 = 33;
+
+/// Compresses definitions. Returns `None` unless they are in text form.
+pub(crate) fn compress(text: &str) -> Option<String> {
+    Some(BASE64.encode(deflate::compress_to_vec(&to_binary(text)?, LEVEL)))
+}
+
+/// Reverses [`compress`]. Returns `None` if that would lose anything.
+pub(crate) fn expand(compressed: &str) -> Option<String> {
+    expand_known(compressed).and_then(|(text, is_all)| is_all.then_some(text))
+}
+
+/// The fields that this version knows, and whether there are no others.
+pub(super) fn expand_known(compressed: &str) -> Option<(String, bool)> {
+    let compressed = BASE64.decode(compressed).ok()?;
+    let binary = inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()?;
+    let mut output = Vec::with_capacity(binary.len());
+    output.push(MARK as u8);
+    let mut converter = Converter {
+        input: &binary,
+        output,
+        to: Form::Text,
+    };
+    converter.definitions()?;
+    // The copy has no spare capacity, and is kept for as long as the member is.
+    let text = str::from_utf8(&converter.output).ok()?.to_owned();
+    Some((text, converter.input.is_empty()))
+}
+
+pub(super) fn to_binary(text: &str) -> Option<Vec<u8>> {
+    let mut converter = Converter {
+        input: text.strip_prefix(MARK)?.as_bytes(),
+        output: Vec::with_capacity(2 * text.len()),
+        to: Form::Binary,
+    };
+    converter.definitions()?;
+    converter.input.is_empty().then_some(converter.output)
+}
+
+enum Form {
+    Text,
+    Binary,
+}
+
+struct Converter<'a> {
+    input: &'a [u8],
+    output: Vec<u8>,
+    to: Form,
+}
+
+impl Converter<'_> {
+    fn definitions(&mut self) -> Option<()> {
+        for _ in 0..self.number(4)? {
+            // The ID, name and address; the port, weights and flags; the tags, meta and checks.
+            self.texts(3)?;
+            (0..4).try_for_each(|_| self.number(2).map(drop))?;
+            [1, 2, 4]
+                .into_iter()
+                .try_for_each(|fields| self.list(fields))?;
+        }
+        self.list(4)
+    }
+
+    fn list(&mut self, fields: usize) -> Option<()> {
+        (0..self.number(4)?).try_for_each(|_| self.texts(fields))
+    }
+
+    fn texts(&mut self, count: usize) -> Option<()> {
+        for _ in 0..count {
+            let length = self.number(4)?;
+            self.output
+                .extend_from_slice(self.input.split_off(..length)?);
+        }
+        Some(())
+    }
+
+    /// Converts a number that takes `width` bytes in binary.
+    fn number(&mut self, width: usize) -> Option<usize> {
+        match self.to {
+            Form::Text => {
+                let bytes = self.input.split_off(..width)?.iter();
+                let number = bytes.fold(0, |high, &low| high << 8 | usize::from(low));
+                write!(self.output, "{number}:").ok().map(|()| number)
+            }
+            Form::Binary => {
+                let (number, length) = leading_number(self.input)?;
+                self.input = &self.input[length..];
+                let wide = number as u64;
+                self.output
+                    .extend_from_slice(&wide.to_be_bytes()[8 - width..]);
+                (wide >> (8 * width) == 0).then_some(number)
+            }
+        }
+    }
+}
+
+/// Caches the compressed form of one member's latest definitions, by their hash.
+#[derive(Clone, Default)]
+pub(crate) struct Compression(RefCell<Option<(u64, Arc<str>)>>);
+
+impl Compression {
+    /// The compressed form of an attribute in text form, or else the attribute itself.
+    pub(crate) fn of(&self, attribute: &str) -> Arc<str> {
+        let hash = keyed_hash(HASH_DOMAIN, attribute.as_bytes());
+        let compressed = match self.0.take() {
+            Some((known, compressed)) if known == hash => compressed,
+            _ => compress(attribute).as_deref().unwrap_or(attribute).into(),
+        };
+        self.0.replace(Some((hash, Arc::clone(&compressed))));
+        compressed
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.borrow().is_none()
+    }
+
+    /// Like [`expand`], but remembers the pair.
+    pub(crate) fn expand(&self, compressed: &str) -> Option<String> {
+        let text = expand(compressed)?;
+        self.0.replace(Some((
+            keyed_hash(HASH_DOMAIN, text.as_bytes()),
+            compressed.into(),
+        )));
+        Some(text)
+    }
+}
+
+/// Omits the content, which must not affect the state hash.
+impl fmt::Debug for Compression {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Compression").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,81 @@
+//! The service attributes as keyed entries, which can be replaced without decoding the others.
+
+use std::cmp::Ordering;
+
+use super::compare_folded;
+use super::encoding::{MARK, Reader, Texts, consumed};
+use crate::member::{Attribute, Tags};
+
+/// One encoded instance, or the node checks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Entry<'a> {
+    pub(crate) definition: &'a str,
+    /// The states of its checks.
+    pub(crate) states: &'a str,
+}
+
+impl<'a> Entry<'a> {
+    /// The ID of an instance.
+    pub(crate) fn id(self) -> &'a str {
+        Texts(self.definition).next().unwrap_or_default()
+    }
+
+    /// The order of instances.
+    pub(crate) fn order(self, other: Self) -> Ordering {
+        compare_folded(self.id(), other.id())
+    }
+}
+
+/// All entries of one member's services.
+pub(crate) struct Entries<'a> {
+    /// Sorted by ID.
+    pub(crate) instances: Vec<Entry<'a>>,
+    pub(crate) node_checks: Entry<'a>,
+}
+
+impl<'a> Entries<'a> {
+    /// The keys of the attributes that hold the entries.
+    pub(crate) const KEYS: [&'static str; 2] = [Attribute::Services.key(), Attribute::Health.key()];
+
+    /// Returns `None` if the attributes in `tags` are absent, compressed or malformed.
+    pub(crate) fn read(tags: &'a Tags) -> Option<Self> {
+        let [definitions, states] = Self::KEYS.map(|key| tags.get(key));
+        let (mut reader, count) = Reader::open(definitions?, states?)?;
+        let mut instances = Vec::with_capacity(count + 1);
+        for _ in 0..count {
+            let start = reader.fields.0;
+            let states = reader.instance()?.checks.states;
+            instances.push(Entry {
+                definition: consumed(start, reader.fields.0),
+                states,
+            });
+        }
+        let node_checks = Entry {
+            definition: reader.fields.0,
+            states: reader.states,
+        };
+        Some(Entries {
+            instances,
+            node_checks,
+        })
+    }
+
+    /// The position of the instance `id`, ignoring case, or the one that it would get.
+    pub(crate) fn position(&self, id: &str) -> Result<usize, usize> {
+        self.instances
+            .binary_search_by(|other| compare_folded(other.id(), id))
+    }
+
+    /// The attributes that hold the entries.
+    pub(crate) fn write(&self) -> [(String, String); 2] {
+        let all = || self.instances.iter().chain([&self.node_checks]);
+        let mut definitions = format!("{MARK}{}:", self.instances.len());
+        definitions.reserve_exact(all().map(|it| it.definition.len()).sum());
+        definitions.extend(all().map(|it| it.definition));
+        let states = all().map(|it| it.states).collect();
+        [
+            (Self::KEYS[0].into(), definitions),
+            (Self::KEYS[1].into(), states),
+        ]
+    }
+}

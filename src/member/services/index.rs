@@ -1,0 +1,368 @@
+//! Locates the instances in a member's metadata, so that they can be read in place.
+//!
+//! Decoded instances take several times the memory of their encoding, so none is kept. The index of
+//! a new version lists the keys that have changed, and validates only those instances.
+
+// Some accessors serve only the catalog.
+#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock, Weak};
+
+use super::encoding::{self, InstanceRef, Reader, Texts, letter, read_states};
+use super::{compare_folded, compression};
+use crate::member::{
+    Attribute, CHECKS_MAX, ChangedKey, Check, Health, Metadata, ServiceInstance, Tags,
+};
+use crate::sorted::outer_join;
+
+/// The content of [`Metadata::service_set`].
+#[derive(Default)]
+pub(crate) struct ServiceIndex {
+    source: Option<Arc<Metadata>>,
+    /// The definitions in text form, unless the source has them so.
+    converted: Option<Box<str>>,
+    states: Box<str>,
+    /// The start of each instance, followed by that of the node checks.
+    slots: Vec<Slot>,
+    node_checks: Vec<Check>,
+    /// The worst state of the node checks.
+    node_health: Option<Health>,
+    /// Shared by all versions with the same definitions.
+    derived: Arc<Derived>,
+    /// The previous version, and the keys that have changed since.
+    previous: Weak<Metadata>,
+    changes: Arc<[ChangedKey]>,
+}
+
+#[derive(Clone, Copy)]
+struct Slot {
+    definition: u32,
+    states: u32,
+    checks: u16,
+    /// The worst state of the instance's own checks.
+    health: Health,
+}
+
+/// The values that are computed from the definitions on first use.
+#[derive(Default)]
+struct Derived {
+    /// The positions of the instances, sorted by service name and then by ID.
+    by_name: OnceLock<Vec<u16>>,
+    compressed: OnceLock<Option<Box<str>>>,
+}
+
+/// One instance in a [`ServiceIndex`].
+#[derive(Clone, Copy)]
+pub(crate) struct IndexedInstance<'a> {
+    index: &'a ServiceIndex,
+    definition: &'a str,
+    /// The position in the order of IDs.
+    pub(crate) position: usize,
+}
+
+impl ServiceIndex {
+    /// Reads `metadata`. The content does not depend on `previous`.
+    pub(crate) fn new(metadata: &Arc<Metadata>, previous: Option<&Self>) -> Self {
+        let of_attributes = || {
+            let definitions = encoding::as_text(metadata.attribute(Attribute::Services)?)?;
+            let index = Self::scan(
+                metadata,
+                definitions,
+                metadata.attribute(Attribute::Health)?,
+            )?;
+            Some(index.after(previous)).filter(|it| it.is_valid(previous.is_some()))
+        };
+        // Plain services, and attributes that are unsorted or malformed.
+        let of_set = || {
+            let set = metadata.service_set();
+            let states = set
+                .checks()
+                .flat_map(|it| [letter(it.status), &it.output, "|"]);
+            let definitions = encoding::definitions(&set).into();
+            Some(Self::scan(metadata, definitions, &states.collect::<String>())?.after(previous))
+        };
+        of_attributes().or_else(of_set).unwrap_or_default()
+    }
+
+    /// Returns `None` if the data is truncated, exceeds a count limit or is not sorted by ID.
+    fn scan(source: &Arc<Metadata>, definitions: Cow<'_, str>, states: &str) -> Option<Self> {
+        let (mut reader, count) = Reader::open(&definitions, states)?;
+        let slot = |reader: &Reader<'_>| Slot {
+            definition: (definitions.len() - reader.fields.0.len()) as u32,
+            states: (states.len() - reader.states.len()) as u32,
+            checks: reader.checks as u16,
+            health: Health::Passing,
+        };
+        let (mut slots, mut last_id) = (Vec::with_capacity(count + 1), "");
+        for _ in 0..count {
+            let (start, instance) = (slot(&reader), reader.instance()?);
+            if compare_folded(std::mem::replace(&mut last_id, instance.id), instance.id).is_ge() {
+                return None;
+            }
+            let health = read_states(instance.checks.states).fold(start.health, |a, b| a.max(b.0));
+            slots.push(Slot { health, ..start });
+        }
+        slots.push(slot(&reader));
+        let node_checks = reader.checks()?.decode();
+        Some(ServiceIndex {
+            source: Some(Arc::clone(source)),
+            converted: match definitions {
+                Cow::Borrowed(_) => None,
+                Cow::Owned(text) => Some(text.into()),
+            },
+            states: states.into(),
+            slots,
+            node_health: node_checks.iter().map(|check| check.status).max(),
+            node_checks,
+            ..Self::default()
+        })
+    }
+
+    fn after(mut self, previous: Option<&Self>) -> Self {
+        if let Some(previous) = previous {
+            self.changes = self.changes_since(previous);
+            self.previous = previous
+                .source
+                .as_ref()
+                .map(Arc::downgrade)
+                .unwrap_or_default();
+            if self.converted.is_none() && self.text() == previous.text() {
+                self.derived = Arc::clone(&previous.derived);
+            }
+        }
+        self
+    }
+
+    /// Whether the index is known to show the same as the decoded set.
+    fn is_valid(&self, only_changes: bool) -> bool {
+        let is_valid = |one: IndexedInstance<'_>| {
+            one.get().meta().pairs().is_sorted_by(|a, b| a.0 < b.0)
+                && one.decode().validate().is_ok()
+        };
+        let checks = self.slots.last().map_or(0, |it| it.checks.into());
+        checks + self.node_checks.len() <= CHECKS_MAX
+            && self.node_checks.iter().all(|it| it.validate().is_ok())
+            && match only_changes {
+                true => self.select(&self.changes).all(is_valid),
+                false => self.instances().all(is_valid),
+            }
+    }
+
+    /// The keys that have changed since `old`, if that is the version before this one.
+    pub(crate) fn known_changes(&self, old: &Arc<Metadata>) -> Option<Arc<[ChangedKey]>> {
+        std::ptr::eq(self.previous.as_ptr(), Arc::as_ptr(old)).then(|| Arc::clone(&self.changes))
+    }
+
+    /// The keys that differ from `old`. Only a reader that has skipped versions compares them.
+    pub(crate) fn changes_since(&self, old: &Self) -> Arc<[ChangedKey]> {
+        if self.is_from(old.source.as_ref()) {
+            return Arc::default();
+        }
+        if let Some(known) = old.source.as_ref().and_then(|it| self.known_changes(it)) {
+            return known;
+        }
+        let instances = self.pairs(old).filter_map(|pair| match pair {
+            [Some(old), Some(new)] if new.has_definition_of(old) => {
+                (!new.has_states_of(old)).then(|| ChangedKey::Health(new.id().into()))
+            }
+            [old, new] => Some(ChangedKey::Instance(new.or(old)?.id().into())),
+        });
+        let node_checks = (self.node_checks != old.node_checks).then_some(ChangedKey::NodeChecks);
+        let none = Tags::new();
+        let [old, new] = [old, self].map(|it| it.source.as_ref().map_or(&none, |it| &it.tags));
+        ChangedKey::of_tags(old, new)
+            .chain(instances)
+            .chain(node_checks)
+            .collect()
+    }
+
+    /// Each instance as it is in `old` and in this version.
+    pub(crate) fn pairs<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = [Option<IndexedInstance<'a>>; 2]> {
+        outer_join(old.instances(), self.instances(), |a, b| {
+            compare_folded(a.id(), b.id())
+        })
+    }
+
+    /// The instances that `keys` name.
+    pub(crate) fn select<'a>(
+        &'a self,
+        keys: &[ChangedKey],
+    ) -> impl Iterator<Item = IndexedInstance<'a>> {
+        keys.iter().filter_map(|key| self.instance(key.instance()?))
+    }
+
+    /// Whether the index was read from this very allocation.
+    pub(crate) fn is_from(&self, metadata: Option<&Arc<Metadata>>) -> bool {
+        self.source.as_ref().map(Arc::as_ptr) == metadata.map(Arc::as_ptr)
+    }
+
+    fn text(&self) -> &str {
+        let attribute = || self.source.as_ref()?.attribute(Attribute::Services);
+        self.converted
+            .as_deref()
+            .or_else(attribute)
+            .unwrap_or_default()
+    }
+
+    /// The source's definitions in compressed form, if it has them as text.
+    pub(crate) fn compressed(&self) -> Option<&str> {
+        let attribute = self.source.as_ref()?.attribute(Attribute::Services)?;
+        let compress = || compression::compress(attribute).map(Into::into);
+        attribute.strip_prefix(encoding::MARK)?;
+        self.derived.compressed.get_or_init(compress).as_deref()
+    }
+
+    /// Finds instances by position.
+    fn locator<'a>(&'a self) -> impl Fn(usize) -> IndexedInstance<'a> + Copy {
+        let text = self.text();
+        move |position| {
+            let (start, end) = (self.slots[position], self.slots[position + 1]);
+            let definition = &text[start.definition as usize..end.definition as usize];
+            IndexedInstance {
+                index: self,
+                definition,
+                position,
+            }
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.slots.len().saturating_sub(1)
+    }
+
+    /// All instances, sorted by ID.
+    pub(crate) fn instances(&self) -> impl ExactSizeIterator<Item = IndexedInstance<'_>> {
+        (0..self.len()).map(self.locator())
+    }
+
+    /// The instance with this ID, ignoring case.
+    pub(crate) fn instance(&self, id: &str) -> Option<IndexedInstance<'_>> {
+        let text = self.text();
+        let id_at = |slot: &Slot| Texts(&text[slot.definition as usize..]).next();
+        let order = |slot: &Slot| compare_folded(id_at(slot).unwrap_or_default(), id);
+        self.slots[..self.len()]
+            .binary_search_by(order)
+            .ok()
+            .map(self.locator())
+    }
+
+    /// The instances of the service `name`, ignoring case, sorted by ID.
+    pub(crate) fn named<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = IndexedInstance<'a>> + use<'a> {
+        let by_name = self.derived.by_name.get_or_init(|| {
+            let mut names: Vec<_> = self
+                .instances()
+                .map(IndexedInstance::name)
+                .zip(0..)
+                .collect();
+            names.sort_by(|a, b| compare_folded(a.0, b.0));
+            names.iter().map(|it| it.1).collect()
+        });
+        let locate = self.locator();
+        let at = move |&position: &u16| locate(position.into());
+        let order = |position: &u16| compare_folded(at(position).name(), name);
+        let rest = &by_name[by_name.partition_point(|it| order(it).is_lt())..];
+        rest[..rest.iter().take_while(|it| order(it).is_eq()).count()]
+            .iter()
+            .map(at)
+    }
+
+    /// Whether there is an instance of the service `name`. Unlike a lookup, this sorts nothing.
+    pub(crate) fn has_service(&self, name: &str) -> bool {
+        self.instances()
+            .any(|one| one.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The instances of the service `name` that have no critical check.
+    pub(crate) fn serving<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = IndexedInstance<'a>> + use<'a> {
+        self.named(name)
+            .filter(|one| one.health() != Health::Critical)
+    }
+
+    pub(crate) fn node_checks(&self) -> &[Check] {
+        &self.node_checks
+    }
+}
+
+impl<'a> IndexedInstance<'a> {
+    fn bounds(self) -> (Slot, Slot) {
+        (
+            self.index.slots[self.position],
+            self.index.slots[self.position + 1],
+        )
+    }
+
+    fn states(self) -> &'a str {
+        let (start, end) = self.bounds();
+        &self.index.states[start.states as usize..end.states as usize]
+    }
+
+    pub(crate) fn id(self) -> &'a str {
+        Texts(self.definition).next().unwrap_or_default()
+    }
+
+    pub(crate) fn name(self) -> &'a str {
+        Texts(self.definition).nth(1).unwrap_or_default()
+    }
+
+    pub(crate) fn address(self) -> Option<&'a str> {
+        Texts(self.definition)
+            .nth(2)
+            .filter(|text| !text.is_empty())
+    }
+
+    /// The worst state of its checks and the node checks.
+    pub(crate) fn health(self) -> Health {
+        let own = self.index.slots[self.position].health;
+        self.index.node_health.map_or(own, |node| node.max(own))
+    }
+
+    /// Explains the check that determines its health.
+    pub(crate) fn reason(self) -> String {
+        let own = self.get().checks.decode();
+        let checks = own.iter().chain(&self.index.node_checks);
+        checks
+            .max_by_key(|it| it.status)
+            .map(Check::reason)
+            .unwrap_or_default()
+    }
+
+    /// The positions of its checks among those of all instances.
+    pub(crate) fn checks(self) -> Range<usize> {
+        let (start, end) = self.bounds();
+        start.checks.into()..end.checks.into()
+    }
+
+    pub(crate) fn get(self) -> InstanceRef<'a> {
+        Reader::new(self.definition, self.states())
+            .instance()
+            .expect("the instance was read when it was indexed")
+    }
+
+    pub(crate) fn decode(self) -> ServiceInstance {
+        self.get().decode()
+    }
+
+    /// Whether the two differ at most in the states of their checks.
+    pub(crate) fn has_definition_of(self, other: IndexedInstance<'_>) -> bool {
+        self.definition == other.definition
+    }
+
+    /// Whether their own checks have the same statuses and outputs.
+    pub(crate) fn has_states_of(self, other: IndexedInstance<'_>) -> bool {
+        self.states() == other.states()
+    }
+}

@@ -1,0 +1,232 @@
+//! Finds out whether every alive member has all that this node had at an earlier time.
+//!
+//! The tables of a busy cluster are never all equal. This node therefore notes how far each record
+//! has come, and asks the members over TCP. A question lists only the records that have changed here
+//! since, and covers the others by their fingerprint. A member that shows this node's current
+//! fingerprint need not be asked, and older agents can confirm only in that way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::member::{Capability, Generation, NameHash, NodeName, Record, Status};
+use crate::protocol::command::Notification;
+use crate::protocol::context::{Context, Exchange};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::outbox::StreamId;
+use crate::protocol::probe::{Prober, Purpose};
+use crate::sorted::outer_join;
+use crate::time::Instant;
+use crate::wire::{
+    CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, MessageV2, Progress, Sender, Target,
+};
+
+/// A table that stops changing within this time is left to the cheaper tracking of equal tables.
+const BUSY_AFTER: Duration = Duration::from_secs(1);
+/// The time for which a round outlasts its wait, so that a polling caller can continue it.
+const LINGER: Duration = Duration::from_secs(2);
+/// The maximum number of concurrent questions, and of pings to older agents per period.
+const ASKED_MAX: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The waits for checkpoints. One round runs at a time, and serves all that began before it.
+#[derive(Clone, Debug, Default)]
+pub struct Checkpoints {
+    /// The highest mark that is awaited, and the end of the last wait.
+    wanted: Option<(u64, Instant)>,
+    /// The highest mark that has been reached.
+    reached: Option<u64>,
+    round: Option<Round>,
+}
+
+#[derive(Clone, Debug)]
+struct Round {
+    mark: u64,
+    began: Instant,
+    records: BTreeMap<NameHash, Progress>,
+    confirmed: BTreeSet<(NameHash, Generation)>,
+    /// The members to ask in this pass, and the encoded question.
+    queue: Vec<NameHash>,
+    question: Vec<u8>,
+}
+
+impl Checkpoints {
+    /// Starts or continues a wait. `is_connected` says whether the table stands for the cluster.
+    pub fn request(&mut self, cx: &mut Context, mark: u64, length: Duration, is_connected: bool) {
+        if is_connected && Some(mark) <= self.reached {
+            return cx.notify(Notification::CheckpointReached(mark));
+        }
+        if is_connected {
+            self.round.get_or_insert_with(|| Round::new(cx, mark));
+        }
+        let until = cx.now + length + LINGER;
+        let (highest, end) = self.wanted.unwrap_or((mark, until));
+        self.wanted = Some((highest.max(mark), end.max(until)));
+    }
+
+    /// The members that have not confirmed the running round.
+    pub fn laggards(&self, cx: &Context) -> Vec<NodeName> {
+        let members = self.round.iter().flat_map(|round| round.unconfirmed(cx));
+        let mut names: Vec<_> = members.filter_map(|it| cx.name_of(it)).collect();
+        names.sort();
+        names
+    }
+
+    /// Begins the next pass of questions.
+    pub fn on_period(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        is_connected: bool,
+    ) {
+        self.wanted.take_if(|(_, until)| *until < cx.now);
+        let Some((mark, _)) = self.wanted.filter(|_| is_connected) else {
+            self.round = None;
+            return;
+        };
+        let round = self.round.get_or_insert_with(|| Round::new(cx, mark));
+        if cx.table.changed_at() < round.began + BUSY_AFTER {
+            return;
+        }
+        let (capable, older): (Vec<_>, Vec<_>) = round
+            .unconfirmed(cx)
+            .partition(|&it| cx.supports(it, Capability::Checkpoints) == Some(true));
+        for member in older.into_iter().take(ASKED_MAX) {
+            prober.ping(cx, piggyback, member, Purpose::Scheduled);
+        }
+        round.question = MessageV2::Checkpoint(round.checkpoint(cx)).encode(cx.cluster);
+        if round.queue.is_empty() {
+            round.queue = capable;
+        }
+        self.ask(cx);
+    }
+
+    /// Asks the next members, up to the concurrency limit, and ends the round after the last answer.
+    pub fn ask(&mut self, cx: &mut Context) {
+        let is_question = |it: &&Exchange| matches!(it, Exchange::Checkpoint { .. });
+        while cx.open_exchanges().filter(is_question).count() < ASKED_MAX
+            && let Some(round) = &mut self.round
+            && let Some(member) = round.queue.pop()
+        {
+            if let Some(to) = cx.address_of(member) {
+                let (exchange, began) = (cx.new_exchange_id(), round.began);
+                let frames = vec![round.question.clone()];
+                cx.open_frames(
+                    exchange,
+                    Exchange::Checkpoint { began },
+                    to,
+                    frames,
+                    TIMEOUT,
+                );
+            }
+        }
+        let is_done = |it: &mut Round| it.queue.is_empty() && it.unconfirmed(cx).next().is_none();
+        if let Some(Round { mark, .. }) = self.round.take_if(is_done) {
+            cx.notify(Notification::CheckpointReached(mark));
+            self.reached = self.reached.max(Some(mark));
+            self.wanted.take_if(|it| it.0 <= mark);
+            self.round = self.wanted.map(|it| Round::new(cx, it.0));
+        }
+    }
+
+    /// Records that `member` has reached the checkpoint of the round that `began` then.
+    pub fn on_reached(&mut self, cx: &Context, began: Instant, member: Target) {
+        if let Some(round) = self.round.as_mut().filter(|it| it.began == began)
+            && cx.target(member.member) == Some(member)
+        {
+            round.confirmed.insert((member.member, member.generation));
+        }
+    }
+
+    /// Handles the fingerprint in an ack.
+    pub fn on_fingerprint(&mut self, cx: &Context, sender: &Sender, fingerprint: Fingerprint) {
+        if let Some(round) = &self.round
+            && fingerprint.0 == cx.table.fingerprint()
+        {
+            let Sender {
+                member, generation, ..
+            } = *sender;
+            self.on_reached(cx, round.began, Target { member, generation });
+        }
+    }
+}
+
+impl Round {
+    fn new(cx: &Context, mark: u64) -> Self {
+        Round {
+            mark,
+            began: cx.now,
+            records: listed(cx),
+            confirmed: BTreeSet::new(),
+            queue: Vec::new(),
+            question: Vec::new(),
+        }
+    }
+
+    fn unconfirmed(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
+        let active = cx.table.active().iter().filter_map(|&it| cx.target(it));
+        active
+            .filter(|it| !self.confirmed.contains(&(it.member, it.generation)))
+            .map(|it| it.member)
+    }
+
+    fn checkpoint(&self, cx: &Context) -> Checkpoint {
+        let now = listed(cx);
+        let changed = outer_join(&self.records, &now, |a, b| a.0.cmp(b.0))
+            .filter(|[old, new]| old != new)
+            .filter_map(|[old, new]| Some((*old.or(new)?.0, new.and(old).map(|it| *it.1))));
+        let changed: Vec<_> = changed.take(CHECKPOINT_MEMBERS_MAX).collect();
+        Checkpoint {
+            others: fingerprint_without(cx, &changed),
+            changed: changed.into(),
+        }
+    }
+}
+
+/// Answers a question if this node's table has reached the checkpoint.
+pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkpoint) {
+    let has = |member, least: Progress| {
+        cx.table
+            .get(member)
+            .map(|it| progress(&it.record))
+            .is_some_and(|held| {
+                let is_replaced = held.standing.forgotten
+                    || held.standing.instance() != least.standing.instance();
+                held.standing >= least.standing && (is_replaced || held.version >= least.version)
+            })
+    };
+    let is_reached = fingerprint_without(cx, &checkpoint.changed) == checkpoint.others
+        && checkpoint
+            .changed
+            .iter()
+            .all(|&(member, least)| least.is_none_or(|it| has(member, it)));
+    let own = cx.target(cx.local.hash).filter(|_| is_reached);
+    let reply = own.map(|own| MessageV2::CheckpointReached(own).encode(cx.cluster));
+    cx.answer_frames(stream, Vec::from_iter(reply));
+}
+
+fn listed(cx: &Context) -> BTreeMap<NameHash, Progress> {
+    let listed = cx.table.iter().filter(|(_, entry)| entry.listed);
+    listed
+        .map(|(member, entry)| (member, progress(&entry.record)))
+        .collect()
+}
+
+/// Like the fingerprint, this counts a suspect member as alive.
+fn progress(record: &Record) -> Progress {
+    let mut standing = record.standing;
+    if standing.status == Status::Suspect {
+        standing.status = Status::Alive;
+    }
+    Progress {
+        standing,
+        version: record.current_metadata().map(|it| it.version),
+    }
+}
+
+fn fingerprint_without(cx: &Context, changed: &[(NameHash, Option<Progress>)]) -> Fingerprint {
+    let hashes = changed
+        .iter()
+        .filter_map(|it| Some(cx.table.get(it.0)?.listed_hash()));
+    Fingerprint(hashes.fold(cx.table.fingerprint(), u64::wrapping_sub))
+}

@@ -1,0 +1,27 @@
+//! The question whether a member's table has reached a checkpoint.
+
+use bincode::{Decode, Encode};
+
+use super::list::List;
+use super::values::Fingerprint;
+use crate::member::{NameHash, Standing};
+
+/// The maximum number of members that a question lists.
+pub const CHECKPOINT_MEMBERS_MAX: usize = 4096;
+
+/// The part of a record that only moves forward.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Progress {
+    pub standing: Standing,
+    /// The version of the metadata, if there is any.
+    pub version: Option<u32>,
+}
+
+/// An earlier state of the sender's table. Opens a stream.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Checkpoint {
+    /// The members that have changed since, each with the least progress that is asked for.
+    pub changed: List<(NameHash, Option<Progress>), CHECKPOINT_MEMBERS_MAX>,
+    /// The fingerprint of all other members.
+    pub others: Fingerprint,
+}

@@ -1,0 +1,165 @@
+//! Converts keyed metadata to and from the form that whole records carry, which all releases read.
+//!
+//! The service definitions are compressed. If the result exceeds the limits of a record, the record
+//! holds an excerpt, and the whole content is fetched in parts. Older agents keep the excerpt.
+
+use std::sync::Arc;
+
+use super::list::{List, Text};
+use super::{Carrier, codec};
+use crate::member::{
+    Attribute, Compression, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, METADATA_ENTRIES_TOTAL_MAX,
+    Metadata, Service, TAG_KEY_BYTES_MAX, TAGS_MAX, Tags, keyed_hash,
+};
+
+/// The tag that marks an excerpt. Its value is a hash of the whole content.
+const EXCERPT_KEY: &str = "_rumord.excerpt";
+const CONTENT_DOMAIN: u64 = 34;
+/// The maximum size of the whole content. It exceeds that of all valid metadata.
+pub const CONTENT_BYTES_MAX: usize = 3 << 20;
+/// The maximum size of one part of it.
+pub const PART_BYTES_MAX: usize = 192 * 1024;
+
+/// The tags, including attributes, and the services.
+type Content = (
+    List<(Text<TAG_KEY_BYTES_MAX>, Text<CONTENT_BYTES_MAX>), { 2 * TAGS_MAX }>,
+    List<Service, METADATA_ENTRIES_MAX>,
+);
+
+/// `metadata` with its definitions compressed. It may not fit into a record.
+fn compress(metadata: &Arc<Metadata>, compression: &Compression) -> Arc<Metadata> {
+    with_definitions(metadata, |text| Some(compression.of(text).to_string()))
+}
+
+/// Reverses [`compress`].
+pub fn expand(metadata: &Arc<Metadata>, compression: &Compression) -> Arc<Metadata> {
+    with_definitions(metadata, |compressed| compression.expand(compressed))
+}
+
+fn with_definitions(
+    metadata: &Arc<Metadata>,
+    convert: impl FnOnce(&str) -> Option<String>,
+) -> Arc<Metadata> {
+    let definitions = metadata.attribute(Attribute::Services);
+    let mut result = Arc::clone(metadata);
+    if let Some(converted) = definitions
+        .filter(|_| metadata.is_keyed())
+        .and_then(convert)
+    {
+        Arc::make_mut(&mut result)
+            .tags
+            .insert(Attribute::Services.key().into(), converted);
+    }
+    result
+}
+
+/// The metadata for a record, and the whole content if that is only an excerpt.
+pub fn pack(metadata: &Arc<Metadata>, compression: &Compression) -> (Arc<Metadata>, Vec<u8>) {
+    let (whole, mut content) = (compress(metadata, compression), Vec::new());
+    if whole.check_record_limits().is_ok() && !is_excerpt(&whole) {
+        return (whole, content);
+    }
+    codec::encode_into(&(&whole.tags, &whole.services), &mut content);
+    (excerpt(&whole, &content).into(), content)
+}
+
+/// Whether received metadata is an excerpt.
+pub fn is_excerpt(metadata: &Metadata) -> bool {
+    metadata.is_keyed() && metadata.tags.contains_key(EXCERPT_KEY)
+}
+
+/// The compressed metadata of which `excerpt` was made, if `content` belongs to it.
+pub fn complete(excerpt: &Metadata, content: &[u8]) -> Option<Metadata> {
+    excerpt
+        .tags
+        .get(EXCERPT_KEY)
+        .filter(|it| **it == hash(content))?;
+    let (tags, services): Content = codec::decode(content, Carrier::Stream).ok()?;
+    Some(Metadata {
+        tags: tags
+            .into_vec()
+            .into_iter()
+            .map(|(key, value)| (key.0, value.0))
+            .collect(),
+        services: services.into_vec(),
+        maintenance: excerpt.maintenance.clone(),
+        ..*excerpt
+    })
+}
+
+fn hash(content: &[u8]) -> String {
+    format!("{:016x}", keyed_hash(CONTENT_DOMAIN, content))
+}
+
+/// As much of `whole` as fits into a record. Discovery comes before the tags.
+fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
+    let mut excerpt = Metadata {
+        tags: Tags::from([(EXCERPT_KEY.into(), hash(content))]),
+        services: Vec::new(),
+        maintenance: whole.maintenance.clone(),
+        ..*whole
+    };
+    let mut room = (
+        METADATA_BYTES_MAX - excerpt.content_bytes(),
+        METADATA_ENTRIES_TOTAL_MAX - 1,
+    );
+    let mut take = |bytes, entries| {
+        let left = room.0.checked_sub(bytes).zip(room.1.checked_sub(entries));
+        left.inspect(|&left| room = left).is_some()
+    };
+    let services = whole
+        .services
+        .iter()
+        .filter(|it| take(it.content_bytes(), 1 + it.tags.len()));
+    excerpt.services = services.cloned().collect();
+    let tags = |reserved| {
+        whole
+            .tags
+            .iter()
+            .filter(move |it| Attribute::is_reserved(it.0) == reserved)
+    };
+    let fitting = tags(true)
+        .chain(tags(false))
+        .filter(|(key, value)| *key != EXCERPT_KEY && take(key.len() + value.len(), 1))
+        .take(METADATA_ENTRIES_MAX - 1);
+    excerpt
+        .tags
+        .extend(fitting.map(|(key, value)| (key.clone(), value.clone())));
+    excerpt
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::{Health, ServiceInstance, ServiceSet, initial_metadata};
+
+    #[test]
+    fn a_record_has_all_instances_and_the_content_restores_the_rest() {
+        let web = ServiceInstance::new("web", 80).with_health(Health::Warning, "slow");
+        let set = ServiceSet::new(vec![web], Vec::new());
+        let tags = |count, bytes| {
+            Tags::from_iter((0..count).map(|n| (format!("K{n:04}"), "v".repeat(bytes))))
+        };
+        for (tags, fits) in [
+            (tags(254, 1), true),
+            (tags(255, 1), false),
+            (tags(1, 500_000), false),
+            (tags(4096, 123), false),
+            (Tags::from([(EXCERPT_KEY.into(), "a user's".into())]), false),
+        ] {
+            let metadata = Arc::new(initial_metadata(&tags, &set).unwrap());
+            let (mut record, content) = pack(&metadata, &Compression::default());
+            assert_eq!(record.check_record_limits(), Ok(()));
+            assert_eq!(
+                (record.service_set(), record.services.len()),
+                (set.clone(), 1)
+            );
+            assert_eq!((is_excerpt(&record), content.is_empty()), (!fits, fits));
+            if !fits {
+                assert_eq!(complete(&record, &content[1..]), None);
+                record = complete(&record, &content).unwrap().into();
+            }
+            assert_eq!(expand(&record, &Compression::default()), metadata);
+        }
+    }
+}
