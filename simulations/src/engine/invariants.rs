@@ -55,7 +55,7 @@ struct Seen {
 
 /// Meters the probes of one process against its budget.
 #[derive(Clone, Copy, Debug, Default)]
-struct ProbeMeter {
+pub(crate) struct ProbeMeter {
     sent: u64,
     /// The local time at which they would all have been sent at the sustained rate.
     drained_at: Instant,
@@ -178,9 +178,13 @@ impl Checker {
         self.damaged += 1;
     }
 
-    /// Continues the probe meter of `original` for a copy of its memory.
-    pub(crate) fn inherit_probes(&mut self, copy: ProcessId, original: ProcessId) {
-        let meter = self.probes.get(&original).copied().unwrap_or_default();
+    /// The probe meter of a process, for a snapshot of its memory.
+    pub(crate) fn probe_meter(&self, id: ProcessId) -> ProbeMeter {
+        self.probes.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Continues the `meter` of a snapshot for its running `copy`.
+    pub(crate) fn inherit_probes(&mut self, copy: ProcessId, meter: ProbeMeter) {
         self.probes.insert(copy, meter);
     }
 

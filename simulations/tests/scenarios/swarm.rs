@@ -88,6 +88,11 @@ fn a_late_ack_does_not_suspend_anti_entropy() {
 }
 
 #[test]
+fn a_reverted_member_is_not_charged_for_the_probes_of_its_discarded_run() {
+    assert_passes(&Plan::draw(271_900_096).keeping(&[7, 10].into()));
+}
+
+#[test]
 fn a_replay_is_deterministic() {
     let once = printed(&["replay", "--seed", "3"]);
     assert_eq!(once.1, None);

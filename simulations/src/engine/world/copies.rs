@@ -7,6 +7,7 @@ use rumord::time::Instant;
 
 use super::{AddressChoice, Restart, World};
 use crate::engine::cipher::Cipher;
+use crate::engine::invariants::ProbeMeter;
 use crate::engine::process::{Clock, Condition, Lateness, Process, ProcessId};
 use crate::engine::store::EventStore;
 
@@ -14,6 +15,7 @@ use crate::engine::store::EventStore;
 pub struct Snapshot {
     process: Process,
     taken: Instant,
+    probes: ProbeMeter,
 }
 
 impl World {
@@ -61,13 +63,21 @@ impl World {
             ..*old
         };
         let taken = old.ended_at.unwrap_or(self.now);
-        Some(Snapshot { process, taken })
+        Some(Snapshot {
+            probes: self.checker.probe_meter(id),
+            process,
+            taken,
+        })
     }
 
     /// Resumes a snapshot, as after reverting a virtual machine. Its monotonic clock continues where
     /// it stopped. Returns `None` if its address is taken.
     pub fn resume_snapshot(&mut self, snapshot: Snapshot) -> Option<ProcessId> {
-        let Snapshot { mut process, taken } = snapshot;
+        let Snapshot {
+            mut process,
+            taken,
+            probes,
+        } = snapshot;
         let (id, copy) = (process.id, ProcessId(self.processes.len()));
         if self.listeners.contains_key(&process.address) {
             return None;
@@ -86,7 +96,7 @@ impl World {
         stored.for_each(|at| *at += stood_still);
         self.trace
             .note(self.now, Some(&process), "revert", format_args!("{id}"));
-        self.checker.inherit_probes(copy, id);
+        self.checker.inherit_probes(copy, probes);
         self.listeners.insert(process.address, copy);
         self.failed_hosts.remove(&process.address);
         self.processes.push(process);
