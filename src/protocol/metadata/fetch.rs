@@ -121,8 +121,13 @@ fn start_fetches(cx: &mut Context) {
         let Some((member, source, (generation, node_id), digest)) = cx.announced.next() else {
             return;
         };
+        // An owner that has moved answers only at the address that it announces.
+        let announced = cx.announced.address(member, (generation, node_id));
+        let to = announced
+            .filter(|_| source == member)
+            .or(cx.address_of(source));
         // Skip a holder whose address is unknown.
-        let Some(to) = cx.address_of(source).filter(|_| source != cx.local.hash) else {
+        let Some(to) = to.filter(|_| source != cx.local.hash) else {
             continue;
         };
         let pull = Pull {

@@ -324,6 +324,10 @@ fn the_largest_state_reaches_members_and_joiners_and_is_then_patched() {
     fleet.assert_known_within(0.01);
     assert_eq!(fleet.transfers(), [10, 0]);
     assert_eq!(fleet.own().user_tags(), tags);
+    fleet
+        .world
+        .change_address(fleet.owner, ([10, 98, 0, 1], 7480).into());
+    fleet.assert_known_within(2.0);
 }
 
 #[test]
