@@ -41,7 +41,7 @@ pub struct FirstStarts {
     remembered_at: Option<Moment>,
 }
 
-/// What this node knows about the age of a member.
+/// A lower bound on the age of one member, and the generation that first answered this node.
 #[derive(Clone, Copy, Debug)]
 struct Met {
     /// The member's latest process.
