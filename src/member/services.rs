@@ -231,7 +231,7 @@ impl Metadata {
     pub(crate) fn set_services(
         &mut self,
         set: &ServiceSet,
-        compression: &Compression,
+        compression: &mut Compression,
     ) -> Result<(), ServiceError> {
         set.validate()?;
         let (definitions, states) = (Attribute::Services.key(), Attribute::Health.key());
@@ -257,7 +257,7 @@ impl Metadata {
     }
 
     /// Encodes the services again after the tags or the address have changed.
-    pub(crate) fn refit_services(&mut self, compression: &Compression) {
+    pub(crate) fn refit_services(&mut self, compression: &mut Compression) {
         if let Some(set) = ServiceSet::from_attributes(&self.tags) {
             // A decoded set is valid.
             let _ = self.set_services(&set, compression);
@@ -267,7 +267,7 @@ impl Metadata {
     /// Checks that the services would fit into a record without the tags.
     pub(crate) fn check_service_limits(
         &self,
-        compression: &Compression,
+        compression: &mut Compression,
     ) -> Result<(), ServiceError> {
         let text = self.attribute(Attribute::Services);
         // The binary form is at most twice as long.
@@ -285,7 +285,7 @@ impl Metadata {
     }
 
     /// The size of the attributes in a record.
-    fn attribute_bytes(&self, compression: &Compression) -> usize {
+    fn attribute_bytes(&self, compression: &mut Compression) -> usize {
         let all = tags_bytes(self.tags.iter().filter(|it| Attribute::is_reserved(it.0)));
         let definitions = self.attribute(Attribute::Services);
         definitions.map_or(all, |text| all - text.len() + compression.of(text).len())
@@ -293,7 +293,7 @@ impl Metadata {
 
     /// The space that the attributes and the tags leave in a record, less a reserve for a maintenance
     /// reason. A part that does not fit is sent separately and takes none.
-    fn spare_bytes(&self, compression: &Compression) -> usize {
+    fn spare_bytes(&self, compression: &mut Compression) -> usize {
         let tags = tags_bytes(self.tags.iter().filter(|it| !Attribute::is_reserved(it.0)));
         let parts = [self.attribute_bytes(compression), tags].into_iter();
         let room = parts.fold(METADATA_BYTES_MAX, |room, part| {
@@ -361,9 +361,9 @@ pub(crate) fn initial_metadata(tags: &Tags, set: &ServiceSet) -> Result<Metadata
         wire: super::WireRange::CURRENT,
         maintenance: None,
     };
-    let compression = Compression::default();
-    metadata.set_services(set, &compression)?;
-    metadata.check_service_limits(&compression)?;
+    let mut compression = Compression::default();
+    metadata.set_services(set, &mut compression)?;
+    metadata.check_service_limits(&mut compression)?;
     metadata.check()?;
     Ok(metadata)
 }

@@ -46,7 +46,7 @@ impl Identity {
             wire: WireRange::CURRENT,
             maintenance: None,
         };
-        metadata.refit_services(&crate::member::Compression::default());
+        metadata.refit_services(&mut crate::member::Compression::default());
         metadata.check()?;
         let record = Record {
             name: self.name.clone(),

@@ -27,12 +27,12 @@ type Content = (
 );
 
 /// `metadata` with its definitions compressed. It may not fit into a record.
-fn compress(metadata: &Arc<Metadata>, compression: &Compression) -> Arc<Metadata> {
+fn compress(metadata: &Arc<Metadata>, compression: &mut Compression) -> Arc<Metadata> {
     with_definitions(metadata, |text| Some(compression.of(text).to_string()))
 }
 
 /// Reverses [`compress`].
-pub fn expand(metadata: &Arc<Metadata>, compression: &Compression) -> Arc<Metadata> {
+pub fn expand(metadata: &Arc<Metadata>, compression: &mut Compression) -> Arc<Metadata> {
     with_definitions(metadata, |compressed| compression.expand(compressed))
 }
 
@@ -54,7 +54,7 @@ fn with_definitions(
 }
 
 /// The metadata for a record, and the whole content if that is only an excerpt.
-pub fn pack(metadata: &Arc<Metadata>, compression: &Compression) -> (Arc<Metadata>, Vec<u8>) {
+pub fn pack(metadata: &Arc<Metadata>, compression: &mut Compression) -> (Arc<Metadata>, Vec<u8>) {
     let (whole, mut content) = (compress(metadata, compression), Vec::new());
     if whole.check_record_limits().is_ok() && !is_excerpt(&whole) {
         return (whole, content);
@@ -148,7 +148,7 @@ mod tests {
             (Tags::from([(EXCERPT_KEY.into(), "a user's".into())]), false),
         ] {
             let metadata = Arc::new(initial_metadata(&tags, &set).unwrap());
-            let (mut record, content) = pack(&metadata, &Compression::default());
+            let (mut record, content) = pack(&metadata, &mut Compression::default());
             assert_eq!(record.check_record_limits(), Ok(()));
             assert_eq!(
                 (record.service_set(), record.services.len()),
@@ -159,7 +159,7 @@ mod tests {
                 assert_eq!(complete(&record, &content[1..]), None);
                 record = complete(&record, &content).unwrap().into();
             }
-            assert_eq!(expand(&record, &Compression::default()), metadata);
+            assert_eq!(expand(&record, &mut Compression::default()), metadata);
         }
     }
 }

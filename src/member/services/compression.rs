@@ -2,7 +2,6 @@
 //!
 //! It has the fields of the [text form](super::encoding) in the same order, with big-endian numbers.
 
-use std::cell::RefCell;
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
@@ -117,31 +116,28 @@ impl Converter<'_> {
 
 /// Caches the compressed form of one member's latest definitions, by their hash.
 #[derive(Clone, Default)]
-pub(crate) struct Compression(RefCell<Option<(u64, Arc<str>)>>);
+pub(crate) struct Compression(Option<(u64, Arc<str>)>);
 
 impl Compression {
     /// The compressed form of an attribute in text form, or else the attribute itself.
-    pub(crate) fn of(&self, attribute: &str) -> Arc<str> {
+    pub(crate) fn of(&mut self, attribute: &str) -> Arc<str> {
         let hash = keyed_hash(HASH_DOMAIN, attribute.as_bytes());
         let compressed = match self.0.take() {
             Some((known, compressed)) if known == hash => compressed,
             _ => compress(attribute).as_deref().unwrap_or(attribute).into(),
         };
-        self.0.replace(Some((hash, Arc::clone(&compressed))));
+        self.0 = Some((hash, Arc::clone(&compressed)));
         compressed
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.borrow().is_none()
+        self.0.is_none()
     }
 
     /// Like [`expand`], but remembers the pair.
-    pub(crate) fn expand(&self, compressed: &str) -> Option<String> {
+    pub(crate) fn expand(&mut self, compressed: &str) -> Option<String> {
         let text = expand(compressed)?;
-        self.0.replace(Some((
-            keyed_hash(HASH_DOMAIN, text.as_bytes()),
-            compressed.into(),
-        )));
+        self.0 = Some((keyed_hash(HASH_DOMAIN, text.as_bytes()), compressed.into()));
         Some(text)
     }
 }

@@ -34,13 +34,17 @@ impl fmt::Debug for PackingCache {
 
 impl Context {
     /// Runs `work` with the cached compression of the definitions of `member`.
-    pub fn with_compression<T>(&self, member: NameHash, work: impl FnOnce(&Compression) -> T) -> T {
+    pub fn with_compression<T>(
+        &self,
+        member: NameHash,
+        work: impl FnOnce(&mut Compression) -> T,
+    ) -> T {
         let mut cache = self.packing.0.borrow_mut();
-        if let Some(cached) = cache.get(&member) {
-            return work(&cached.compression);
+        if let Some(cached) = cache.get_mut(&member) {
+            return work(&mut cached.compression);
         }
-        let cached = Cached::default();
-        let result = work(&cached.compression);
+        let mut cached = Cached::default();
+        let result = work(&mut cached.compression);
         if !cached.compression.is_empty() {
             cache.insert(member, cached);
         }

@@ -88,7 +88,9 @@ fn change_metadata(rng: &mut Rng, member: &mut MemberView) {
         }
     };
     set.apply(&change).unwrap();
-    metadata.set_services(&set, &Default::default()).unwrap();
+    metadata
+        .set_services(&set, &mut Default::default())
+        .unwrap();
 }
 
 fn change(rng: &mut Rng, snapshot: &mut Snapshot) {

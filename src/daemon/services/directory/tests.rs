@@ -17,7 +17,10 @@ fn a_health_change_affects_one_service_and_one_row() {
         ];
         let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
         metadata
-            .set_services(&ServiceSet::new(instances, Vec::new()), &Default::default())
+            .set_services(
+                &ServiceSet::new(instances, Vec::new()),
+                &mut Default::default(),
+            )
             .unwrap();
         directory.update(&members, Some([0].into()), index)
     };
