@@ -202,7 +202,7 @@ impl Metadata {
         self.attribute(Attribute::Services).map_or(0, str::len)
     }
 
-    /// The same for service definitions that compress to `bytes`.
+    /// Checks that the metadata fits into one record if its service definitions compress to `bytes`.
     pub(crate) fn check_record_limits_with(&self, bytes: usize) -> Result<(), MetadataError> {
         check_count(self.tags.len(), METADATA_ENTRIES_MAX)?;
         check_count(

@@ -20,6 +20,15 @@ const VERSION_FIRST_MAX: u64 = 1 << 32;
 impl Context {
     /// Rejects records that no peer may send.
     pub fn check_record(&self, record: &Record) -> Result<(), Rejection> {
+        self.check_claim(record)?;
+        match &record.metadata {
+            Some(metadata) if metadata.check().is_err() => Err(Rejection::Metadata),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`check_record`](Self::check_record), for a record whose metadata is known to be valid.
+    pub fn check_claim(&self, record: &Record) -> Result<(), Rejection> {
         if self.wall.is_ahead(self.now, record.standing.generation) {
             return Err(Rejection::FutureGeneration);
         }
@@ -41,10 +50,7 @@ impl Context {
         if held.is_some_and(|entry| other_name(entry.record.name.as_str())) {
             return Err(Rejection::NameCollision);
         }
-        match &record.metadata {
-            Some(metadata) if metadata.check().is_err() => Err(Rejection::Metadata),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Whether the heartbeat version of a received record can be accepted.

@@ -82,13 +82,16 @@ impl Subsystems {
             .gossip
             .on_attachment(cx, incoming, attachment);
         if let Some(record) = patched {
-            return self.validate_and_merge(cx, &record, Source::Peer);
+            let checked = cx
+                .check_claim(&record.record)
+                .map_err(|reason| cx.reject(reason));
+            return checked.is_ok() && self.merge_received(cx, &record, Source::Peer);
         }
         metadata::correct_announcement(cx, &mut self.piggyback.gossip, incoming);
         let Some((update, wanted)) = metadata::accept_announcement(cx, incoming) else {
             return false;
         };
-        let changed = self.validate_and_merge(cx, &update, Source::Peer);
+        let changed = self.merge_received(cx, &update, Source::Peer);
         metadata::finish_announcement(cx, &mut self.piggyback.gossip, incoming.name.hash(), wanted);
         changed || wanted
     }
@@ -125,21 +128,21 @@ impl Subsystems {
     fn merge_whole(&mut self, cx: &mut Context, incoming: RecordUpdate, source: Source) -> bool {
         let incoming = cx.unpack(incoming);
         metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
-        let changed = self.validate_and_merge(cx, &incoming, source);
+        let checked = cx
+            .check_record(&incoming.record)
+            .map_err(|reason| cx.reject(reason));
+        let changed = checked.is_ok() && self.merge_received(cx, &incoming, source);
         cx.discard_unlisted(incoming.record.name.hash());
         changed
     }
 
-    fn validate_and_merge(
+    /// Merges a valid record, without its heartbeat if that is implausible.
+    fn merge_received(
         &mut self,
         cx: &mut Context,
         incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
-        if let Err(reason) = cx.check_record(&incoming.record) {
-            cx.reject(reason);
-            return false;
-        }
         if cx.has_plausible_heartbeat(incoming) {
             return self.merge_validated(cx, incoming, source);
         }
