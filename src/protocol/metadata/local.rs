@@ -119,8 +119,15 @@ pub fn change_services(
     cx.with_compression(cx.local.hash, |it| metadata.set_services(&set, it))?;
     // A failing instance must lose its traffic, even if its first report adds a check.
     let is_health = |change: &ServiceChange| matches!(change, ServiceChange::SetHealth { .. });
-    if !changes.iter().all(is_health) && metadata.is_larger_than(current) {
-        cx.with_compression(cx.local.hash, |it| metadata.check_service_limits(it))?;
+    let check_limits = |metadata: &Metadata| {
+        cx.with_compression(cx.local.hash, |it| metadata.check_service_limits(it))
+    };
+    if !changes.iter().all(is_health)
+        && let Err(error) = check_limits(&metadata)
+        // Services that such reports have taken past a limit can still shrink.
+        && (metadata.is_larger_than(current) || check_limits(current).is_ok())
+    {
+        return Err(error);
     }
     // An excerpt has all services, so only a registration that would begin to hide tags is refused.
     if set.instances().len() > instances && check_older_peers(cx, current).is_ok() {

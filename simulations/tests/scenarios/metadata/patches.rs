@@ -330,11 +330,24 @@ fn the_largest_state_reaches_members_and_joiners_and_is_then_patched() {
     fleet.assert_known_within(2.0);
 }
 
+/// Text that compresses to about half its size.
+fn noise(words: u64) -> String {
+    String::from_iter((0..words).map(|n| format!("{:016x}", keyed_hash(n, b""))))
+}
+
+#[test]
+fn the_size_limit_applies_to_a_redefinition_of_the_same_length() {
+    let web = |value| ServiceInstance::new("web", 80).with_meta("k", value);
+    let (fitting, excessive) = (web("x".repeat(160_000)), web(noise(10_000)));
+    let mut fleet = Fleet::new(12, 2, 0);
+    fleet.change(ServiceChange::Put(fitting.clone()));
+    fleet.change(ServiceChange::Put(excessive));
+    assert!(fleet.own().service_set().instances() == [fitting]);
+}
+
 #[test]
 fn a_first_health_report_fits_at_every_limit() {
     let web = || ServiceInstance::new("web", 80);
-    let noise =
-        |words: u64| String::from_iter((0..words).map(|n| format!("{:016x}", keyed_hash(n, b""))));
     let mut checked = web();
     checked.checks = vec![web().with_health(Health::Passing, "").checks.remove(0); 2048];
     checked
