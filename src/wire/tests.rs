@@ -537,6 +537,33 @@ fn frames_of_version_3() -> [(&'static str, Vec<u8>); 4] {
     ]
 }
 
+/// The messages for metadata beyond one record, and for checkpoints.
+fn frames_of_keyed_state() -> [(&'static str, Vec<u8>); 3] {
+    let Sender {
+        member, generation, ..
+    } = sender();
+    let progress = Progress {
+        standing: record().record.standing,
+        version: Some(7),
+    };
+    let checkpoint = Checkpoint {
+        changed: vec![(member, Some(progress))].into(),
+        others: Fingerprint(9),
+    };
+    [
+        (
+            "metadata-part",
+            MessageV2::MetadataPart(vec![1, 2, 3].into()),
+        ),
+        ("checkpoint", MessageV2::Checkpoint(checkpoint)),
+        (
+            "checkpoint-reached",
+            MessageV2::CheckpointReached(Target { member, generation }),
+        ),
+    ]
+    .map(|(name, message)| (name, message.encode(cluster())))
+}
+
 /// The fuzzer reads its seeds from `golden.txt`, which must match these messages.
 #[test]
 fn the_golden_file_is_up_to_date() {
@@ -544,7 +571,10 @@ fn the_golden_file_is_up_to_date() {
         let bytes = hex(&encode(cluster(), message));
         format!("{} {bytes}\n", message.kind().as_str())
     };
-    let later = frames_of_version_3().map(|(name, frame)| format!("{name} {}\n", hex(&frame)));
+    let later = frames_of_version_3()
+        .into_iter()
+        .chain(frames_of_keyed_state());
+    let later = later.map(|(name, frame)| format!("{name} {}\n", hex(&frame)));
     let expected: String = messages().iter().map(line).chain(later).collect();
     let file = include_str!("golden.txt");
     assert!(
