@@ -58,6 +58,9 @@ use waiters::Waiters;
 const RECEIVE_BATCH_MAX: usize = 1024;
 /// Maximum TCP inputs per wake-up.
 const STREAM_BATCH_MAX: usize = 32;
+/// Maximum time for them. Merging a large table takes seconds, during which probes must be answered
+/// and its connection must be read.
+const STREAM_BATCH_TIME: Duration = Duration::from_millis(100);
 /// Maximum store confirmations per wake-up.
 const DURABLE_BATCH_MAX: usize = 64;
 /// Interval between checks for a wall clock step.
@@ -172,6 +175,7 @@ impl Driver {
             self.on_wake(wake);
             // Handle input before timers, whatever woke the loop.
             is_flooded = self.receive_datagrams();
+            is_flooded |= self.receive_stream_inputs();
             self.take_queued();
         }
     }
@@ -303,14 +307,23 @@ impl Driver {
         true
     }
 
-    /// Handles all other inputs. `wait` prefers the UDP socket, so a flood would starve them.
-    fn take_queued(&mut self) {
+    /// Returns whether more TCP inputs may be queued.
+    fn receive_stream_inputs(&mut self) -> bool {
+        let end = self.clock.now() + STREAM_BATCH_TIME;
         for _ in 0..STREAM_BATCH_MAX {
             let Some(input) = self.transport.queued_input() else {
-                break;
+                return false;
             };
             self.on_stream_input(input);
+            if self.clock.now() >= end {
+                break;
+            }
         }
+        true
+    }
+
+    /// Handles all other inputs. `wait` prefers the UDP socket, so a flood would starve them.
+    fn take_queued(&mut self) {
         if let Some(lookup) = self.joins.queued_lookup() {
             self.on_lookup(lookup);
         }

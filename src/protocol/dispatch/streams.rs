@@ -296,6 +296,8 @@ impl Subsystems {
                 address,
                 table.sender.member,
             );
+        } else {
+            self.lifecycle.on_table_part(cx, address);
         }
     }
 }

@@ -17,6 +17,9 @@ use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
 use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
+/// The time for which a joiner waits for the next part of a table before it asks elsewhere.
+const PART_PATIENCE: Duration = Duration::from_secs(2);
+
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
@@ -156,6 +159,12 @@ impl Lifecycle {
     fn retry_join(&mut self, cx: &mut Context, address: SocketAddr) {
         self.seeds.retry(address, cx.now, &mut cx.rngs.join);
         self.try_seeds(cx);
+    }
+
+    /// Records that a table is arriving through `address`. Further downloads would only slow it down.
+    pub fn on_table_part(&mut self, cx: &Context, address: SocketAddr) {
+        self.ask_at = cx.now + PART_PATIENCE;
+        self.seeds.wait_for(address, self.ask_at);
     }
 
     /// Completes a join after `member`, reached through `address`, has sent its table.

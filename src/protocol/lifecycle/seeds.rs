@@ -48,7 +48,7 @@ pub enum Concurrency {
 pub enum JoinState {
     /// The next attempt is due at this time.
     Waiting(Instant),
-    /// A request to the seed or its redirect has been open since this time.
+    /// A request to the seed or its redirect is open. A sequential join waits for it until this time.
     Asking(Instant),
     /// This member admitted the node.
     Joined(Contact),
@@ -171,10 +171,10 @@ impl Seeds {
     /// The earliest time at which another attempt may start.
     fn not_before(&self, concurrency: Concurrency) -> Option<Instant> {
         let asked = self.addresses.values().filter_map(|held| match held.state {
-            JoinState::Asking(since) if concurrency == Concurrency::Sequential => Some(since),
+            JoinState::Asking(until) if concurrency == Concurrency::Sequential => Some(until),
             _ => None,
         });
-        asked.max().map(|since| since + self.first_pause)
+        asked.max()
     }
 
     /// The time of the next attempt.
@@ -205,8 +205,17 @@ impl Seeds {
         let due = self.addresses.iter_mut();
         let due = due.filter(|(_, held)| is_due(held) && rank(held) == best);
         let (&address, held) = due.choose(rng)?;
-        held.state = JoinState::Asking(now);
+        held.state = JoinState::Asking(now + self.first_pause);
         Some((address, std::mem::take(&mut held.is_forced)))
+    }
+
+    /// Makes a sequential join wait for the open request to `address` until `until`.
+    pub fn wait_for(&mut self, address: SocketAddr, until: Instant) {
+        if let Some(held) = self.addresses.get_mut(&address)
+            && matches!(held.state, JoinState::Asking(_))
+        {
+            held.state = JoinState::Asking(until);
+        }
     }
 
     /// Stores the redirect targets of a busy seed and returns the first to try.
@@ -225,7 +234,7 @@ impl Seeds {
         let held = self.addresses.get_mut(&address)?;
         let other = held.others.pop()?;
         held.redirects += 1;
-        held.state = JoinState::Asking(now);
+        held.state = JoinState::Asking(now + self.first_pause);
         (held.redirects <= REDIRECTS_MAX).then_some(other)
     }
 

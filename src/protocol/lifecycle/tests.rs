@@ -1,12 +1,14 @@
 //! Admission, leaving and the reset.
 
+use std::time::Duration;
+
 use super::*;
 use crate::member::{Generation, NodeId};
-use crate::protocol::Event;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::Prober;
-use crate::wire::Message;
+use crate::protocol::{Bootstrap, Config, Event, Input, Node, Outbox, Transmit, sync};
+use crate::wire::{self, Message, MessageKind, Table};
 
 const STREAM: StreamId = StreamId(1);
 
@@ -61,4 +63,45 @@ fn a_leave_completes_with_the_last_ack() {
         expected: 2,
     };
     assert_eq!(cx.take_events(), [completed]);
+}
+
+#[test]
+fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
+    let seed = context(1, 12);
+    let [part, end] = &[false, true].map(|last| {
+        let table = Table {
+            last,
+            ..sync::table_frames(&seed).remove(0)
+        };
+        wire::encode(seed.cluster, &Message::Table(table))
+    });
+    let joins_after = |node: &mut Node, tenths: u32, input: Input<'_>| {
+        let mut outbox = Outbox::new();
+        node.handle(
+            seed.now + Duration::from_millis(100) * tenths,
+            input,
+            &mut outbox,
+        );
+        let is_join = |it: &[u8]| wire::peek_kind(seed.cluster, it) == Some(MessageKind::Join);
+        Vec::from_iter(outbox.transmits.into_iter().filter_map(|it| match it {
+            Transmit::Open {
+                exchange, frames, ..
+            } if is_join(&frames[0]) => Some(exchange),
+            _ => None,
+        }))
+    };
+    let node = &mut Node::new(identity(20), Config::lan(), Bootstrap::Join, 1, seed.now).unwrap();
+    let addresses = &[1, 2, 3].map(|it| identity(it).address);
+    let exchange = joins_after(node, 0, Input::Join { addresses })[0];
+    let reply = |frame| Input::Reply { exchange, frame };
+    for tenths in 0..40 {
+        if tenths % 10 == 0 {
+            assert_eq!(joins_after(node, tenths, reply(part)), []);
+        }
+        assert_eq!(joins_after(node, tenths, Input::Deadline), []);
+    }
+    let stalled = &mut node.clone();
+    assert!((40..=50).any(|tenths| !joins_after(stalled, tenths, Input::Deadline).is_empty()));
+    assert_eq!(joins_after(node, 40, reply(end)), []);
+    assert!(node.state().ready);
 }
