@@ -42,6 +42,8 @@ pub struct EventStore {
     pub(crate) first_start_ms: Option<u64>,
     /// Whether a reboot or a revert has made the member's age unknown to it.
     pub(crate) has_lost_age: bool,
+    /// The time that reverts have hidden from its monotonic clock.
+    pub(crate) hidden_time: Duration,
     /// The latest time at which each event may have been stored, in milliseconds.
     pub(crate) stored_ms: BTreeMap<EventRef, u64>,
     /// The local events that the last departure reported as not handed over.

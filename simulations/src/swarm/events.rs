@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, Status};
+use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, NodeId, Status};
 use rumord::protocol::Event;
 use rumord::time::Instant;
 
@@ -107,7 +107,10 @@ pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<Sendin
 pub struct Sent {
     sender: ProcessId,
     events: Vec<EventRef>,
+    at: Instant,
     ready: BTreeSet<ProcessId>,
+    /// The nodes that another member listed.
+    known: BTreeSet<NodeId>,
 }
 
 impl Sent {
@@ -118,16 +121,36 @@ impl Sent {
         let ready = world
             .processes()
             .filter(|process| process.node.state().ready);
+        let is_known = |member: &&Process| {
+            let others = world.processes().filter(|it| it.name != member.name);
+            let mut records = others.filter_map(|it| it.node.record_of(&member.name));
+            records.any(|it| it.standing.node_id == member.node_id)
+        };
         Sent {
             sender,
             events,
+            at: world.now(),
+            known: world
+                .processes()
+                .filter(is_known)
+                .map(|it| it.node_id)
+                .collect(),
             ready: ready.map(|process| process.id).collect(),
         }
     }
 
     /// Whether `process`, or an earlier one with its data, was ready at the publication.
     fn is_owed_to(&self, process: &Process) -> bool {
-        self.ready.iter().any(|&id| process.store.continues(id))
+        self.ready.iter().any(|&id| process.store.continues(id)) && !self.seems_to_predate(process)
+    }
+
+    /// Whether a revert has left no evidence that the node existed at the publication: no member had
+    /// met it, and its own clock dates its first start later. It is then identical to a new member,
+    /// which must skip the events.
+    fn seems_to_predate(&self, process: &Process) -> bool {
+        let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
+        !self.known.contains(&process.node_id)
+            && self.at < Instant::ORIGIN + first_start + process.store.hidden_time
     }
 }
 

@@ -89,6 +89,7 @@ impl World {
             ..process.clock
         };
         process.store = EventStore::of(copy, Some(&process.store));
+        process.store.hidden_time += self.now.since(taken);
         // The copied core is already attached to its store.
         process.store.attach();
         let stood_still = self.now.since(taken).as_millis() as u64;
