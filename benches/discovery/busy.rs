@@ -1,5 +1,5 @@
-//! A busy cluster: all agents register instances at once, and then checks fail at a steady rate
-//! while every agent serves a blocking query, as it would for a local proxy.
+//! A busy cluster: all agents register instances at once. Then checks fail and instances are replaced
+//! at a steady rate, while every agent serves a blocking query, as it would for a local proxy.
 
 mod plan;
 mod report;
@@ -14,11 +14,12 @@ use support::usage::{Usage, field};
 
 use crate::clients::Http;
 use crate::cluster::Cluster;
+use crate::instance::{Instance, health_path};
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::{CLIENTS, IDLE, SETTLING};
-use plan::{Instance, Plan, health_path};
-use report::{Cost, Results};
+use plan::Plan;
+use report::{Cost, Phase, Results};
 use watchers::Watchers;
 
 const REGISTRATION_LIMIT: Duration = Duration::from_secs(300);
@@ -44,15 +45,17 @@ fn measure(program: &Program, plan: &Plan) -> Results {
     thread::sleep(SETTLING);
     let ((), idle) = Usage::during(&cluster.agents, || thread::sleep(IDLE));
     let earlier_wakes = watchers.wakes();
-    let (delays, changes) = cost(&cluster, || fail_checks(plan));
+    let failures = phase(&cluster, plan, &plan.failures, fail_check);
+    let wakes = watchers.wakes() - earlier_wakes;
+    let deployments = phase(&cluster, plan, &plan.deployments, deploy);
     let [suspected, dead] = verdicts.count();
     Results {
         title: program.to_string(),
         registration,
         idle,
-        changes,
-        delays,
-        wakes: watchers.wakes() - earlier_wakes,
+        failures,
+        deployments,
+        wakes,
         suspected,
         dead,
     }
@@ -86,7 +89,7 @@ fn register(plan: &Plan) {
                 for owner in (client..plan.agents).step_by(CLIENTS) {
                     let mut http = Http::new(owner);
                     for instance in plan.instances.iter().filter(|it| it.owner == owner) {
-                        http.put("/v1/agent/service/register", &instance.definition);
+                        http.put("/v1/agent/service/register", &instance.definition());
                     }
                 }
             });
@@ -106,49 +109,70 @@ fn register(plan: &Plan) {
     }
 }
 
-/// Fails checks on schedule, however long earlier ones take, and returns their delays, sorted.
-fn fail_checks(plan: &Plan) -> Vec<Duration> {
-    let mut due = Instant::now();
-    let mut delays: Vec<_> = thread::scope(|scope| {
-        let mut trials = Vec::new();
-        for instance in &plan.failures {
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            due += plan.interval;
-            let observer = (instance.owner + plan.agents / 2) % plan.agents;
-            trials.push(scope.spawn(move || fail_check(instance, observer)));
-        }
-        trials
-            .into_iter()
-            .map(|it| it.join().expect("the trial ends"))
-            .collect()
+/// Runs a trial for each change on schedule, however long earlier ones take.
+fn phase<T: Sync>(
+    cluster: &Cluster,
+    plan: &Plan,
+    changes: &[T],
+    trial: fn(&Plan, &T) -> Duration,
+) -> Phase {
+    let (mut delays, cost) = cost(cluster, || {
+        let mut due = Instant::now();
+        let delays: Vec<_> = thread::scope(|scope| {
+            let mut trials = Vec::new();
+            for change in changes {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                due += plan.interval;
+                trials.push(scope.spawn(move || trial(plan, change)));
+            }
+            trials
+                .into_iter()
+                .map(|it| it.join().expect("the trial ends"))
+                .collect()
+        });
+        thread::sleep(AFTERMATH);
+        delays
     });
-    thread::sleep(AFTERMATH);
     delays.sort();
-    delays
+    Phase { cost, delays }
 }
 
-/// The time from reporting a failure until `observer` stops returning the instance. The result is
-/// [`CHANGE_LIMIT`] if that takes longer, or if the observer never returned the healthy instance.
-fn fail_check(instance: &Instance, observer: usize) -> Duration {
-    let (mut owner, mut observer) = (Http::new(instance.owner), Http::new(observer));
+fn fail_check(plan: &Plan, instance: &Instance) -> Duration {
+    let mut owner = Http::new(instance.owner);
+    let path = format!("/v1/agent/check/fail/service:{}", instance.id);
+    delay(plan, instance, false, || owner.put(&path, ""))
+}
+
+/// Registers `new`, and removes `old` once that is visible.
+fn deploy(plan: &Plan, [old, new]: &[Instance; 2]) -> Duration {
+    let mut owner = Http::new(new.owner);
+    let delay = delay(plan, new, true, || {
+        owner.put("/v1/agent/service/register", &new.definition())
+    });
+    owner.put(&format!("/v1/agent/service/deregister/{}", old.id), "");
+    delay
+}
+
+/// The time from `change` until another agent starts or stops returning the instance. The result is
+/// [`CHANGE_LIMIT`] if that takes longer, or if the agent never showed the state before the change.
+fn delay(plan: &Plan, instance: &Instance, appears: bool, change: impl FnOnce()) -> Duration {
+    let mut observer = Http::new((instance.owner + plan.agents / 2) % plan.agents);
     let path = health_path(instance.service);
     let mut wait_until_listed = |wanted: bool| {
         let start = Instant::now();
         while start.elapsed() < CHANGE_LIMIT {
             match observer.get_next(&path, Duration::from_secs(5)) {
-                Some(body) if String::from_utf8_lossy(body).contains(&instance.id) == wanted => {
-                    return true;
-                }
+                Some(body) if instance.is_in(body) == wanted => return true,
                 Some(_) => {}
                 None => thread::sleep(RETRY_PAUSE),
             }
         }
         false
     };
-    let was_listed = wait_until_listed(true);
+    let was_current = wait_until_listed(!appears);
     let start = Instant::now();
-    owner.put(&format!("/v1/agent/check/fail/service:{}", instance.id), "");
-    if was_listed && wait_until_listed(false) {
+    change();
+    if was_current && wait_until_listed(appears) {
         start.elapsed().min(CHANGE_LIMIT)
     } else {
         CHANGE_LIMIT

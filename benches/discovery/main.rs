@@ -13,8 +13,11 @@
 //! | `--busy` | | Measures only the busy cluster, which otherwise comes last |
 //! | `--busy-agents` | 100 | Size of the busy cluster |
 //! | `--busy-instances` | 50 | Its instances per agent |
-//! | `--busy-rate` | 10 | Its failed checks per second |
-//! | `--busy-seconds` | 15 | How long checks keep failing |
+//! | `--busy-rate` | 10 | Its changes per second |
+//! | `--busy-seconds` | 15 | How long checks keep failing, and then instances keep being replaced |
+//! | `--giant` | | Measures only one real rumord agent among scripted members |
+//! | `--giant-members` | `100,10000` | The numbers of those members |
+//! | `--giant-instances` | 17 | Their instances per member |
 //! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed |
 //! | `--outage-agents` | 100 | Cluster size for the time that a frozen host stays in discovery |
 //! | `--outage-trials` | 9 | Hosts to freeze for that, within 25 s; up to three for the proxies |
@@ -23,6 +26,8 @@
 mod busy;
 mod clients;
 mod cluster;
+mod giant;
+mod instance;
 mod outages;
 mod program;
 mod verdicts;
@@ -52,6 +57,9 @@ fn main() {
         return outages::backend::serve(address.into());
     }
     namespace::enter(&flags);
+    if flags.has("--giant") {
+        return giant::run(&flags);
+    }
     let programs = Program::selected(&flags);
     if flags.has("--outages") {
         return outages::compare(&programs, &flags);

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
-use rand::{RngExt, SeedableRng};
-use serde_json::json;
 use support::flags::Flags;
 
-const INSTANCES_PER_SERVICE: usize = 10;
+use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 
 pub struct Plan {
     pub agents: usize,
@@ -17,6 +16,8 @@ pub struct Plan {
     pub watched: Vec<usize>,
     /// The instances whose checks fail, one per `interval`.
     pub failures: Vec<Instance>,
+    /// Instances and their replacements, at the same rate.
+    pub deployments: Vec<[Instance; 2]>,
     pub interval: Duration,
 }
 
@@ -31,14 +32,23 @@ impl Plan {
         let instances: Vec<_> = (0..agents * per_agent)
             .map(|number| Instance::new(number / per_agent, number % services, &mut rng))
             .collect();
-        let mut failures = instances.clone();
-        failures.shuffle(&mut rng);
-        failures.truncate(rate as usize * seconds);
+        let mut sample = || {
+            let mut sample = instances.clone();
+            sample.shuffle(&mut rng);
+            sample.truncate(rate as usize * seconds);
+            sample
+        };
+        let (failures, replaced) = (sample(), sample());
+        let deploy = |old: Instance| {
+            let new = Instance::new(old.owner, old.service, &mut rng);
+            [old, new]
+        };
         Plan {
             agents,
             instances,
             watched: (0..agents).map(|agent| agent % services).collect(),
             failures,
+            deployments: replaced.into_iter().map(deploy).collect(),
             interval: Duration::from_secs(1) / rate,
         }
     }
@@ -53,43 +63,4 @@ impl Plan {
         };
         self.failures.iter().map(watchers).sum()
     }
-}
-
-#[derive(Clone)]
-pub struct Instance {
-    pub owner: usize,
-    pub service: usize,
-    pub id: String,
-    /// The body of its registration.
-    pub definition: String,
-}
-
-impl Instance {
-    /// An instance as a scheduler would register it. Its UUID and commit hash do not compress.
-    fn new(owner: usize, service: usize, rng: &mut Xoshiro256PlusPlus) -> Self {
-        let port = rng.random_range(20_000..32_000);
-        let mut hex = |digits: usize| -> String {
-            (0..digits)
-                .filter_map(|_| char::from_digit(rng.random_range(0..16), 16))
-                .collect()
-        };
-        let name = format!("svc{service}");
-        let id = format!("{name}-{}", [8, 4, 4, 4, 12].map(&mut hex).join("-"));
-        let rule = format!("traefik.http.routers.{name}.rule=Host(`{name}.example.com`)");
-        let definition = json!({
-            "ID": id, "Name": name, "Port": port, "Meta": {"commit": hex(40)},
-            "Tags": ["traefik.enable=true", rule], "Check": {"TTL": "1h", "Status": "passing"},
-        });
-        Instance {
-            owner,
-            service,
-            id,
-            definition: definition.to_string(),
-        }
-    }
-}
-
-/// The route that lists a service's healthy instances.
-pub fn health_path(service: usize) -> String {
-    format!("/v1/health/service/svc{service}?passing")
 }

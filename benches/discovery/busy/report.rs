@@ -18,14 +18,20 @@ pub struct Cost {
     pub private_mib: f64,
 }
 
+/// A series of changes of one kind.
+pub struct Phase {
+    pub cost: Cost,
+    /// Sorted, and never empty.
+    pub delays: Vec<Duration>,
+}
+
 /// The measurements of one program: a column of the table.
 pub struct Results {
     pub title: String,
     pub registration: Cost,
     pub idle: Usage,
-    pub changes: Cost,
-    /// Sorted, and never empty.
-    pub delays: Vec<Duration>,
+    pub failures: Phase,
+    pub deployments: Phase,
     pub wakes: usize,
     pub suspected: usize,
     pub dead: usize,
@@ -36,41 +42,55 @@ pub fn print(plan: &Plan, columns: &[Results]) {
         let cells: Vec<_> = columns.iter().map(cell).collect();
         println!("| {label} | {} |", cells.join(" | "));
     };
-    let figure = |label: &str, value: fn(&Results) -> f64| {
+    let figure = |label: &str, value: &dyn Fn(&Results) -> f64| {
         row(label, &|it| format!("{:.1}", value(it)));
     };
     let changes = plan.failures.len();
     println!(
-        "\n{} agents, {} instances, {changes} failed checks {:.0?} apart\n",
+        "\n{} agents, {} instances, {changes} changes of each kind, {:.0?} apart\n",
         plan.agents,
         plan.instances.len(),
         plan.interval
     );
     row("Whole cluster", &|it| it.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
-    row(
-        "Failed check seen on another agent, median (worst), ms",
-        &|it| {
-            let [median, worst] =
-                [changes / 2, changes - 1].map(|rank| milliseconds(it.delays[rank]));
-            format!("{median} ({worst})")
-        },
-    );
-    figure("Changes: CPU, s", |it| it.changes.cpu_seconds);
-    figure("Changes: network, MB", |it| it.changes.network_mb);
-    figure("Changes: disk writes, MB", |it| it.changes.disk_mb);
+    let phase = |name: &str, of: fn(&Results) -> &Phase| {
+        row(
+            &format!("{name}: seen on another agent, median (worst), ms"),
+            &|it| {
+                let [median, worst] =
+                    [changes / 2, changes - 1].map(|rank| milliseconds(of(it).delays[rank]));
+                format!("{median} ({worst})")
+            },
+        );
+        figure(&format!("{name}: CPU, s"), &|it| of(it).cost.cpu_seconds);
+        figure(&format!("{name}: network, MB"), &|it| {
+            of(it).cost.network_mb
+        });
+        figure(&format!("{name}: disk writes, MB"), &|it| {
+            of(it).cost.disk_mb
+        });
+    };
+    phase("Replacements", |it| &it.deployments);
+    phase("Failed checks", |it| &it.failures);
     let label = format!(
         "Watchers woken, for {} changed results",
         plan.watched_changes()
     );
     row(&label, &|it| it.wakes.to_string());
-    figure("Registering: time, s", |it| it.registration.seconds);
-    figure("Registering: CPU, s", |it| it.registration.cpu_seconds);
-    figure("Registering: network, MB", |it| it.registration.network_mb);
-    figure("Registering: disk writes, MB", |it| it.registration.disk_mb);
-    figure("Idle CPU per agent, ms/s", |it| it.idle.cpu_ms_per_second);
-    figure("Idle traffic per agent, B/s", |it| it.idle.bytes_per_second);
-    figure("Private memory per agent, MiB", |it| it.changes.private_mib);
+    figure("Registering: time, s", &|it| it.registration.seconds);
+    figure("Registering: CPU, s", &|it| it.registration.cpu_seconds);
+    figure("Registering: network, MB", &|it| it.registration.network_mb);
+    figure("Registering: disk writes, MB", &|it| {
+        it.registration.disk_mb
+    });
+    figure("Idle CPU per agent, ms/s", &|it| it.idle.cpu_ms_per_second);
+    figure("Idle traffic per agent, B/s", &|it| {
+        it.idle.bytes_per_second
+    });
+    figure("Private memory per agent, MiB", &|it| {
+        it.deployments.cost.private_mib
+    });
     row("Healthy members declared dead (suspected)", &|it| {
         format!("{} ({})", it.dead, it.suspected)
     });

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use super::RETRY_PAUSE;
-use super::plan::{Plan, health_path};
+use super::plan::Plan;
 use crate::clients::{Http, WAIT_MAX};
+use crate::instance::health_path;
 
 /// Counts the queries' responses. Once this is dropped, no query is repeated.
 pub struct Watchers(Arc<AtomicUsize>);

@@ -62,7 +62,8 @@ pub fn loopback_packets() -> f64 {
     field("/proc/self/net/dev", "lo:", 1)
 }
 
-fn loopback_bytes() -> f64 {
+/// Their size, including headers.
+pub fn loopback_bytes() -> f64 {
     field("/proc/self/net/dev", "lo:", 0)
 }
 

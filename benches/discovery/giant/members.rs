@@ -1,0 +1,128 @@
+//! Answers joins and probes for the scripted members, which claim to hold the prober's table.
+//!
+//! They answer no fetches, so a change arrives only if its patch applies.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use rumord::wire::{self, Ack, Gossip, Message, RecordUpdate, Update};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::runtime::Runtime;
+
+use super::script::{self, Change, FIRST_IP, PORT};
+
+/// The running members, which stop on drop.
+pub struct Members {
+    sockets: Vec<Arc<UdpSocket>>,
+    runtime: Runtime,
+}
+
+struct Shared {
+    records: Vec<RecordUpdate>,
+    /// The frames that answer a join.
+    table: Vec<Vec<u8>>,
+}
+
+impl Members {
+    pub fn start(records: Vec<RecordUpdate>) -> Self {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: maximum,
+                maximum,
+            },
+        )
+        .expect("raise the limit");
+        let record_bytes = wire::update_bytes(&Update::Record(records[0].clone()));
+        let parts = records.chunks((wire::STREAM_FRAME_BYTES_MAX / 2).div_ceil(record_bytes));
+        let last = parts.len() - 1;
+        let frame = |(at, part)| script::encode(&script::table(&records[0], part, at == last));
+        let table = parts.enumerate().map(frame).collect();
+        let runtime = Runtime::new().expect("the runtime starts");
+        let sockets = runtime.block_on(listen(Arc::new(Shared { records, table })));
+        Members {
+            sockets: sockets.expect("a socket for each member; raise `ulimit -Hn`"),
+            runtime,
+        }
+    }
+
+    pub fn send(&self, change: &Change, to: &str) {
+        let sending = self.sockets[change.instance.owner].send_to(&change.datagram, to);
+        self.runtime
+            .block_on(sending)
+            .expect("the datagram is sent");
+    }
+}
+
+async fn listen(shared: Arc<Shared>) -> io::Result<Vec<Arc<UdpSocket>>> {
+    let mut sockets = Vec::new();
+    for member in 0..shared.records.len() {
+        let socket = Arc::new(UdpSocket::bind(script::address(member)).await?);
+        tokio::spawn(Arc::clone(&shared).serve_datagrams(member, Arc::clone(&socket)));
+        sockets.push(socket);
+    }
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(Arc::clone(&shared).serve_stream(stream));
+        }
+    });
+    Ok(sockets)
+}
+
+impl Shared {
+    async fn serve_datagrams(
+        self: Arc<Self>,
+        member: usize,
+        socket: Arc<UdpSocket>,
+    ) -> io::Result<()> {
+        let mut buffer = [0; 2048];
+        loop {
+            let (length, from) = socket.recv_from(&mut buffer).await?;
+            for frame in self.answer(member, &buffer[..length]) {
+                socket.send_to(&frame, from).await?;
+            }
+        }
+    }
+
+    async fn serve_stream(self: Arc<Self>, mut stream: TcpStream) -> io::Result<()> {
+        let IpAddr::V4(ip) = stream.local_addr()?.ip() else {
+            unreachable!("the listener has an IPv4 address");
+        };
+        let mut request = vec![0; stream.read_u32().await? as usize];
+        stream.read_exact(&mut request).await?;
+        for frame in self.answer((ip.to_bits() - FIRST_IP) as usize, &request) {
+            stream.write_u32(frame.len() as u32).await?;
+            stream.write_all(&frame).await?;
+        }
+        Ok(())
+    }
+
+    fn answer(&self, member: usize, request: &[u8]) -> Vec<Vec<u8>> {
+        match script::decode(request) {
+            Some(Message::Join(_)) => self.table.clone(),
+            Some(Message::Ping(ping)) => {
+                let mut sender = script::sender(&self.records[member]);
+                let now = UNIX_EPOCH.elapsed().expect("the clock is set").as_secs();
+                sender.version.0 += now - sender.generation.0;
+                let gossip = Gossip {
+                    fingerprint: ping.gossip.fingerprint,
+                    ..Gossip::default()
+                };
+                let (seq, period) = (ping.seq, ping.period);
+                vec![script::encode(&Message::Ack(Ack {
+                    sender,
+                    seq,
+                    period,
+                    gossip,
+                }))]
+            }
+            _ => Vec::new(),
+        }
+    }
+}

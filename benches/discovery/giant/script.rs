@@ -1,0 +1,184 @@
+//! Records what each member sends, by running its protocol core beforehand in virtual time.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, UNIX_EPOCH};
+
+use rand::SeedableRng;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::index;
+use rumord::member::{Generation, Health, NodeId, ServiceChange};
+use rumord::protocol::{
+    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Transmit,
+};
+use rumord::time::Instant;
+use rumord::wire::{self, Carrier, ClusterTag, Extension, Message, RecordUpdate, Sender, Table};
+
+use crate::instance::{INSTANCES_PER_SERVICE, Instance};
+
+pub const CLUSTER: &str = "giant";
+pub const PORT: u16 = 7490;
+pub const FIRST_IP: u32 = Ipv4Addr::new(127, 2, 0, 1).to_bits();
+
+pub struct Script {
+    pub records: Vec<RecordUpdate>,
+    pub changes: Vec<Change>,
+}
+
+/// A failed check, and the datagram with its patch.
+pub struct Change {
+    pub instance: Instance,
+    pub datagram: Vec<u8>,
+}
+
+impl Script {
+    pub fn new(members: usize, per_member: usize, changes: usize) -> Self {
+        let total = members * per_member;
+        let services = total.div_ceil(INSTANCES_PER_SERVICE);
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        let instances: Vec<_> = (0..total)
+            .map(|number| Instance::new(number / per_member, number % services, &mut rng))
+            .collect();
+        let failing = index::sample(&mut rng, total, changes.min(total)).into_iter();
+        let mut changes: Vec<_> = failing
+            .map(|it| Change {
+                instance: instances[it].clone(),
+                datagram: Vec::new(),
+            })
+            .collect();
+        // A core broadcasts only if it has a peer.
+        let (_, peer) = Core::new(members, &[]).request_join();
+        let record = |(owner, instances)| {
+            let mut core = Core::new(owner, instances);
+            let (exchange, record) = core.request_join();
+            let frame = &encode(&table(&peer, &[peer.clone(), record.clone()], true));
+            core.run(Input::Reply { exchange, frame });
+            core.run(Input::ExchangeEnded { exchange });
+            for change in changes.iter_mut().filter(|it| it.instance.owner == owner) {
+                change.datagram = core.fail(&change.instance);
+            }
+            record
+        };
+        let records = instances
+            .chunks(per_member)
+            .enumerate()
+            .map(record)
+            .collect();
+        Script { records, changes }
+    }
+}
+
+struct Core {
+    node: Node,
+    now: Instant,
+}
+
+impl Core {
+    fn new(index: usize, instances: &[Instance]) -> Self {
+        let since_epoch = UNIX_EPOCH.elapsed().expect("the clock is set");
+        let identity = Identity {
+            name: format!("host-{index:05}").parse().expect("a valid name"),
+            cluster: CLUSTER.into(),
+            generation: Generation(since_epoch.as_secs()),
+            node_id: NodeId(index as u64 + 1),
+            address: address(index),
+            tags: Default::default(),
+            services: Vec::new(),
+        };
+        let now = Instant::ORIGIN;
+        let node = Node::new(identity, Config::lan(), Bootstrap::Join, 1, now);
+        let mut core = Core {
+            node: node.expect("a valid identity"),
+            now,
+        };
+        core.run(Input::WallClock { since_epoch });
+        let put = |it: &Instance| ServiceChange::Put(it.published(Health::Passing));
+        core.run(Command::ChangeServices(&Vec::from_iter(
+            instances.iter().map(put),
+        )));
+        core
+    }
+
+    fn run<'a>(&mut self, command: impl Into<Command<'a>>) -> Vec<Transmit> {
+        let mut effects = Effects::default();
+        self.node
+            .handle_command(self.now, command.into(), &mut effects);
+        effects.outbox.transmits
+    }
+
+    /// Runs `command` and then the timers, until `select` accepts a transmission.
+    fn run_until<T>(&mut self, command: Command<'_>, select: fn(Transmit) -> Option<T>) -> T {
+        let (mut transmits, end) = (self.run(command), self.now + Duration::from_secs(60));
+        loop {
+            if let Some(found) = transmits.into_iter().find_map(select) {
+                return found;
+            }
+            self.now = self.now.max(self.node.next_deadline());
+            assert!(self.now < end, "the core has not sent the expected message");
+            transmits = self.run(Input::Deadline);
+        }
+    }
+
+    fn request_join(&mut self) -> (ExchangeId, RecordUpdate) {
+        let addresses = &[(Ipv4Addr::LOCALHOST, PORT).into()];
+        self.run_until(Input::Join { addresses }.into(), |transmit| {
+            let Transmit::Open {
+                exchange, frames, ..
+            } = transmit
+            else {
+                return None;
+            };
+            let Message::Join(join) = decode(frames.first()?)? else {
+                return None;
+            };
+            Some((exchange, join.record))
+        })
+    }
+
+    fn fail(&mut self, instance: &Instance) -> Vec<u8> {
+        let put = ServiceChange::Put(instance.published(Health::Critical));
+        // After a pause, the change is sent at once.
+        self.now = self.now + Duration::from_secs(1);
+        self.run_until(Command::ChangeServices(&[put]), |transmit| {
+            let Transmit::Datagram { payload, .. } = transmit else {
+                return None;
+            };
+            let Message::News(news) = decode(&payload)? else {
+                return None;
+            };
+            let mut extensions = news.gossip.extensions.iter();
+            extensions
+                .any(|it| it.tag == Extension::KEYED_PATCHES)
+                .then_some(payload)
+        })
+    }
+}
+
+pub fn address(member: usize) -> SocketAddr {
+    (Ipv4Addr::from_bits(FIRST_IP + member as u32), PORT).into()
+}
+
+pub fn sender(member: &RecordUpdate) -> Sender {
+    Sender {
+        member: member.record.name.hash(),
+        generation: member.record.standing.generation,
+        version: member.version,
+    }
+}
+
+pub fn table(seed: &RecordUpdate, records: &[RecordUpdate], last: bool) -> Message {
+    Message::Table(Table {
+        sender: sender(seed),
+        records: records.to_vec().into(),
+        last,
+    })
+}
+
+pub fn encode(message: &Message) -> Vec<u8> {
+    let mut frame = wire::encode(ClusterTag::of(CLUSTER), message);
+    wire::add_checksum(&mut frame);
+    frame
+}
+
+pub fn decode(frame: &[u8]) -> Option<Message> {
+    wire::decode(ClusterTag::of(CLUSTER), frame, Carrier::Stream).ok()
+}

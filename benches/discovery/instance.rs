@@ -1,0 +1,74 @@
+//! An instance as a scheduler would register it. Its UUID and commit hash do not compress.
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rumord::member::{Health, ServiceInstance};
+use serde_json::json;
+
+pub const INSTANCES_PER_SERVICE: usize = 10;
+
+#[derive(Clone)]
+pub struct Instance {
+    pub owner: usize,
+    pub service: usize,
+    pub id: String,
+    port: u16,
+    commit: String,
+}
+
+impl Instance {
+    pub fn new(owner: usize, service: usize, rng: &mut Xoshiro256PlusPlus) -> Self {
+        let port = rng.random_range(20_000..32_000);
+        let mut hex = |digits: usize| -> String {
+            (0..digits)
+                .filter_map(|_| char::from_digit(rng.random_range(0..16), 16))
+                .collect()
+        };
+        let id = format!("svc{service}-{}", [8, 4, 4, 4, 12].map(&mut hex).join("-"));
+        Instance {
+            owner,
+            service,
+            id,
+            port,
+            commit: hex(40),
+        }
+    }
+
+    /// The body of its registration.
+    pub fn definition(&self) -> String {
+        let it = self.published(Health::Passing);
+        let definition = json!({
+            "ID": it.id, "Name": it.name, "Port": it.port, "Meta": it.meta, "Tags": it.tags,
+            "Check": {"TTL": "1h", "Status": "passing"},
+        });
+        definition.to_string()
+    }
+
+    /// The instance as its owner gossips it.
+    pub fn published(&self, health: Health) -> ServiceInstance {
+        let name = format!("svc{}", self.service);
+        let mut instance = ServiceInstance::new(&name, self.port)
+            .with_id(&self.id)
+            .with_tag("traefik.enable=true")
+            .with_tag(format!(
+                "traefik.http.routers.{name}.rule=Host(`{name}.example.com`)"
+            ))
+            .with_meta("commit", &self.commit)
+            .with_health(health, "");
+        let check = &mut instance.checks[0];
+        check.id = format!("service:{}", self.id);
+        check.name = format!("Service '{name}' check");
+        check.kind = "ttl".into();
+        instance
+    }
+
+    /// Whether a response mentions the instance.
+    pub fn is_in(&self, body: &[u8]) -> bool {
+        String::from_utf8_lossy(body).contains(&self.id)
+    }
+}
+
+/// The route that lists a service's healthy instances.
+pub fn health_path(service: usize) -> String {
+    format!("/v1/health/service/svc{service}?passing")
+}
