@@ -200,8 +200,9 @@ pub(crate) struct EventAges {
     pub renumbered: Option<Generation>,
 }
 
-/// Events with a hash of their content, which reveals a reused sequence number.
-pub(crate) type EventSamples = List<(EventRef, u64), 3>;
+/// Events with a hash of their content, which reveals a reused sequence number. A message has at
+/// most three, and one more per event that it carries.
+pub(crate) type EventSamples = List<(EventRef, u64), { EVENTS_PER_MESSAGE_MAX + 3 }>;
 
 /// The ages within one at-least-once sequence.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

@@ -27,7 +27,7 @@ const EVENTS_PER_DATAGRAM: usize = 64;
 const ENVELOPE_BYTES: usize = 3;
 /// Upper bound of an encoded link.
 const LINK_BYTES: usize = 32;
-/// Upper bound of `EventAges` without series.
+/// Upper bound of `EventAges` with three samples and no series.
 pub const AGES_FIXED_BYTES: usize = 128;
 
 /// Whether `event` fits into a datagram, together with its link if it may have one.
@@ -200,14 +200,20 @@ impl UserEvents {
             .asked
             .iter()
             .map(|it| Series::of_head(it).event(it.upto));
+        let named = told.chain(asked);
+        let whole = events.told.iter().filter_map(|it| match &it.what {
+            ToldWhat::Whole(event) => Some(event.event_ref()),
+            ToldWhat::Announced(_) => None,
+        });
         let mut ages = self.ages_for(cx, member, spans);
-        ages.samples = self.samples_for(cx, told.chain(asked));
+        ages.samples = self.samples_for(cx, named.clone(), whole);
         let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
         if frame.len() > cx.datagram_budget() {
             // The first unacknowledged event is its own sample.
             if ages.samples.len() <= 1 {
                 return self.send_datagram(cx, to, &Message::Events(events));
             }
+            ages.samples = self.samples_for(cx, named, std::iter::empty());
             let announce = |it: &ToldEvent| ToldEvent {
                 what: ToldWhat::Announced(it.what.event_ref()),
                 ..*it

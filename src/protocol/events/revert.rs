@@ -84,23 +84,28 @@ impl UserEvents {
         Some((event, content_hash(self.cache.get(&event)?)))
     }
 
-    /// Samples for a message that names these events: the predecessor of the first, the last, and
-    /// the first that no member has acknowledged. Whatever a receiver's head, it can then compare
-    /// an event before it delivers or acknowledges the message, or it has to fetch.
+    /// Samples for a message that names some events and carries the `whole` ones: the first that
+    /// no member has acknowledged, the last, and the predecessors of the first and of each run of
+    /// whole events. Whatever a receiver's head, it can then compare an event before it delivers
+    /// or acknowledges the message, or it has to fetch.
     pub(super) fn samples_for(
         &self,
         cx: &Context,
         named: impl Iterator<Item = EventRef>,
+        whole: impl Iterator<Item = EventRef>,
     ) -> EventSamples {
         let series = Series::new(cx.local.hash, cx.local.generation);
         let acked = self.pending_acks.acked_by_any(series.generation);
-        let own = named.filter(|it| *it == series.event(it.sequence));
-        let named: BTreeSet<u64> = own.map(|it| it.sequence).collect();
-        let ends = [
-            named.first().map(|it| it.saturating_sub(1)),
-            named.last().copied(),
-        ];
-        let numbers: BTreeSet<u64> = ends.into_iter().flatten().chain([acked + 1]).collect();
+        let own = |it: EventRef| (it == series.event(it.sequence)).then_some(it.sequence);
+        let named: BTreeSet<u64> = named.filter_map(own).collect();
+        let whole: BTreeSet<u64> = whole.filter_map(own).collect();
+        let starts = named.first().into_iter().chain(&whole);
+        let numbers: BTreeSet<u64> = starts
+            .map(|it| it.saturating_sub(1))
+            .filter(|it| !whole.contains(it))
+            .chain(named.last().copied())
+            .chain([acked + 1])
+            .collect();
         let unacknowledged = numbers.range(acked + 1..).map(|&it| series.event(it));
         Vec::from_iter(unacknowledged.filter_map(|it| self.sample(it))).into()
     }

@@ -122,7 +122,7 @@ impl UserEvents {
         (is_understood && !spans.is_empty()).then(|| {
             let firsts = spans.iter().map(|it| Series::of_span(it).event(it.first));
             let mut ages = self.ages_for(cx, member, &spans);
-            ages.samples = self.samples_for(cx, firsts);
+            ages.samples = self.samples_for(cx, firsts, std::iter::empty());
             ages.renumbered = spans
                 .iter()
                 .map(Series::of_span)

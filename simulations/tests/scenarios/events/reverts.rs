@@ -17,6 +17,8 @@ struct Revert {
     payload_bytes: usize,
     /// The events of the discarded run, and those after the revert.
     events: (u8, u8),
+    /// How many of the events after the revert are too large for a datagram in any case.
+    large_first: u8,
     /// Whether the two events before the snapshot are still unacknowledged in it.
     in_transit: bool,
     discarded_seconds: f64,
@@ -30,6 +32,7 @@ const USUAL: Revert = Revert {
     members: 3,
     payload_bytes: 1,
     events: (3, 4),
+    large_first: 0,
     in_transit: false,
     discarded_seconds: 20.0,
     restarts: false,
@@ -82,7 +85,9 @@ fn check(revert: Revert) {
             .resume_snapshot(snapshot)
             .expect("the address is free");
         let rules = world.partition(&[copy]);
-        let accepted = publish(&mut world, copy, discarded..end, bytes);
+        let rest = discarded + revert.large_first;
+        let mut accepted = publish(&mut world, copy, discarded..rest, LARGE);
+        accepted.extend(publish(&mut world, copy, rest..end, bytes));
         world.run_for(seconds(revert.isolated_seconds));
         rules.into_iter().for_each(|rule| world.lift(rule));
         world.run_for(seconds(30.0));
@@ -169,6 +174,20 @@ fn a_revert_is_noticed_although_events_were_in_transit_at_the_snapshot() {
                 });
             }
         }
+    }
+}
+
+/// The reused numbers are only announced, and the next event in the datagram follows a peer's head.
+#[test]
+fn a_revert_is_noticed_in_a_datagram_of_announced_and_whole_events() {
+    for large_first in 1..=4 {
+        check(Revert {
+            events: (3, 6),
+            large_first,
+            in_transit: true,
+            discarded_seconds: 0.2,
+            ..USUAL
+        });
     }
 }
 
