@@ -53,8 +53,7 @@ pub(super) fn letter(health: Health) -> &'static str {
 
 /// The status and output of each check, up to the first malformed one.
 pub(super) fn read_states(states: &str) -> impl Iterator<Item = (Health, &str)> + Clone {
-    // Most items have one letter, for which the search for a single `char` is slower.
-    states.split(['|']).map_while(|item| {
+    states.split('|').map_while(|item| {
         let (first, output) = item.split_at_checked(1)?;
         let status = Health::ALL.into_iter().find(|&it| letter(it) == first)?;
         Some((status, output))
@@ -143,7 +142,6 @@ pub(crate) struct Texts<'a>(pub(super) &'a str);
 impl<'a> Iterator for Texts<'a> {
     type Item = &'a str;
 
-    #[inline]
     fn next(&mut self) -> Option<&'a str> {
         let length = self.number()?;
         let text;
