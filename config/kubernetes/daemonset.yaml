@@ -140,7 +140,7 @@ spec:
               memory: 32Mi
             # No CPU limit: a throttled agent misses probes and may be declared dead.
             limits:
-              memory: 128Mi
+              memory: 256Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -205,6 +205,7 @@ pub(crate) async fn run_configured(
         restarts: requests.allows_restarts().then_some(restarts),
         reloads: Some(reloads),
         key_file: settings.key_file.clone(),
+        connections: settings.http_connections,
     };
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));

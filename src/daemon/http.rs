@@ -7,14 +7,16 @@
 //! in `routes`, `compat` or `page`. Handlers parse it with `extract`, reach the node through
 //! `state` or `agent`, and report errors with `problem`.
 //!
-//! All requests share the budgets in `permits`. A response whose size or cost depends on the
-//! cluster or the request goes through `render`, which runs it with `work`.
+//! All requests share the three `budgets`, and wait for changes through `caller`. A response whose
+//! size or cost depends on the cluster or the request goes through `render`, which runs it with `work`.
 
 #[cfg(feature = "daemon")]
 mod access;
 #[cfg(feature = "daemon")]
 mod agent;
 mod blocking;
+mod budgets;
+mod caller;
 #[cfg(feature = "daemon")]
 mod compat;
 mod extract;
@@ -30,7 +32,6 @@ mod openapi;
 mod page;
 #[cfg(feature = "daemon")]
 mod pattern;
-mod permits;
 mod problem;
 mod render;
 mod response_cache;

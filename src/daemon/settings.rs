@@ -189,6 +189,8 @@ pub(crate) struct AgentConfig {
     pub(crate) keep_suspects: bool,
     /// Whether HTTP reads need credentials.
     http_reads: HttpReads,
+    /// Maximum open HTTP connections. The default depends on TLS.
+    pub(crate) http_connections: Option<usize>,
     /// Whether the agent holds and accepts watches.
     pub(crate) exit_detection: bool,
     /// Whether the agent may be part of the lock group.
@@ -228,6 +230,7 @@ impl From<Settings> for AgentConfig {
             definitions: Definitions::default(),
             keep_suspects: false,
             http_reads: HttpReads::Open,
+            http_connections: None,
             event_retention_size: None,
             warnings: Vec::new(),
             skipped: BTreeMap::new(),

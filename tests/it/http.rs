@@ -5,4 +5,5 @@ mod discovery;
 mod idempotency;
 mod manual;
 mod metrics;
+mod proxy;
 mod security;

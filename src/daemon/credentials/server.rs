@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
+use tokio::sync::Notify;
 
 use super::file::NOT_REGULAR;
 use super::server_files::HttpSecurity;
@@ -27,6 +28,8 @@ pub struct Credentials {
     tls: ArcSwapOption<ServerConfig>,
     /// Whether reads need authentication too.
     pub(crate) protect_reads: bool,
+    /// Wakes the waiting requests when the tokens have been replaced.
+    pub(crate) reloaded: Arc<Notify>,
 }
 
 /// Shows paths and counts, but no secrets.
@@ -53,6 +56,7 @@ impl Credentials {
             tokens: ArcSwapOption::new(tokens),
             tls: ArcSwapOption::new(tls),
             protect_reads: false,
+            reloaded: Arc::default(),
         })
     }
 
@@ -98,6 +102,7 @@ impl Credentials {
             Ok(Some(tokens)) => {
                 tracing::info!(count = tokens.len(), "reloaded the HTTP tokens");
                 self.tokens.store(Some(tokens));
+                self.reloaded.notify_waiters();
             }
             Ok(None) => {}
             Err(error) => keep("HTTP tokens", error),

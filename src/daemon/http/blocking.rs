@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use super::permits::Pool;
-use super::problem::{Problem, too_many_blocked};
+use super::caller::Caller;
+use super::problem::Problem;
 use super::render::Content;
 use super::response_cache::CachedRead;
-use super::state::App;
 use super::work::Cause;
 use crate::daemon::services::{Scope, View};
 
 /// A read that waits until its result differs from the one that the client holds.
 pub(crate) struct Blocking<'a> {
-    pub(crate) app: &'a App,
+    pub(crate) caller: &'a Caller,
     /// Its version and index must be the index of `scope`.
     pub(crate) read: &'a CachedRead<'a>,
     pub(crate) scope: Scope,
@@ -39,15 +38,13 @@ impl Blocking<'_> {
     ) -> Result<(u64, Option<Content>), Problem> {
         let version = || view().map(|view| view.index(self.scope));
         let (known, content) = self.read.peek(Cause::Request, version()?).await?;
-        if self.after < known || self.after > latest_index(&self.app.view()) {
+        if self.after < known || self.after > latest_index(&self.caller.app.view()) {
             return Ok((known, content));
         }
         drop(content);
-        let permit = self.app.permits.take(Pool::Blocked);
-        let permit = permit.ok_or_else(|| too_many_blocked("index"))?;
         let changed = async {
             // The result is read again after subscribing, so no change can fall between the two.
-            let mut watcher = self.app.views.watch(self.scope);
+            let mut watcher = self.caller.app.views.watch(self.scope);
             loop {
                 let found = self.read.peek(Cause::Change, version()?).await?;
                 if found.0 != known {
@@ -59,12 +56,11 @@ impl Blocking<'_> {
                 }
             }
         };
-        let found = tokio::select! {
-            found = changed => found?,
-            () = tokio::time::sleep(self.timeout) => None,
-            () = self.app.stopping() => None,
-        };
-        drop(permit);
+        let waited = self
+            .caller
+            .block(tokio::time::timeout(self.timeout, changed))
+            .await?;
+        let found = waited.and_then(Result::ok).unwrap_or(Ok(None))?;
         match found {
             Some(found) => Ok(found),
             None => self.read.peek(Cause::Request, version()?).await,

@@ -1,30 +1,21 @@
 //! Bytes that keep their share of a budget until they have been written to the socket, and
 //! requests that keep theirs until their work ends.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
 
-use super::permits::Permit;
+use super::budgets::Permit;
 use crate::daemon::mutex::locked;
 
-/// The permits for a request's memory, which is an extension of every request but `GET`. Work that
+/// The permits for a request's memory, which is an extension of the request. Work that
 /// continues after the client has gone must keep a clone.
 #[derive(Clone, Default)]
 pub(crate) struct Charge(Arc<Mutex<Vec<Permit>>>);
 
 impl Charge {
-    pub(crate) fn add(&self, permits: impl IntoIterator<Item = Permit>) {
-        self.permits().extend(permits);
-    }
-
-    /// Returns the permits, whatever clones exist.
-    pub(crate) fn release(&self) {
-        self.permits().clear();
-    }
-
-    fn permits(&self) -> MutexGuard<'_, Vec<Permit>> {
-        locked(&self.0)
+    pub(crate) fn add(&self, permit: Permit) {
+        locked(&self.0).push(permit);
     }
 }
 

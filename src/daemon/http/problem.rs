@@ -100,13 +100,6 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The limit on blocking queries was reached. `parameter` is the one that made this query block.
-pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
-    let detail =
-        format!("too many blocking queries; retry later or omit the {parameter} parameter");
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
-}
-
 /// A discovery response would omit instances only because this node is isolated.
 pub(crate) fn isolated() -> Problem {
     let detail = "this node has lost contact with all other members and cannot tell which \

@@ -1,7 +1,7 @@
 //! Encodes responses whose size depends on the cluster, within the budgets for time and memory.
 //!
 //! A handler passes a function that writes the response to an [`Output`]. The result is buffered,
-//! so that clients can share it, and counts against [`Pool::ResponseBytes`] until the last of them
+//! so that clients can share it, and counts against [`Budgets::responses`] until the last of them
 //! has read it. If it is too large for that, the function runs again on a thread of its own, at the
 //! pace of the client.
 
@@ -23,14 +23,17 @@ use tokio::sync::mpsc;
 pub(crate) use self::buffer::{Buffer, SMALL_BYTES};
 use self::buffer::{Draft, Pieces};
 pub(crate) use self::output::Output;
-use super::permits::{Permit, Permits, Pool};
+use super::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit};
 use super::problem::Problem;
-use super::work::{self, Cause, Meter, Workers};
+use super::work::{self, Cause, Lane, Meter, Workers};
 
 /// The processor time for a response that is too large to buffer.
 const OVERSIZED_SLICE: Duration = Duration::from_secs(30);
 /// The largest response that [`Renderer::hash`] reads to its end.
 const HASHED_BYTES_MAX: usize = 32 << 20;
+/// Maximum connections that are sending a large buffered response, and an oversized one.
+const SENDERS_MAX: usize = 128;
+const OVERSIZED_MAX: usize = 4;
 
 /// A function that writes a response. It may run several times, on any thread.
 pub(crate) type Render<T> = Arc<dyn Fn(&mut Output<'_>) -> Result<T, Problem> + Send + Sync>;
@@ -45,51 +48,60 @@ pub(crate) enum Content {
 
 /// Runs the rendering functions of one server.
 pub(crate) struct Renderer {
-    permits: Arc<Permits>,
+    budgets: Arc<Budgets>,
     pub(crate) workers: Workers,
+    senders: Limit,
+    oversized: Limit,
 }
 
 impl Renderer {
-    pub(crate) fn new(permits: Arc<Permits>) -> Self {
-        let workers = Workers::new(Arc::clone(&permits));
-        Renderer { permits, workers }
+    pub(crate) fn new(budgets: Arc<Budgets>) -> Self {
+        let workers = Workers::new(Arc::clone(&budgets));
+        Renderer {
+            budgets,
+            workers,
+            senders: Limit::new(SENDERS_MAX, NO_RESPONSE_MEMORY),
+            oversized: Limit::new(OVERSIZED_MAX, NO_RESPONSE_MEMORY),
+        }
     }
 
     /// Responds with the JSON that `render` writes.
     pub(crate) async fn json(
         &self,
+        lane: Lane,
         render: impl Fn(&mut Output<'_>) -> Result<(), Problem> + Send + Sync + 'static,
     ) -> Result<Response, Problem> {
         let render: Render<()> = Arc::new(render);
-        let ((), content) = self.render(Cause::Request, &render).await?;
+        let ((), content) = self.render(lane, Cause::Request, &render).await?;
         self.respond(content, &render).await
     }
 
     /// Runs `render` into a buffer. If memory is short, waits for enough and runs it again.
     pub(crate) async fn render<T: Send + 'static>(
         &self,
+        lane: Lane,
         cause: Cause,
         render: &Render<T>,
     ) -> Result<(T, Content), Problem> {
         let mut reserved: Option<Permit> = None;
         loop {
-            let (render, permits) = (Arc::clone(render), Arc::clone(&self.permits));
+            let (render, budgets) = (Arc::clone(render), Arc::clone(&self.budgets));
             let prepaid = reserved.as_ref().map_or(0, Permit::num_permits);
             let job = move |meter: &Meter| {
-                let mut draft = Draft::new(&permits, prepaid);
+                let mut draft = Draft::new(&budgets.responses, prepaid);
                 let (value, hash) = Output::fill(meter, &mut |chunk| draft.push(chunk), &*render)?;
                 Ok((value, draft.finish(hash)))
             };
-            match self.workers.run(cause, job).await? {
+            match self.workers.run(lane, cause, job).await? {
                 (value, Ok(Some(buffer))) => {
                     return Ok((value, Content::Buffered(buffer.paid_with(reserved))));
                 }
                 (value, Ok(None)) => return Ok((value, Content::Oversized)),
                 (_, Err(_)) if reserved.is_some() => {
-                    return Err(self.permits.refuse(Pool::ResponseBytes));
+                    return Err(self.budgets.refuse(NO_RESPONSE_MEMORY));
                 }
                 (_, Err(needed)) => {
-                    reserved = Some(self.permits.wait(Pool::ResponseBytes, needed).await?);
+                    reserved = Some(self.budgets.wait(&self.budgets.responses, needed).await?);
                 }
             }
         }
@@ -98,6 +110,7 @@ impl Renderer {
     /// Runs `render` only for its hash. Returns `None` if that takes too many bytes or too long.
     pub(crate) async fn hash<T: Send + 'static>(
         &self,
+        lane: Lane,
         cause: Cause,
         render: &Render<T>,
     ) -> Option<(T, u64)> {
@@ -111,7 +124,7 @@ impl Renderer {
             let (value, hash) = Output::fill(meter, &mut measure, &*render)?;
             Ok((value, hash.filter(|_| len <= HASHED_BYTES_MAX)))
         };
-        let (value, hash) = self.workers.run(cause, job).await.ok()?;
+        let (value, hash) = self.workers.run(lane, cause, job).await.ok()?;
         Some((value, hash?))
     }
 
@@ -130,22 +143,22 @@ impl Renderer {
             let whole = Pieces::new(buffer, None).next().unwrap_or_default();
             return Ok((kind, Body::from(whole)).into_response());
         }
-        let writer = self.permits.wait(Pool::Writers, 1).await?;
+        let writer = self.budgets.wait(&self.senders, 1).await?;
         let length = [(header::CONTENT_LENGTH, HeaderValue::from(buffer.len()))];
         let body = Body::from_stream(Pieces::new(buffer, Some(writer)));
         Ok((kind, length, body).into_response())
     }
 
     async fn stream<T: 'static>(&self, render: Render<T>) -> Result<Body, Problem> {
-        let permit = self.permits.wait(Pool::Oversized, 1).await?;
+        let permit = self.budgets.wait(&self.oversized, 1).await?;
         let (sender, mut rest) = mpsc::channel(1);
-        work::spawn("http-stream", move || {
+        tokio::task::spawn_blocking(move || {
             let mut send = |chunk: Vec<u8>| sender.blocking_send(Ok(Some(chunk.into()))).is_ok();
             let result = Output::fill(&Meter::new(OVERSIZED_SLICE), &mut send, &*render);
             // An error means that the client has gone.
             let _ = sender.blocking_send(result.map(|_| None));
             drop(permit);
-        })?;
+        });
         // Until the first chunk, a failure can still get its own status.
         let first = rest.recv().await.ok_or_else(work::interrupted)??;
         Ok(Body::from_stream(Streamed { first, rest }))

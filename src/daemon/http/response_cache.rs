@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, Weak};
 use axum::response::Response;
 use tokio::sync::Notify;
 
-use super::permits::{Permits, Pool};
+use super::budgets::Budgets;
 use super::problem::Problem;
 use super::render::{Content, Output, Render, Renderer};
-use super::work::Cause;
+use super::work::{Cause, Lane, NO_TURN};
 use crate::daemon::mutex::locked;
 use crate::node::Snapshot;
 
@@ -27,7 +27,7 @@ const ENTRY_BYTES: usize = 192;
 
 /// Results by request.
 pub(crate) struct ResponseCache {
-    permits: Arc<Permits>,
+    budgets: Arc<Budgets>,
     renderer: Arc<Renderer>,
     entries: Mutex<Entries>,
     body_bytes: Arc<AtomicUsize>,
@@ -111,12 +111,13 @@ pub(crate) struct CachedRead<'a> {
     cache: &'a ResponseCache,
     entry: Arc<Entry>,
     render: Render<Stamp>,
+    pub(crate) lane: Lane,
 }
 
 impl ResponseCache {
-    pub(crate) fn new(permits: Arc<Permits>, renderer: Arc<Renderer>) -> Self {
+    pub(crate) fn new(budgets: Arc<Budgets>, renderer: Arc<Renderer>) -> Self {
         ResponseCache {
-            permits,
+            budgets,
             renderer,
             entries: Mutex::default(),
             body_bytes: Arc::default(),
@@ -132,6 +133,7 @@ impl ResponseCache {
     ) -> CachedRead<'_> {
         CachedRead {
             cache: self,
+            lane: Lane::Plain,
             entry: locked(&self.entries).get(key),
             render: Arc::new(move |output: &mut Output<'_>| {
                 output.enable_hash();
@@ -227,19 +229,27 @@ impl CachedRead<'_> {
             }
         });
         match cause {
-            Cause::Request => Box::pin(self.cache.permits.queue(Pool::ShortWork, turn)).await,
+            Cause::Request => Box::pin(self.cache.budgets.queue(NO_TURN, turn)).await,
             Cause::Change => Ok(turn.await),
         }
     }
 
     async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), Problem> {
         locked(&self.entry.rendered).body = None;
-        let (mut stamp, content) = self.cache.renderer.render(cause, &self.render).await?;
+        let (mut stamp, content) = self
+            .cache
+            .renderer
+            .render(self.lane, cause, &self.render)
+            .await?;
         let is_watched = locked(&self.entry.rendered).is_watched;
         let hash = match &content {
             Content::Buffered(buffer) => buffer.hash,
             Content::Oversized if is_watched => {
-                let hashed = self.cache.renderer.hash(cause, &self.render).await;
+                let hashed = self
+                    .cache
+                    .renderer
+                    .hash(self.lane, cause, &self.render)
+                    .await;
                 stamp = hashed.map_or(stamp, |(later, _)| later);
                 hashed.map(|(_, hash)| hash)
             }
@@ -310,8 +320,8 @@ mod tests {
     use crate::daemon::http::tests::snapshot;
 
     fn cache() -> ResponseCache {
-        let permits = Arc::new(Permits::new(8, 1, Arc::default()));
-        ResponseCache::new(Arc::clone(&permits), Arc::new(Renderer::new(permits)))
+        let budgets = Arc::new(Budgets::new(8, Arc::default()));
+        ResponseCache::new(Arc::clone(&budgets), Arc::new(Renderer::new(budgets)))
     }
 
     /// A read that renders `length` bytes.

@@ -1,11 +1,13 @@
 //! An entry in the route table, from which both the router and the OpenAPI document are built.
 
+use axum::Extension;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{self, MethodRouter};
 
 use super::agent::Agent;
+use super::budgets::Limit;
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
@@ -73,6 +75,12 @@ impl Route {
 
     pub(crate) fn body_limit(self, body_max: usize) -> Self {
         Route { body_max, ..self }
+    }
+
+    /// Passes `limit` to the handler as an extension.
+    pub(crate) fn limit(self, limit: &Limit) -> Self {
+        let handler = self.handler.route_layer(Extension(limit.clone()));
+        Route { handler, ..self }
     }
 
     /// Accepts a token in the query parameter `token`, as Consul does.

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::agent::Agent;
+use super::budgets::Limit;
 use super::compat::{consul, prometheus};
 use super::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
 use super::middleware::guard::admit;
@@ -40,6 +41,11 @@ const PUBLIC: [&str; 7] = [
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
+
+/// These are not blocked requests, because `rumord doctor` must work while there are too many.
+fn diagnoses() -> Limit {
+    Limit::of_route(16, "too many connectivity tests are running; retry later")
+}
 
 fn service_routes() -> Vec<Route> {
     vec![
@@ -124,7 +130,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(Admin, "/v1/keys", keys::change, keys::change_doc),
         Route::get("/v1/agreement", agreement::show, agreement::show_doc),
         Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
-        Route::get("/v1/paths", paths::show, paths::show_doc),
+        Route::get("/v1/paths", paths::show, paths::show_doc).limit(&diagnoses()),
         Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
         Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::post(

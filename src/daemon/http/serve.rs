@@ -11,9 +11,8 @@ use tokio::task::JoinSet;
 
 use super::access::Hosts;
 use super::agent::{Agent, AgentParts, Locks, Reloads, RestartRequests};
-use super::permits::Permits;
+use super::budgets::Budgets;
 use super::router::router;
-use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{Listener, connections_max};
 use super::state::{App, Membership, Process, Writes};
@@ -50,6 +49,8 @@ pub(crate) struct Subsystems {
     pub(crate) restarts: Option<RestartRequests>,
     pub(crate) reloads: Option<Reloads>,
     pub(crate) key_file: Option<PathBuf>,
+    /// The setting `http_connections`.
+    pub(crate) connections: Option<usize>,
 }
 
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
@@ -59,8 +60,9 @@ pub async fn serve(
     state: State,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
+    let connections = connections_max(None, state.credentials.tls().is_some());
     serve_on(
-        Listener::new(listener, connections_max()),
+        Listener::new(listener, connections),
         state,
         Arc::default(),
         shutdown,
@@ -75,8 +77,9 @@ pub(crate) async fn serve_agent(
     subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
+    let connections = connections_max(subsystems.connections, state.credentials.tls().is_some());
     run(
-        Listener::new(listener, connections_max()),
+        Listener::new(listener, connections),
         state,
         subsystems,
         shutdown,
@@ -110,25 +113,19 @@ pub(super) async fn serve_on(
         restarts: None,
         reloads: None,
         key_file: None,
+        connections: None,
     };
     run(listener, state, subsystems, shutdown).await;
 }
 
 async fn run(
-    mut listener: Listener,
+    listener: Listener,
     state: State,
     subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    if state.credentials.tls().is_some() {
-        listener.limit_for_tls();
-    }
     let (stopper, stop) = watch::channel(());
-    let permits = Permits::new(
-        listener.blocked_reads_max(),
-        STREAMS_MAX,
-        Arc::clone(&state.metrics),
-    );
+    let budgets = Budgets::new(listener.blocked_reads_max(), Arc::clone(&state.metrics));
     let process = Process {
         dns: state.dns,
         last_reload: subsystems.reloads.clone().map(|reloads| reloads.last),
@@ -139,7 +136,7 @@ async fn run(
         state.metrics,
         process,
         subsystems.views,
-        permits,
+        budgets,
         stop,
     );
     let drain_deadline = drain_deadline(app.clone());

@@ -1,18 +1,20 @@
 //! Accepts connections and serves the routes on them, until told to stop.
 
 pub(crate) mod connection;
-pub(crate) mod exchange;
+mod exchange;
+mod half_close;
 mod parse_errors;
-mod rewind;
-mod session;
 pub(crate) mod slots;
 
-use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -20,13 +22,17 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use self::connection::{Connection, Listener};
-use self::session::Sessions;
-use self::slots::{Admission, ConnectionState, Slot, Slots};
+use self::exchange::Exchanges;
+use self::half_close::HalfClose;
+use self::parse_errors::WithErrorBodies;
+use self::slots::{ConnectionSlots, ConnectionState, Slot};
 use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
 use crate::daemon::telemetry::counters::Refusal;
 use crate::node::Refusals;
 
+/// Maximum size of a request's headers. Also limits each connection's buffers.
+const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// The TLS handshake timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The encrypted bytes that a connection may hold for a slow reader.
@@ -35,8 +41,8 @@ const TLS_BUFFER_BYTES: usize = 32 * 1024;
 /// State shared by the connection tasks.
 struct Server {
     app: Agent,
-    sessions: Sessions,
-    idle_timeout: Duration,
+    exchanges: Exchanges,
+    pause_timeout: Duration,
 }
 
 /// Serves `router` until `shutdown` completes, then closes idle connections and waits for the rest.
@@ -46,8 +52,13 @@ pub(crate) async fn run(
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let slots = Slots::new(listener.connections_max, listener.grace);
-    let server = Arc::new(Server::new(app, router, listener.idle_timeout));
+    let evictions = app.metrics.counter(Refusal::Slow);
+    let slots = ConnectionSlots::new(listener.connections_max, listener.grace, evictions.clone());
+    let server = Arc::new(Server {
+        exchanges: Exchanges::new(router, Arc::clone(&app.budgets)),
+        app,
+        pause_timeout: listener.pause_timeout,
+    });
     let mut connections = JoinSet::new();
     let mut refusals = Refusals::new("an HTTP connection");
     let mut shutdown = pin!(shutdown);
@@ -64,11 +75,13 @@ pub(crate) async fn run(
             }
         };
         let slot = tokio::select! {
-            slot = server.admit(&slots, peer.ip()) => slot,
+            slot = slots.admit(peer.ip()) => slot,
             () = &mut shutdown => break,
         };
         if let Some(slot) = slot {
             connections.spawn(Arc::clone(&server).serve_connection(stream, slot));
+        } else {
+            server.app.metrics.counter(Refusal::Share).increment(1);
         }
         while connections.try_join_next().is_some() {}
     }
@@ -77,41 +90,48 @@ pub(crate) async fn run(
 }
 
 impl Server {
-    fn new(app: Agent, router: Router, idle_timeout: Duration) -> Self {
-        Server {
-            sessions: Sessions::new(app.app.clone(), router, idle_timeout),
-            app,
-            idle_timeout,
-        }
-    }
-
-    /// Acquires a connection slot for `peer`.
-    async fn admit(&self, slots: &Arc<Slots>, peer: IpAddr) -> Option<Slot> {
-        match slots.admit(peer).await {
-            Admission::Slot(slot) => Some(slot),
-            Admission::AfterEviction(slot) => {
-                self.app.metrics.counter(Refusal::Slow).increment(1);
-                Some(slot)
-            }
-            Admission::None => {
-                self.app.metrics.counter(Refusal::Share).increment(1);
-                None
-            }
-        }
-    }
-
-    /// Serves one connection to its end.
+    /// Serves one connection until it ends or is evicted.
     async fn serve_connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
-        let state = Arc::clone(slot.state());
-        let mut connection = Connection::new(stream, slot, self.idle_timeout, &self.app);
-        let Some(config) = self.app.credentials.tls() else {
-            return self.sessions.serve(&mut connection, &state).await;
+        let state = slot.state();
+        let connection = Connection::new(stream, state, self.pause_timeout, &self.app);
+        let served = async {
+            // The boxes keep the large TLS state out of the task.
+            let Some(config) = self.app.credentials.tls() else {
+                return self.serve_requests(connection, state).await;
+            };
+            if let Some(stream) = Box::pin(self.handshake(config.into(), connection, state)).await {
+                self.serve_requests(stream, state).await;
+            }
         };
-        // The boxes keep the large TLS state out of the task.
-        if let Some(mut stream) = Box::pin(self.handshake(config.into(), connection, &state)).await
-        {
-            self.sessions.serve(&mut *stream, &state).await;
+        tokio::select! {
+            biased;
+            () = served => {}
+            () = state.evicted() => {}
         }
+    }
+
+    /// The errors of a connection affect only its client, so they are not reported.
+    async fn serve_requests(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        state: &Arc<ConnectionState>,
+    ) {
+        let stream = WithErrorBodies::new(HalfClose::new(stream, Arc::clone(state)));
+        let service = service_fn(|request| self.exchanges.answer(request, state));
+        let mut served = pin!(
+            http1::Builder::new()
+                // It would also close idle connections. `Connection` limits the time for a head.
+                .header_read_timeout(None)
+                .max_header_size(HEAD_BYTES_MAX)
+                .max_buf_size(HEAD_BYTES_MAX)
+                .serve_connection(TokioIo::new(stream), service)
+        );
+        tokio::select! {
+            biased;
+            _ = &mut served => return,
+            () = self.app.stopping() => served.as_mut().graceful_shutdown(),
+        }
+        let _ = served.await;
     }
 
     async fn handshake(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::response::Response;
 use tokio::sync::watch;
 
-use super::permits::Permits;
+use super::budgets::{Budgets, Limit};
 use super::problem::Problem;
 use super::render::{Output, Renderer};
 use super::response_cache::{ResponseCache, Stamp};
@@ -298,7 +298,9 @@ pub(crate) struct AppParts {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) process: Process,
     pub(crate) views: Arc<Views>,
-    pub(crate) permits: Arc<Permits>,
+    pub(crate) budgets: Arc<Budgets>,
+    /// Requests that hold a private copy of stored events.
+    pub(crate) store_reads: Limit,
     pub(crate) renderer: Arc<Renderer>,
     pub(crate) responses: Arc<ResponseCache>,
     /// Closed when the server stops.
@@ -320,19 +322,23 @@ impl App {
         metrics: Arc<Metrics>,
         process: Process,
         views: Arc<Views>,
-        permits: Permits,
+        budgets: Budgets,
         stop: watch::Receiver<()>,
     ) -> Self {
-        let permits = Arc::new(permits);
-        let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
-        let responses = ResponseCache::new(Arc::clone(&permits), Arc::clone(&renderer));
+        let budgets = Arc::new(budgets);
+        let renderer = Arc::new(Renderer::new(Arc::clone(&budgets)));
+        let responses = ResponseCache::new(Arc::clone(&budgets), Arc::clone(&renderer));
         App(Arc::new(AppParts {
             node,
             store,
             metrics,
             process,
             views,
-            permits,
+            budgets,
+            store_reads: Limit::of_route(
+                4,
+                "too many reads of stored events are running; retry later",
+            ),
             renderer,
             responses: Arc::new(responses),
             stop,

@@ -6,14 +6,13 @@ use axum::extract::FromRef;
 use axum::handler::Handler;
 use axum::response::Redirect;
 use axum::routing::{MethodRouter, get};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use tokio::sync::watch;
 
+use super::budgets::{Budgets, Limit};
 use super::openapi::{Operation, document};
 use super::page;
-use super::permits::Permits;
 use super::problem::Problem;
-use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
@@ -48,6 +47,10 @@ where
     S: Clone + Send + Sync + 'static,
     App: FromRef<S>,
 {
+    let streams = Limit::of_route(
+        64,
+        "too many event streams are open; close one, or read without streaming",
+    );
     vec![
         read("/v1/services", services::list, services::list_doc),
         read("/v1/members", members::list, members::list_doc),
@@ -57,7 +60,11 @@ where
             explain::show,
             explain::show_doc,
         ),
-        read("/v1/events", events::list, events::list_doc),
+        read(
+            "/v1/events",
+            events::list.layer(Extension(streams)),
+            events::list_doc,
+        ),
         read("/v1/events/{id}", events::one, events::one_doc),
         read("/v1/self", local::show, local::show_doc),
         read(
@@ -90,7 +97,7 @@ pub(in crate::daemon) fn router<S>(
     if let Some((_, last)) = prefix.rsplit_once('/') {
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
-    let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
+    let budgets = Budgets::new(BLOCKED_READS_MAX, Arc::clone(metrics));
     let views = Arc::new(Views::new(false, node));
     let stop = follow(node.clone(), Arc::clone(&views));
     router.with_state(App::new(
@@ -99,7 +106,7 @@ pub(in crate::daemon) fn router<S>(
         Arc::clone(metrics),
         Process::default(),
         views,
-        permits,
+        budgets,
         stop,
     ))
 }

@@ -130,6 +130,7 @@ pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsErr
         ("ephemeral", config.ephemeral.is_some()),
         ("join_command", config.join_command.is_some()),
         ("exit_detection", !config.exit_detection),
+        ("http_connections", config.http_connections.is_some()),
         ("http_reads", config.protects_reads()),
         ("keep_suspects", config.keep_suspects),
         ("voter", config.voter),

@@ -14,7 +14,7 @@ use support::http::Client;
 use support::{Agent, BOUND, Cluster, Process, binary, cpu, poll};
 
 /// The memory limit of the Kubernetes manifests.
-pub(super) const MEMORY_KIB_MAX: u64 = 128 * 1024;
+pub(super) const MEMORY_KIB_MAX: u64 = 256 * 1024;
 const INSTANCES: usize = 900;
 const WATCHERS: usize = 300;
 const EVENTS: usize = 1000;

@@ -137,6 +137,38 @@ fn a_rotated_token_is_read_again_and_a_refused_one_is_named() {
 }
 
 #[test]
+fn a_waiting_request_ends_when_its_token_is_revoked() {
+    let (cluster, agents) = start_group();
+    let tokens = cluster.dir.secret("tokens", "job:first-token\n");
+    let flags = ["--join", &agents[0].gossip, "--http-token-file", &tokens];
+    let agent = cluster.launch(4, &flags);
+    let mut holder = Wrapper::start(&agents[3].http, &["job"], "echo started; read _");
+    holder.line();
+    let claim = |wait: &str| {
+        let headers = [support::http::JSON, ("Authorization", "Bearer first-token")];
+        let (path, body) = (
+            format!("/v1/locks/job?wait={wait}"),
+            r#"{"holder": "the-waiter-000001"}"#,
+        );
+        agent
+            .client()
+            .send("POST", &path, &headers, Some(body))
+            .map(|it| it.status)
+    };
+    poll("the group", || claim("0s").filter(|&it| it == 409));
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| claim("10m"));
+        assert_eq!(claim("500ms"), Some(409));
+        cluster.dir.secret("tokens", "job:second-token\n");
+        agent.signal(Signal::HUP);
+        assert_eq!(waiter.join().unwrap(), Some(401));
+    });
+    holder.write_line("");
+    assert_eq!(holder.exit_code(), Some(0));
+    assert_eq!(Api::new(&agent.http).get("/v1/locks/job"), Value::Null);
+}
+
+#[test]
 fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
     let (_, agents) = start_group();
     let http = &agents[3].http;

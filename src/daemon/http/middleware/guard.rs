@@ -3,91 +3,26 @@
 //! A loopback server is unreachable from other hosts, but not from a local browser. Checking `Host`
 //! prevents DNS rebinding, and checking `Origin` prevents cross-site writes.
 
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
-
-use axum::Extension;
-use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http_body::{Frame, SizeHint};
 
 use super::auth::Denial;
 use crate::daemon::http::access::{Hosts, is_loopback};
 use crate::daemon::http::agent::Agent;
-use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::server::exchange::{closing, head_bytes};
-use crate::daemon::http::server::slots::{ConnectionState, Unread};
 use crate::daemon::http::state::Writes;
 use crate::daemon::telemetry::counters::Refusal;
 
-/// The size from which a request head counts as large.
-const LARGE_HEAD_BYTES: usize = 4096;
-
-/// A request body that keeps its connection evictable until it has been read.
-struct Watched {
-    body: Body,
-    _unread: Unread,
-}
-
-impl HttpBody for Watched {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// Checks `Host`, and marks the connection as busy while the request runs.
-pub(crate) async fn admit(
-    State(app): State<Agent>,
-    Extension(state): Extension<Arc<ConnectionState>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let _busy = state.busy();
-    let unread = state.unread();
+/// Checks `Host`.
+pub(crate) async fn admit(State(app): State<Agent>, request: Request, next: Next) -> Response {
     if let Err(problem) = check_host(app.hosts, &request) {
         app.metrics.counter(Refusal::Host).increment(1);
         return problem.into_response();
     }
-    let request = request.map(|body| match body.is_end_stream() {
-        // There is no body to wait for.
-        true => body,
-        false => Body::new(Watched {
-            body,
-            _unread: unread,
-        }),
-    });
-    if head_bytes(&request) <= LARGE_HEAD_BYTES {
-        return next.run(request).await;
-    }
-    let response = match app.permits.take(Pool::LargeHeads) {
-        Some(_permit) => next.run(request).await,
-        None => {
-            let detail = "too many requests with large headers; retry later or shorten them";
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).into_response()
-        }
-    };
-    // An idle connection would keep its enlarged buffer.
-    closing(response)
+    next.run(request).await
 }
 
 /// Refuses a write that is disabled or cross-origin.

@@ -4,22 +4,20 @@
 //! registry's state, so the registry checks it; see [`Scoped`].
 
 use std::convert::Infallible;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
 
-use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http_body::{Frame, SizeHint};
 
 use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
 use crate::daemon::http::agent::{Agent, AgentParts};
+use crate::daemon::http::caller::Revocation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::telemetry::counters::Refusal;
 
@@ -55,24 +53,31 @@ impl Claim {
         Ok((principal, scopes))
     }
 
+    /// Completes when the claim no longer holds.
+    async fn revoked(self: Arc<Self>) -> Problem {
+        loop {
+            let reloaded = self.required.app.credentials.reloaded.notified();
+            if let Err((_, problem)) = self.check() {
+                return problem;
+            }
+            reloaded.await;
+        }
+    }
+
     async fn run(self, mut request: Request, next: Next) -> Result<Response, Denial> {
         let (principal, scopes) = self.check()?;
+        let (app, claim) = (self.required.app.clone(), Arc::new(self));
+        let revocation = Revocation(Arc::new(move || Box::pin(Arc::clone(&claim).revoked())));
         request.extensions_mut().insert(principal);
         request.extensions_mut().insert(scopes);
+        request.extensions_mut().insert(revocation);
         let response = next.run(request).await;
-        if !self.required.is_read {
-            if response.status() == StatusCode::FORBIDDEN {
-                let metrics = &self.required.app.metrics;
-                metrics.counter(Refusal::Scope).increment(1);
-            }
-            return Ok(response);
+        match response.status() {
+            StatusCode::UNAUTHORIZED => app.metrics.counter(Refusal::WrongToken).increment(1),
+            StatusCode::FORBIDDEN => app.metrics.counter(Refusal::Scope).increment(1),
+            _ => {}
         }
-        // A blocking query or a stream may outlast its token.
-        self.check()?;
-        Ok(response.map(|body| match body.size_hint().exact() {
-            Some(_) => body,
-            None => Body::new(Revocable { body, claim: self }),
-        }))
+        Ok(response)
     }
 }
 
@@ -95,36 +100,6 @@ pub(crate) async fn authorize(
         metrics.counter(refusal).increment(1);
         problem.into_response()
     })
-}
-
-/// A response stream that breaks off once its claim no longer holds.
-struct Revocable {
-    body: Body,
-    claim: Claim,
-}
-
-impl HttpBody for Revocable {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        Poll::Ready(match self.claim.check() {
-            Ok(_) => frame,
-            Err(_) => Some(Err(axum::Error::new("the client's access was revoked"))),
-        })
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }
 
 /// The agent's state, with a registry that changes only the services in the client's scopes.

@@ -9,7 +9,7 @@ use axum::body::Bytes;
 use futures_core::Stream;
 
 use super::output::CHUNK_BYTES;
-use crate::daemon::http::permits::{Permit, Permits, Pool};
+use crate::daemon::http::budgets::{Limit, Permit};
 
 /// Responses up to this size need no budget, because a socket takes them at once.
 pub(crate) const SMALL_BYTES: usize = 16 * 1024;
@@ -44,7 +44,7 @@ impl Buffer {
 
 /// A buffer that is being filled.
 pub(super) struct Draft<'a> {
-    permits: &'a Permits,
+    budget: &'a Limit,
     /// The bytes that the budget has granted.
     paid: usize,
     len: usize,
@@ -53,9 +53,9 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(permits: &'a Permits, prepaid: usize) -> Self {
+    pub(super) fn new(budget: &'a Limit, prepaid: usize) -> Self {
         Draft {
-            permits,
+            budget,
             paid: prepaid,
             len: 0,
             buffer: Some(Buffer::default()),
@@ -68,9 +68,7 @@ impl<'a> Draft<'a> {
         self.buffer = self.buffer.take().and_then(|mut buffer| {
             if self.len > self.paid.max(SMALL_BYTES) {
                 let owed = self.len - self.paid;
-                buffer
-                    .permits
-                    .push(self.permits.try_take(Pool::ResponseBytes, owed)?);
+                buffer.permits.push(self.budget.try_take(owed)?);
                 self.paid = self.len;
             }
             buffer.chunks.push(chunk);

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api;
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
-use crate::daemon::http::state::App;
+use crate::daemon::http::problem::Problem;
 use crate::member::NodeName;
 
 /// The upper limit for `wait`.
@@ -24,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Reports convergence, optionally waiting for it.
-pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["wait", "pause", "checkpoint"])?;
     let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
     if !(PAUSE_MIN..=PAUSE_MAX).contains(&pause) {
@@ -35,8 +33,8 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     }
     let index = query.integer("checkpoint")?;
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
-    let outcome = converge(&app, index, wait, pause).await?;
-    let mut agreement = api::Agreement::new(&*app.sampled().await);
+    let outcome = converge(&caller, index, wait, pause).await?;
+    let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
     agreement.checkpoint = index.map(|_| {
         let mut laggards = agreement.laggards.clone();
         // The members that hold the present table have reached every earlier one.
@@ -84,21 +82,17 @@ pub(crate) fn show_doc() -> Operation {
 /// Waits until the cluster converges or reaches the `checkpoint`, `wait` elapses, or the node or server
 /// stops. The inner error names the members that lag behind the checkpoint, if they are known.
 async fn converge(
-    app: &App,
+    caller: &Caller,
     checkpoint: Option<u64>,
     wait: Duration,
     pause: Duration,
 ) -> Result<Result<(), Vec<NodeName>>, Problem> {
-    let unknown = Err(Vec::new());
+    let (app, unknown) = (&caller.app, Err(Vec::new()));
     if app.node.snapshot().agreement.converged {
         return Ok(Ok(()));
     } else if wait.is_zero() && checkpoint.is_none() {
         return Ok(unknown);
     }
-    let _permit = app
-        .permits
-        .take(Pool::Blocked)
-        .ok_or_else(|| too_many_blocked("wait"))?;
     // An error means that the node has stopped.
     let agreed = async {
         let mut converged = app.node.await_agreement(wait, pause).await.ok()?;
@@ -109,10 +103,12 @@ async fn converge(
             .map(drop)
     };
     let reached = async { Some(app.node.await_checkpoint(checkpoint?, wait).await) };
-    Ok(tokio::select! {
-        agreed = agreed => agreed.ok_or_else(Vec::new),
-        Some(outcome) = reached => outcome,
-        () = tokio::time::sleep(wait), if checkpoint.is_none() => unknown,
-        () = app.stopping() => unknown,
-    })
+    let outcome = async {
+        tokio::select! {
+            agreed = agreed => agreed.ok_or_else(Vec::new),
+            Some(outcome) = reached => outcome,
+            () = tokio::time::sleep(wait), if checkpoint.is_none() => Err(Vec::new()),
+        }
+    };
+    Ok(caller.block(outcome).await?.unwrap_or(unknown))
 }

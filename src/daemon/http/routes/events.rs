@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
@@ -17,12 +17,14 @@ use serde_json::json;
 use self::filter::{EventFilter, HeldPage};
 use self::stream::reason;
 use crate::api;
+use crate::daemon::http::budgets::Limit;
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
+use crate::daemon::http::work::Lane;
 use crate::daemon::store::Unreadable;
 use crate::member::{EventRange, EventRef, NodeName};
 use crate::node::{LogEntry, Logged, Lookup, Page};
@@ -54,7 +56,8 @@ impl api::Events {
 
 /// Serves the entries after a cursor as a page, a blocking read or a stream.
 pub(crate) async fn list(
-    State(app): State<App>,
+    caller: Caller,
+    Extension(streams): Extension<Limit>,
     query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -65,13 +68,13 @@ pub(crate) async fn list(
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
     if wants_stream(&headers) {
         let after = last_event_id(&headers)?.or(after).unwrap_or(0);
-        return stream::serve(&app, after, filter);
+        return stream::serve(caller, &streams, after, filter);
     }
     // They would keep the connection's read buffer alive during the wait.
     drop(headers);
     let limit = limit.min(LIMIT_MAX) as usize;
-    let held = wait_for_page(&app, after.unwrap_or(0), limit, &filter, wait).await?;
-    let response = app.renderer.json(move |output| {
+    let held = wait_for_page(&caller, after.unwrap_or(0), limit, &filter, wait).await?;
+    let response = caller.app.renderer.json(Lane::Plain, move |output| {
         let page = held.page();
         output.meter.spend(page.entries.len() * STEPS_PER_ENTRY)?;
         output.json(&api::Events::new(page))
@@ -241,21 +244,18 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem>
 /// Waits for a page with a match or a reset. Returns an empty page when `wait` elapses or the
 /// server stops.
 async fn wait_for_page(
-    app: &App,
+    caller: &Caller,
     after: u64,
     limit: usize,
     filter: &EventFilter,
     wait: Duration,
 ) -> Result<HeldPage, Problem> {
+    let app = &caller.app;
     let read = |after| Box::pin(filter.read(app, after, limit));
     let mut held = read(after).await?;
     if is_ready(held.page(), limit) || wait.is_zero() {
         return Ok(held);
     }
-    let _permit = app
-        .permits
-        .take(Pool::Blocked)
-        .ok_or_else(|| too_many_blocked("wait"))?;
     let grown = async {
         let mut changes = app.node.events().changes();
         while !is_ready(held.page(), limit) {
@@ -267,10 +267,8 @@ async fn wait_for_page(
         }
         Ok::<(), Problem>(())
     };
-    tokio::select! {
-        result = grown => result?,
-        () = tokio::time::sleep(wait) => {}
-        () = app.stopping() => {}
+    if let Some(Ok(result)) = caller.block(tokio::time::timeout(wait, grown)).await? {
+        result?;
     }
     Ok(held)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -14,16 +14,15 @@ use utoipa::ToSchema;
 use crate::api::LockList;
 use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::agent::Locks;
+use crate::daemon::http::budgets::Limit;
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, stopped, too_many_blocked};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
-use crate::daemon::http::state::App;
 use crate::daemon::locks::{Claim, Command, Gateway, LOCKS_MAX, Lock, LockError, Outcome, lease};
-use crate::node::Stopped;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -34,12 +33,16 @@ type Name = Result<Path<String>, PathRejection>;
 
 pub(crate) fn routes() -> Vec<Route> {
     const LOCK: &str = "/v1/locks/{name}";
+    // Each puts load on the voters.
+    let waits = Limit::of_route(512, "too many blocking queries wait for locks; retry later");
     vec![
         Route::get("/v1/locks", list, list_doc),
         // Contenders wait for a lock by reading it.
-        Route::new(Scope::Locks, "get", LOCK, get(read), read_doc),
+        Route::new(Scope::Locks, "get", LOCK, get(read), read_doc).limit(&waits),
         // A replayed response would extend a lease at the client but not at the voters.
-        Route::post(Scope::Locks, LOCK, acquire, acquire_doc).keys(None),
+        Route::post(Scope::Locks, LOCK, acquire, acquire_doc)
+            .keys(None)
+            .limit(&waits),
         Route::put(Scope::Locks, LOCK, renew, renew_doc).keys(None),
         Route::delete(Scope::Locks, LOCK, release, release_doc).keys(None),
     ]
@@ -92,11 +95,21 @@ fn lock_name(path: Name) -> Result<String, Problem> {
     lease::parse_name(&path_text(path)?).map_err(invalid)
 }
 
-/// `parameter` is the one that makes the request block.
-fn blocking_permits(app: &App, parameter: &str) -> Result<impl Send + use<>, Problem> {
-    let permits = app.permits.take(Pool::Blocked);
-    let permits = permits.zip(app.permits.take(Pool::LockReads));
-    permits.ok_or_else(|| too_many_blocked(parameter))
+/// Awaits a `request` to the voters, which counts as blocked unless `wait` is zero.
+async fn ask<T>(
+    caller: &Caller,
+    waits: &Limit,
+    wait: Duration,
+    request: impl Future<Output = Result<T, LockError>>,
+) -> Result<T, Problem> {
+    if wait.is_zero() {
+        return Ok(request.await?);
+    }
+    let _permit = caller.app.budgets.hold(waits)?;
+    let detail = "the wait has ended because the node has stopped or the client closed its side of \
+                  the connection; retry the request";
+    let result = caller.block(request).await?;
+    Ok(result.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))??)
 }
 
 fn operation(id: &'static str, summary: &str) -> Operation {
@@ -118,29 +131,21 @@ fn list_doc() -> Operation {
 }
 
 async fn read(
-    State(app): State<App>,
+    caller: Caller,
+    Extension(waits): Extension<Limit>,
     State(locks): State<Locks>,
     path: Name,
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&["token", "wait"])?;
     let name = lock_name(path)?;
-    let (token, wait, _permit) = match (query.integer("token")?, query.duration("wait")?) {
-        (None, None) => (0, Duration::ZERO, None),
+    let (token, wait) = match (query.integer("token")?, query.duration("wait")?) {
+        (None, None) => (0, Duration::ZERO),
         (None, Some(_)) => return Err(Problem::parameter("wait", "it requires token")),
-        (Some(token), wait) => {
-            let permit = blocking_permits(&app, "token")?;
-            (
-                token,
-                wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX),
-                Some(permit),
-            )
-        }
+        (Some(token), wait) => (token, wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX)),
     };
-    tokio::select! {
-        lock = gateway(&locks)?.read(&name, token, wait) => Ok(uncached(lock?)),
-        () = app.stopping() => Err(stopped(Stopped)),
-    }
+    let read = gateway(&locks)?.read(&name, token, wait);
+    Ok(uncached(ask(&caller, &waits, wait, read).await?))
 }
 
 fn read_doc() -> Operation {
@@ -159,7 +164,8 @@ fn read_doc() -> Operation {
 }
 
 async fn acquire(
-    State(app): State<App>,
+    caller: Caller,
+    Extension(waits): Extension<Limit>,
     State(locks): State<Locks>,
     path: Name,
     query: Parameters,
@@ -177,17 +183,10 @@ async fn acquire(
         holder: lease::parse_holder(&body.holder).map_err(invalid)?,
         ttl_ms: ttl.as_secs() * 1000 + u64::from(ttl.subsec_millis()),
         value: lease::parse_value(&body.value).map_err(invalid)?,
-        member: app.node.snapshot().local.to_string(),
+        member: caller.app.node.snapshot().local.to_string(),
     };
-    let gateway = gateway(&locks)?;
-    if wait.is_zero() {
-        return respond(gateway.acquire(claim, wait).await?);
-    }
-    let _permits = blocking_permits(&app, "wait")?;
-    tokio::select! {
-        outcome = gateway.acquire(claim, wait) => respond(outcome?),
-        () = app.stopping() => Err(stopped(Stopped)),
-    }
+    let acquire = gateway(&locks)?.acquire(claim, wait);
+    respond(ask(&caller, &waits, wait, acquire).await?)
 }
 
 fn acquire_doc() -> Operation {

@@ -10,12 +10,12 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use crate::api::{self, schema};
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::etag::is_not_modified;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::render::Output;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
@@ -32,7 +32,7 @@ const STEPS_PER_MEMBER: usize = 64;
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-rumord-index");
 
 pub(crate) async fn list(
-    State(app): State<App>,
+    caller: Caller,
     query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -42,7 +42,8 @@ pub(crate) async fn list(
     let after = query.integer("index")?.unwrap_or(0);
     let wait = wait_of(&query)?;
     let held = conditions(headers);
-    wait_for_change(&app, after, wait).await?;
+    wait_for_change(&caller, after, wait).await?;
+    let app = caller.app;
     let filter_hash = filter.hash();
     let index = app.sampled().await.index;
     let (index, response) = match is_not_modified(&held, &entity_tag(index, filter_hash)) {
@@ -198,21 +199,14 @@ pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
 
 /// Returns once the index differs from `after`, `wait` elapses, or the node or server stops. An
 /// index of 0 never blocks.
-async fn wait_for_change(app: &App, after: u64, wait: Duration) -> Result<(), Problem> {
+async fn wait_for_change(caller: &Caller, after: u64, wait: Duration) -> Result<(), Problem> {
+    let app = &caller.app;
     if after > 0 && app.node.snapshot().index == after {
-        let _permit = app
-            .permits
-            .take(Pool::Blocked)
-            .ok_or_else(|| too_many_blocked("index"))?;
         let mut changes = app.node.changes();
         let grown = async {
             while app.node.snapshot().index == after && changes.changed().await.is_ok() {}
         };
-        tokio::select! {
-            () = grown => {}
-            () = tokio::time::sleep(wait) => {}
-            () = app.stopping() => {}
-        }
+        caller.block(tokio::time::timeout(wait, grown)).await?;
     }
     Ok(())
 }

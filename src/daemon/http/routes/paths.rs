@@ -4,26 +4,27 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api;
+use crate::daemon::http::budgets::Limit;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
 use crate::node::{Snapshot, is_of_this_host};
 use crate::protocol::{EventStall, PathReport, PathsReport};
 
-pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    State(app): State<App>,
+    Extension(limit): Extension<Limit>,
+    query: Parameters,
+) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let _permit = app.permits.take(Pool::Diagnoses).ok_or_else(|| {
-        let detail = "too many connectivity tests are running; retry later";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-    })?;
+    let _permit = app.budgets.hold(&limit)?;
     let report = tokio::select! {
         report = app.node.examine() => report.map_err(stopped)?,
         () = app.stopping() => return Err(stopping()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -18,6 +18,7 @@ use super::events::accepts;
 use super::events::publish::payload;
 use super::events::stream::{Chunks, KEEP_ALIVE};
 use crate::api;
+use crate::daemon::http::budgets::{Budgets, NO_RESPONSE_MEMORY};
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
@@ -25,10 +26,9 @@ use crate::daemon::http::held::hold;
 use crate::daemon::http::middleware::idempotency::key_of;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::pattern::{Dialect, Pattern};
-use crate::daemon::http::permits::{Permits, Pool};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::{Cause, Meter};
+use crate::daemon::http::work::{Cause, Lane, Meter};
 use crate::daemon::json::thousandths;
 use crate::member::{NameHash, Tags};
 use crate::node::{
@@ -107,16 +107,14 @@ pub(crate) async fn send(
     if !patterns.is_empty() {
         let node = app.node.clone();
         let job = move |meter: &Meter| matching(&node.snapshot().members, &patterns, meter);
-        let matching = app.renderer.workers.run(Cause::Request, job).await?;
+        let matching = app
+            .renderer
+            .workers
+            .run(Lane::Pattern, Cause::Request, job)
+            .await?;
         query = query.with_filter(move |member| matching.contains(&member.name.hash()));
     }
-    let permit = app.permits.take(Pool::Blocked).ok_or_else(|| {
-        Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "too many requests are waiting; retry later",
-        )
-        .with_retry_after(1)
-    })?;
+    let permit = app.budgets.hold(&app.budgets.blocked)?;
     let replies = app.node.query(query).await.map_err(refusal)?;
     let framing = if accepts(&headers, LINES.media_type) {
         &LINES
@@ -128,14 +126,11 @@ pub(crate) async fn send(
     // The replies end when the node stops, so this does not delay a shutdown.
     tokio::spawn(async move {
         // An error means that the client has gone.
-        let _ = write(replies, framing, &app.permits, chunks).await;
+        let _ = write(replies, framing, &app.budgets, chunks).await;
         drop(permit);
     });
-    let head = [
-        (header::CONTENT_TYPE, framing.media_type),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    Ok((head, Body::from_stream(Chunks(body))).into_response())
+    let head = [(header::CONTENT_TYPE, framing.media_type)];
+    Ok((head, Chunks(body)).into_response())
 }
 
 pub(crate) fn send_doc() -> Operation {
@@ -155,7 +150,7 @@ pub(crate) fn send_doc() -> Operation {
 async fn write(
     mut replies: QueryReplies,
     framing: &Framing,
-    permits: &Permits,
+    budgets: &Budgets,
     chunks: mpsc::Sender<Bytes>,
 ) -> Result<(), mpsc::error::SendError<Bytes>> {
     chunks.send(framing.start.into()).await?;
@@ -163,7 +158,7 @@ async fn write(
     loop {
         match timeout(KEEP_ALIVE, replies.next()).await {
             Ok(Some(reply)) => {
-                chunks.send(encode(reply, separator, permits)).await?;
+                chunks.send(encode(reply, separator, budgets)).await?;
                 separator = framing.separator;
             }
             Ok(None) => return chunks.send(framing.end.into()).await,
@@ -174,7 +169,7 @@ async fn write(
 }
 
 /// A reply as a line, or its failure if there is no memory to hold it until it is read.
-fn encode(reply: QueryReply, separator: &str, permits: &Permits) -> Bytes {
+fn encode(reply: QueryReply, separator: &str, budgets: &Budgets) -> Bytes {
     let line = |json: &api::QueryReply| {
         // Plain fields always serialize, on one line.
         let json = serde_json::to_string(json).unwrap_or_default();
@@ -182,11 +177,11 @@ fn encode(reply: QueryReply, separator: &str, permits: &Permits) -> Bytes {
     };
     let mut json = api::QueryReply::from(reply);
     let whole = line(&json);
-    match permits.try_take(Pool::ResponseBytes, whole.len()) {
+    match budgets.responses.try_take(whole.len()) {
         Some(permit) => hold(whole, permit),
         None if whole.len() <= SMALL_REPLY_BYTES => whole,
         None => {
-            drop(permits.refuse(Pool::ResponseBytes));
+            drop(budgets.refuse(NO_RESPONSE_MEMORY));
             let reason = "the response was discarded because too many are unread; read faster";
             json.status = QueryOutcome::Failed(String::new()).as_str().into();
             (json.payload, json.payload_base64) = (None, None);

@@ -124,7 +124,7 @@ async fn match_patterns(
     view: &View,
 ) -> Result<Option<BTreeSet<NameHash>>, Problem> {
     use super::queries::{PATTERNS_MAX, matching};
-    use crate::daemon::http::work::{Cause, Meter};
+    use crate::daemon::http::work::{Cause, Lane, Meter};
     use crate::member::Tags;
 
     let invalid = || {
@@ -144,7 +144,12 @@ async fn match_patterns(
     }
     let snapshot = view.snapshot.clone();
     let job = move |meter: &Meter| matching(&snapshot.members, &patterns, meter);
-    Ok(Some(app.renderer.workers.run(Cause::Request, job).await?))
+    Ok(Some(
+        app.renderer
+            .workers
+            .run(Lane::Pattern, Cause::Request, job)
+            .await?,
+    ))
 }
 
 /// Refuses `tag_pattern`, because the feature `status` has no regular expressions.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
@@ -13,12 +12,12 @@ use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
 use crate::daemon::http::blocking::{Blocking, latest_index};
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
-use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
 use crate::daemon::services::table::{Instance, ServiceTable, routable};
@@ -36,14 +35,14 @@ const PARAMETERS: [&str; 8] = [
     "wait",
 ];
 
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, Problem> {
     query.allow(&PARAMETERS)?;
     let (selection, wait) = (Arc::new(Selection::from_query(&query)?), wait_of(&query)?);
     if let Some(after) = query.integer("index")? {
-        block(&app, Arc::clone(&selection), after, wait).await?;
+        block(&caller, Arc::clone(&selection), after, wait).await?;
     }
     let key = format!("services {selection:?}");
-    let read = app.read_snapshot(&key, move |app, output| {
+    let read = caller.app.read_snapshot(&key, move |app, output| {
         let view = app.view();
         let index = latest_index(&view);
         let complete = view.is_complete() && !view.snapshot.node.isolated;
@@ -114,11 +113,12 @@ pub(crate) fn list_doc() -> Operation {
 /// Blocks while the selected instances are as they were at the index `after`. An index that this
 /// node has not given out returns immediately.
 async fn block(
-    app: &App,
+    caller: &Caller,
     selection: Arc<Selection>,
     after: u64,
     wait: Duration,
 ) -> Result<(), Problem> {
+    let app = &caller.app;
     let scope = selection
         .filter
         .service()
@@ -139,7 +139,7 @@ async fn block(
         return Ok(());
     }
     let blocking = Blocking {
-        app,
+        caller,
         read: &read,
         scope,
         after,

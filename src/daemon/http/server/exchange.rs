@@ -1,14 +1,14 @@
 //! One request and its response, charged to the memory budgets whatever their route.
 
+use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{HeaderValue, Method, Request, Version, header};
+use axum::http::{HeaderValue, Method, Request, header};
 use axum::response::{IntoResponse, Response};
 use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
@@ -16,196 +16,162 @@ use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
-use super::slots::ConnectionState;
+use super::slots::{Busy, ConnectionState};
+use crate::daemon::http::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit, Shortage};
+use crate::daemon::http::caller::Hangup;
 use crate::daemon::http::extract::body::{BODY_TIMEOUT, METADATA_BODY_BYTES_MAX};
 use crate::daemon::http::held::{Charge, hold};
-use crate::daemon::http::permits::{Permit, Permits, Pool};
 use crate::daemon::http::render::SMALL_BYTES;
-use crate::daemon::http::state::Pending;
 use crate::daemon::mutex::locked;
+use crate::daemon::telemetry::counters::Refusal;
 
+/// The budget for request bytes, and its reserve. Blocking queries hold their heads for long, so
+/// only bodies can use the reserve.
+const REQUEST_BYTES_MAX: usize = 12 << 20;
+const RESERVED_BYTES: usize = 6 << 20;
+const NO_REQUEST_MEMORY: Shortage = Shortage(
+    Refusal::Memory,
+    "the memory for requests with large headers or bodies is in use; retry later or send less",
+);
 /// The costs of a head and of a body that are not charged, so that small requests always run.
-const FREE_HEAD_BYTES: usize = 4 * 1024;
+const FREE_HEAD_BYTES: usize = 6 * 1024;
 const FREE_BODY_BYTES: usize = 16 * 1024;
 /// Each byte is charged several times, for the copies that parsing makes.
-const HEAD_COPIES: usize = 2;
-const BODY_COPIES: usize = 3;
+const COPIES: usize = 3;
 /// The cost of a query parameter, a header or a piece of a body, besides its text.
 const ITEM_BYTES: usize = 96;
-/// The buffers of a connection that is sending a response.
-const SENDING_BYTES: usize = 32 * 1024;
+/// The cost of a head from which it may have enlarged the connection's buffer.
+const LARGE_HEAD_BYTES: usize = COPIES * 8 * 1024;
 
-/// A request in progress.
-pub(super) struct Exchange {
-    pub(super) response: Pending<Response>,
-    pub(super) method: Method,
-    pub(super) version: Version,
-    /// Whether the client has asked to close the connection afterwards.
-    pub(super) closes: bool,
-    /// `None` if the request has no body.
-    intake: Option<Arc<Intake>>,
+/// Passes requests to the router.
+pub(super) struct Exchanges {
+    router: TowerToHyperService<Router>,
+    requests: Limit,
+    budgets: Arc<Budgets>,
 }
 
-/// The progress of reading a request's body.
-#[derive(Default)]
-struct Intake {
-    is_read: AtomicBool,
-    /// Kept until the response exists, because the handler holds what it has parsed.
-    charge: Charge,
-    /// The rest of a body that the budget had no room for.
-    refused: Mutex<Option<Incoming>>,
-}
+impl Exchanges {
+    pub(super) fn new(router: Router, budgets: Arc<Budgets>) -> Self {
+        Exchanges {
+            router: TowerToHyperService::new(router),
+            requests: Limit::new(REQUEST_BYTES_MAX, NO_REQUEST_MEMORY).with_reserve(RESERVED_BYTES),
+            budgets,
+        }
+    }
 
-impl Exchange {
-    pub(super) fn begin(
-        mut request: Request<Incoming>,
-        router: &TowerToHyperService<Router>,
-        permits: &Arc<Permits>,
+    /// The connection is busy from this call until the end of the response.
+    pub(super) fn answer(
+        &self,
+        request: Request<Incoming>,
         state: &Arc<ConnectionState>,
-    ) -> Self {
-        let (method, version) = (request.method().clone(), request.version());
-        let closes = closes(request.headers());
-        let intake = (!request.body().is_end_stream()).then(Arc::<Intake>::default);
+    ) -> impl Future<Output = Result<Response<Download>, Infallible>> {
+        let (_busy, head) = (state.busy(), head_cost(&request));
         // A write has taken effect, and the metrics must show the shortage.
-        let may_refuse = method == Method::GET && request.uri().path() != "/metrics";
-        let mut head = match head_cost(&request).saturating_sub(FREE_HEAD_BYTES) {
-            0 => Some(None),
-            owed => permits.try_take(Pool::HeadBytes, owed).map(Some),
-        };
-        let mut write_charge = None;
-        if method != Method::GET {
-            let kept = intake
-                .as_ref()
-                .map_or_else(Charge::default, |it| it.charge.clone());
-            kept.add(head.as_mut().and_then(Option::take));
-            request.extensions_mut().insert(kept.clone());
-            write_charge = Some(kept);
+        let may_refuse = request.method() == Method::GET && request.uri().path() != "/metrics";
+        async move {
+            let response = self.route(request, head, state).await;
+            let refuse = |shortage| self.budgets.refuse(shortage).into_response();
+            let is_last = response.is_none() || head > LARGE_HEAD_BYTES;
+            let mut response = response.unwrap_or_else(|| refuse(NO_REQUEST_MEMORY));
+            // Rendered responses and streams have no exact size, and are charged where they are made.
+            let size = response.body().size_hint().exact().unwrap_or(0) as usize;
+            let mut permit = None;
+            if size > SMALL_BYTES {
+                permit = self.budgets.responses.try_take(size).map(Arc::new);
+                if permit.is_none() && may_refuse {
+                    response = refuse(NO_RESPONSE_MEMORY);
+                }
+            }
+            if is_last {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(header::CONNECTION, close);
+            }
+            Ok(response.map(|body| Download {
+                body,
+                permit,
+                _busy,
+            }))
         }
-        request.extensions_mut().insert(Arc::clone(state));
-        let request = request.map(|body| match &intake {
-            Some(intake) => Body::new(Upload::new(body, permits, intake)),
-            None => Body::empty(),
+    }
+
+    /// Returns `None` if the budget has no room for the request, whose head costs `head`.
+    async fn route(
+        &self,
+        mut request: Request<Incoming>,
+        head: usize,
+        state: &Arc<ConnectionState>,
+    ) -> Option<Response> {
+        let (charge, refused) = (Charge::default(), Arc::default());
+        if head > FREE_HEAD_BYTES {
+            charge.add(self.requests.try_hold(head - FREE_HEAD_BYTES)?);
+        }
+        let extensions = request.extensions_mut();
+        extensions.insert(charge.clone());
+        extensions.insert(Arc::clone(state));
+        extensions.insert(Hangup(state.has_hung_up.subscribe()));
+        let request = request.map(|body| match body.is_end_stream() {
+            true => Body::empty(),
+            false => Body::new(Upload {
+                body: Some(body),
+                refused: Arc::clone(&refused),
+                free: FREE_BODY_BYTES,
+                budget: self.requests.clone(),
+                charge: charge.clone(),
+                state: Arc::clone(state),
+            }),
         });
-        let routed = head.map(|head| ((head, write_charge), Box::pin(router.call(request))));
-        let (permits, state, upload) = (Arc::clone(permits), Arc::clone(state), intake.clone());
-        let response = async move {
-            let Some((_permits, routed)) = routed else {
-                return closing(permits.refuse(Pool::HeadBytes).into_response());
-            };
-            let Ok(response) = routed.await;
-            let Some(rest) = upload.and_then(|intake| intake.finish()) else {
-                return charge(response, &permits, may_refuse);
-            };
-            Box::pin(discard(rest, &state)).await;
-            closing(permits.refuse(Pool::BodyBytes).into_response())
+        let Ok(response) = self.router.call(request).await;
+        drop(charge);
+        let Some(rest) = locked(&refused).take() else {
+            return Some(response);
         };
-        Exchange {
-            response: Box::pin(response),
-            method,
-            version,
-            closes,
-            intake,
-        }
+        // Closing at once would reset the connection, and the client would not learn the reason.
+        state.pause();
+        let mut rest = Limited::new(rest, METADATA_BODY_BYTES_MAX);
+        let discard = async { while rest.frame().await.is_some_and(|frame| frame.is_ok()) {} };
+        let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
+        None
     }
-
-    /// Whether the whole request has arrived.
-    pub(super) fn is_read(&self) -> bool {
-        let intake = self.intake.as_ref();
-        intake.is_none_or(|intake| intake.is_read.load(Ordering::Acquire))
-    }
-}
-
-/// Whether a message has `Connection: close`.
-pub(super) fn closes(headers: &header::HeaderMap) -> bool {
-    let values = headers.get_all(header::CONNECTION).iter();
-    let mut options = values.flat_map(|value| value.as_bytes().split(|&byte| byte == b','));
-    options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"))
-}
-
-/// Makes `response` the last on its connection.
-pub(crate) fn closing(mut response: Response) -> Response {
-    let close = HeaderValue::from_static("close");
-    response.headers_mut().insert(header::CONNECTION, close);
-    response
-}
-
-/// The size of a request's target and headers.
-pub(crate) fn head_bytes<B>(request: &Request<B>) -> usize {
-    let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-    let headers = request.headers().iter();
-    let headers = headers.map(|(name, value)| name.as_str().len() + value.len());
-    target.len() + headers.sum::<usize>()
 }
 
 fn head_cost(request: &Request<Incoming>) -> usize {
     let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-    let parameters = target.bytes().filter(|&byte| byte == b'&').count();
-    let items = parameters + request.headers().len();
-    HEAD_COPIES * head_bytes(request) + ITEM_BYTES * items
+    let headers = request.headers().iter();
+    let headers = headers.map(|(name, value)| name.as_str().len() + value.len());
+    target
+        .split('&')
+        .map(str::len)
+        .chain(headers)
+        .map(cost)
+        .sum()
 }
 
-/// Reads the rest of a refused body. Closing at once would reset the connection, and the client
-/// would not learn the reason.
-async fn discard(rest: Incoming, state: &Arc<ConnectionState>) {
-    let _busy = state.busy();
-    let mut rest = Limited::new(rest, METADATA_BODY_BYTES_MAX);
-    let read = async { while rest.frame().await.is_some_and(|frame| frame.is_ok()) {} };
-    let _ = tokio::time::timeout(BODY_TIMEOUT, read).await;
-}
-
-/// Charges a large response until it is sent. Those from `render` and streams have no exact size
-/// here, and are charged where they are made.
-fn charge(response: Response, permits: &Permits, may_refuse: bool) -> Response {
-    let size = response.body().size_hint().exact().unwrap_or(0) as usize;
-    if size <= SMALL_BYTES {
-        return response;
-    }
-    match permits.try_take(Pool::ResponseBytes, size + SENDING_BYTES) {
-        Some(permit) => {
-            let permit = Arc::new(permit);
-            response.map(|body| Body::new(Download { body, permit }))
-        }
-        None if may_refuse => permits.refuse(Pool::ResponseBytes).into_response(),
-        None => response,
-    }
-}
-
-impl Intake {
-    /// Frees the body's memory. Returns its rest if it was refused.
-    fn finish(&self) -> Option<Incoming> {
-        self.charge.release();
-        locked(&self.refused).take()
-    }
+fn cost(bytes: usize) -> usize {
+    COPIES * bytes + ITEM_BYTES
 }
 
 /// A request body that is charged as it arrives, so that announcing one reserves nothing.
 struct Upload {
-    /// `None` once it has been refused.
     body: Option<Incoming>,
+    /// Takes over `body` if the budget has no room for it.
+    refused: Arc<Mutex<Option<Incoming>>>,
     free: usize,
-    permits: Arc<Permits>,
-    intake: Arc<Intake>,
+    budget: Limit,
+    charge: Charge,
+    state: Arc<ConnectionState>,
 }
 
 impl Upload {
-    fn new(body: Incoming, permits: &Arc<Permits>, intake: &Arc<Intake>) -> Self {
-        Upload {
-            body: Some(body),
-            free: FREE_BODY_BYTES,
-            permits: Arc::clone(permits),
-            intake: Arc::clone(intake),
-        }
-    }
-
-    fn pay(&mut self, bytes: usize) -> Option<()> {
-        let cost = BODY_COPIES * bytes + ITEM_BYTES;
-        let owed = cost.saturating_sub(self.free);
-        self.free -= cost - owed;
-        if owed > 0 {
-            let permit = self.permits.try_take(Pool::BodyBytes, owed)?;
-            self.intake.charge.add([permit]);
-        }
-        Some(())
+    fn pay(&mut self, data: &Bytes) -> io::Result<Bytes> {
+        let owed = cost(data.len()).saturating_sub(self.free);
+        self.free = self.free.saturating_sub(cost(data.len()));
+        let Some(permit) = self.budget.try_take(owed) else {
+            *locked(&self.refused) = self.body.take();
+            return Err(io::ErrorKind::OutOfMemory.into());
+        };
+        self.charge.add(permit);
+        // Even one byte of the original would keep a whole read buffer alive.
+        Ok(Bytes::copy_from_slice(data))
     }
 }
 
@@ -217,23 +183,21 @@ impl HttpBody for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let refused = || Poll::Ready(Some(Err(io::ErrorKind::OutOfMemory.into())));
-        let Some(body) = &mut self.body else {
-            return refused();
-        };
-        let Some(frame) = ready!(Pin::new(body).poll_frame(context)) else {
-            self.intake.is_read.store(true, Ordering::Release);
-            return Poll::Ready(None);
-        };
-        let frame = frame.map_err(io::Error::other)?;
-        if self.pay(frame.data_ref().map_or(0, Bytes::len)).is_none() {
-            let rest = self.body.take();
-            *locked(&self.intake.refused) = rest;
-            return refused();
+        let next = self
+            .body
+            .as_mut()
+            .map(|body| Pin::new(body).poll_frame(context));
+        match next {
+            Some(Poll::Ready(frame)) => Poll::Ready(frame.map(|frame| {
+                let data = frame.map_err(io::Error::other)?.into_data();
+                self.pay(&data.unwrap_or_default()).map(Frame::data)
+            })),
+            Some(Poll::Pending) if !*self.state.has_hung_up.borrow() => {
+                self.state.pause();
+                Poll::Pending
+            }
+            _ => Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into()))),
         }
-        // Even one byte of the original would keep a whole read buffer alive.
-        let copy = frame.map_data(|data| Bytes::copy_from_slice(&data));
-        Poll::Ready(Some(Ok(copy)))
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -244,10 +208,17 @@ impl HttpBody for Upload {
     }
 }
 
-/// A response body whose pieces share a permit.
-struct Download {
+impl Drop for Upload {
+    fn drop(&mut self) {
+        self.state.resume();
+    }
+}
+
+/// A response body, whose pieces share its permit.
+pub(super) struct Download {
     body: Body,
-    permit: Arc<Permit>,
+    permit: Option<Arc<Permit>>,
+    _busy: Busy,
 }
 
 impl HttpBody for Download {
@@ -259,7 +230,10 @@ impl HttpBody for Download {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        frame.map_ok(|frame| frame.map_data(|data| hold(data, Arc::clone(&self.permit))))
+        frame.map_ok(|frame| match self.permit.clone() {
+            Some(permit) => frame.map_data(|data| hold(data, permit)),
+            None => frame,
+        })
     }
 
     fn is_end_stream(&self) -> bool {

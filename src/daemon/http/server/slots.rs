@@ -1,7 +1,7 @@
 //! Connection limit and eviction policy.
 //!
 //! Slow or idle clients must not lock others out. When no slot is free, the connection that has
-//! waited longest for a complete request is evicted, after a short grace period. It is taken from
+//! waited longest for its client is evicted, after a short grace period. It is taken from
 //! the source with the most waiting connections, so a flood from one address evicts its own first.
 //! A remote source may hold at most half of the slots.
 //!
@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use metrics::Counter;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 /// A remote source may hold one in this many slots.
@@ -28,16 +28,17 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The ticket of a connection that is not waiting.
 const NONE: u64 = 0;
 
-pub(crate) struct Slots {
+pub(crate) struct ConnectionSlots {
     total: usize,
     /// The minimum wait before a connection may be evicted.
     grace: Duration,
     free: Arc<Semaphore>,
-    held: Mutex<Registry>,
+    held: Mutex<Occupancy>,
+    evictions: Counter,
 }
 
 #[derive(Default)]
-struct Registry {
+struct Occupancy {
     /// The last ticket issued.
     ticket: u64,
     sources: BTreeMap<IpAddr, Source>,
@@ -61,39 +62,25 @@ pub(crate) struct Slot {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Connection state shared by the socket, the middleware and [`Slots`].
+/// Connection state shared by the socket, the middleware and [`ConnectionSlots`].
 pub(crate) struct ConnectionState {
-    slots: Arc<Slots>,
+    slots: Arc<ConnectionSlots>,
     source: IpAddr,
-    /// Odd while a request is being answered; grows with every change.
-    phase: AtomicU64,
-    /// The position in the waiting order. Changed only under the lock in [`Slots`].
+    /// Whether a request is being answered.
+    is_busy: AtomicBool,
+    /// Whether the client has closed its sending side.
+    pub(super) has_hung_up: watch::Sender<bool>,
+    /// The position in the waiting order. Changed only under the lock in [`ConnectionSlots`].
     ticket: AtomicU64,
     /// Whether the connection was evicted or closed.
     is_gone: AtomicBool,
     /// Wakes the connection's task on eviction.
-    waker: Mutex<Option<Waker>>,
+    eviction: Notify,
     principal: OnceLock<String>,
 }
 
 /// Marks a connection as busy until dropped.
 pub(crate) struct Busy(Arc<ConnectionState>);
-
-/// A request that is being read, until dropped.
-pub(crate) struct Unread {
-    state: Arc<ConnectionState>,
-    phase: u64,
-}
-
-/// The result of requesting a slot.
-pub(crate) enum Admission {
-    /// A free slot.
-    Slot(Slot),
-    /// A slot freed by an eviction.
-    AfterEviction(Slot),
-    /// The source is at its limit, and all its connections are busy.
-    None,
-}
 
 /// The result of trying to free a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,39 +95,32 @@ enum Room {
     None,
 }
 
-impl Slots {
+impl ConnectionSlots {
     /// Creates `total` slots. Connections become evictable after waiting for `grace`.
-    pub(crate) fn new(total: usize, grace: Duration) -> Arc<Self> {
-        Arc::new(Slots {
+    pub(crate) fn new(total: usize, grace: Duration, evictions: Counter) -> Arc<Self> {
+        Arc::new(ConnectionSlots {
             total,
             grace,
             free: Arc::new(Semaphore::new(total)),
             held: Mutex::default(),
+            evictions,
         })
     }
 
-    /// Acquires a slot for `peer`, evicting another connection if necessary.
-    pub(crate) async fn admit(self: &Arc<Self>, peer: IpAddr) -> Admission {
+    /// Acquires a slot for `peer`, evicting another connection if necessary. Fails if its source
+    /// is at its limit with busy connections.
+    pub(crate) async fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<Slot> {
         let source = source_of(peer);
-        let mut has_evicted = false;
         loop {
             let wait = match self.make_room(source) {
-                Room::None => return Admission::None,
-                Room::Free => CLOSE_TIMEOUT,
-                Room::Evicted => {
-                    has_evicted = true;
-                    CLOSE_TIMEOUT
-                }
+                Room::None => return None,
+                Room::Free | Room::Evicted => CLOSE_TIMEOUT,
                 Room::Later(time) => time,
             };
             let permit = Arc::clone(&self.free).acquire_owned();
             // The semaphore is never closed. After a timeout, reconsider what to evict.
             if let Ok(Ok(permit)) = timeout(wait, permit).await {
-                let slot = self.register(source, permit);
-                return match has_evicted {
-                    true => Admission::AfterEviction(slot),
-                    false => Admission::Slot(slot),
-                };
+                return Some(self.register(source, permit));
             }
         }
     }
@@ -174,10 +154,11 @@ impl Slots {
         let state = Arc::new(ConnectionState {
             slots: Arc::clone(self),
             source,
-            phase: AtomicU64::new(0),
+            is_busy: AtomicBool::new(false),
+            has_hung_up: watch::Sender::new(false),
             ticket: AtomicU64::new(NONE),
             is_gone: AtomicBool::new(false),
-            waker: Mutex::default(),
+            eviction: Notify::new(),
             principal: OnceLock::new(),
         });
         let mut held = self.lock();
@@ -195,12 +176,12 @@ impl Slots {
         (self.total / SHARE).max(1)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Registry> {
+    fn lock(&self) -> MutexGuard<'_, Occupancy> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Registry {
+impl Occupancy {
     /// Moves a connection to the back of the waiting order.
     fn wait(&mut self, state: &Arc<ConnectionState>) {
         self.stop_waiting(state);
@@ -271,9 +252,8 @@ impl Registry {
 
     fn close(&mut self, state: &ConnectionState) {
         self.unregister(state);
-        if let Some(waker) = state.waker().take() {
-            waker.wake();
-        }
+        state.slots.evictions.increment(1);
+        state.eviction.notify_one();
     }
 }
 
@@ -292,69 +272,50 @@ impl Drop for Slot {
 impl ConnectionState {
     /// Marks the connection as busy until the result is dropped.
     pub(crate) fn busy(self: &Arc<Self>) -> Busy {
-        self.phase.fetch_add(1, Ordering::AcqRel);
+        self.is_busy.store(true, Ordering::Relaxed);
+        self.resume();
         Busy(Arc::clone(self))
     }
 
-    /// Returns a guard that keeps a busy connection evictable while its body is read.
-    pub(crate) fn unread(self: &Arc<Self>) -> Unread {
-        Unread {
-            state: Arc::clone(self),
-            phase: self.phase(),
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy.load(Ordering::Relaxed)
+    }
+
+    /// Records that the client has closed its sending side. It has probably gone, so its request no
+    /// longer protects the connection.
+    pub(crate) fn hang_up(self: &Arc<Self>) {
+        self.has_hung_up.send_replace(true);
+        self.resume();
+    }
+
+    /// Ends a pause, and restarts the wait of a connection that is not busy.
+    pub(crate) fn resume(self: &Arc<Self>) {
+        match self.is_busy() && !*self.has_hung_up.borrow() {
+            true => self.slots.lock().stop_waiting(self),
+            false => self.slots.lock().wait(self),
         }
     }
 
-    /// A counter that advances when a request begins or ends.
-    pub(crate) fn phase(&self) -> u64 {
-        self.phase.load(Ordering::Acquire)
-    }
-
-    /// Whether a request is being answered in `phase`.
-    pub(crate) const fn is_busy(phase: u64) -> bool {
-        !phase.is_multiple_of(2)
-    }
-
-    /// Restarts the wait of a connection whose client is reading a response.
-    pub(crate) fn note_progress(self: &Arc<Self>) {
-        let mut held = self.slots.lock();
-        if self.ticket.load(Ordering::Relaxed) != NONE {
-            held.wait(self);
-        }
-    }
-
-    /// Records that the client has paused in the middle of a message, which matters only while no
-    /// handler runs. Returns whether a connection was evicted to make room.
-    pub(crate) fn note_incomplete(&self) -> bool {
+    /// Records that the client has paused in the middle of a message.
+    pub(crate) fn pause(self: &Arc<Self>) {
         let held = &mut *self.slots.lock();
         let ticket = self.ticket.load(Ordering::Relaxed);
         let source = held.sources.get(&self.source);
-        if ticket == NONE || source.is_some_and(|source| source.incomplete.contains(&ticket)) {
-            return false;
+        if self.is_gone() || source.is_some_and(|source| source.incomplete.contains(&ticket)) {
+            return;
         }
-        // The victim is chosen first, because this request may be complete but not yet dispatched.
-        let victim = held.excess_incomplete();
-        held.sources
-            .entry(self.source)
-            .or_default()
-            .incomplete
-            .insert(ticket);
+        if let Some(victim) = held.excess_incomplete() {
+            held.close(&victim);
+        }
+        held.wait(self);
+        let source = held.sources.entry(self.source).or_default();
+        source.incomplete.insert(held.ticket);
         held.incomplete += 1;
-        victim.inspect(|state| held.close(state)).is_some()
     }
 
     /// Completes when the connection is evicted.
-    pub(crate) fn poll_evicted(&self, context: &mut Context<'_>) -> Poll<()> {
-        let mut waker = self.waker();
-        if self.is_gone() {
-            return Poll::Ready(());
-        }
-        if !waker
-            .as_ref()
-            .is_some_and(|held| held.will_wake(context.waker()))
-        {
-            *waker = Some(context.waker().clone());
-        }
-        Poll::Pending
+    pub(crate) async fn evicted(&self) {
+        self.eviction.notified().await;
     }
 
     /// Whether the connection was evicted or closed.
@@ -372,27 +333,12 @@ impl ConnectionState {
     pub(crate) fn principal(&self) -> Option<&str> {
         self.principal.get().map(String::as_str)
     }
-
-    fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let mut held = self.0.slots.lock();
-        self.0.phase.fetch_add(1, Ordering::AcqRel);
-        held.wait(&self.0);
-    }
-}
-
-impl Drop for Unread {
-    fn drop(&mut self) {
-        let mut held = self.state.slots.lock();
-        // A body dropped after its response must not affect the next request.
-        if self.state.phase() == self.phase {
-            held.stop_waiting(&self.state);
-        }
+        self.0.is_busy.store(false, Ordering::Relaxed);
+        self.0.resume();
     }
 }
 
@@ -416,16 +362,13 @@ mod tests {
         IpAddr::from([192, 0, 2, n])
     }
 
-    fn slots(total: usize) -> Arc<Slots> {
-        Slots::new(total, Duration::ZERO)
+    fn slots(total: usize) -> Arc<ConnectionSlots> {
+        ConnectionSlots::new(total, Duration::ZERO, Counter::noop())
     }
 
     /// Acquires a slot that must be free.
-    async fn take(slots: &Arc<Slots>, peer: IpAddr) -> Slot {
-        match slots.admit(peer).await {
-            Admission::Slot(slot) => slot,
-            _ => panic!("no place is free"),
-        }
+    async fn take(slots: &Arc<ConnectionSlots>, peer: IpAddr) -> Slot {
+        slots.admit(peer).await.expect("a free slot")
     }
 
     fn gone(slots: &[Slot]) -> Vec<bool> {
@@ -434,9 +377,7 @@ mod tests {
 
     /// Marks the connection as handling a complete request.
     fn answering(slot: &Slot) -> Busy {
-        let busy = slot.state.busy();
-        drop(slot.state.unread());
-        busy
+        slot.state.busy()
     }
 
     #[tokio::test]
@@ -447,7 +388,7 @@ mod tests {
             assert_eq!(slots.make_room(LOCAL), Room::Free);
             held.push(take(&slots, LOCAL).await);
         }
-        held[0].state.note_progress();
+        held[0].state.resume();
         let busy = answering(&held[1]);
         assert_eq!(slots.make_room(LOCAL), Room::Evicted);
         // The busy connection and the one making progress survive.
@@ -474,18 +415,18 @@ mod tests {
         let slots = slots(1);
         let first = take(&slots, LOCAL).await;
         let state = Arc::clone(&first.state);
-        let evict = std::future::poll_fn(|context| state.poll_evicted(context));
+        let evict = state.evicted();
         let (admitted, ()) = tokio::join!(slots.admit(LOCAL), async {
             evict.await;
             drop(first);
         });
-        assert!(matches!(admitted, Admission::AfterEviction(_)));
+        assert!(admitted.is_some());
     }
 
     #[tokio::test]
     async fn the_grace_period_delays_eviction() {
         let grace = Duration::from_secs(3600);
-        let slots = Slots::new(1, grace);
+        let slots = ConnectionSlots::new(1, grace, Counter::noop());
         let slot = take(&slots, LOCAL).await;
         assert!(matches!(slots.make_room(LOCAL), Room::Later(left) if left <= grace));
         assert!(!slot.state.is_gone());
@@ -496,23 +437,24 @@ mod tests {
         };
         // The slot is released within the grace period.
         let (next, ()) = tokio::join!(next, end);
-        assert!(matches!(next, Admission::Slot(_)));
+        assert!(next.is_some());
     }
 
     #[tokio::test]
-    async fn only_incomplete_requests_are_evictable() {
-        let slots = slots(1);
-        let slot = take(&slots, LOCAL).await;
-        let busy = answering(&slot);
-        assert_eq!(slots.make_room(LOCAL), Room::Later(Duration::ZERO));
-        let late = slot.state.unread();
-        drop(busy);
-        drop(late);
-        // A body dropped after its response must not affect the next request.
-        assert_eq!(slots.make_room(LOCAL), Room::Evicted);
-        // An evicted connection does not wait again.
-        drop(slot.state.busy());
-        assert_eq!(slots.lock().most_waiting(), None);
+    async fn a_busy_connection_is_evictable_only_after_a_pause_or_hangup() {
+        for fault in [ConnectionState::pause, ConnectionState::hang_up] {
+            let slots = slots(1);
+            let slot = take(&slots, LOCAL).await;
+            let busy = answering(&slot);
+            slot.state.pause();
+            slot.state.resume();
+            assert_eq!(slots.make_room(LOCAL), Room::Later(Duration::ZERO));
+            fault(&slot.state);
+            assert_eq!(slots.make_room(LOCAL), Room::Evicted);
+            // An evicted connection does not wait again.
+            drop(busy);
+            assert_eq!(slots.lock().most_waiting(), None);
+        }
     }
 
     #[tokio::test]
@@ -540,7 +482,7 @@ mod tests {
         let slots = slots(4);
         let held = [take(&slots, remote(1)).await, take(&slots, remote(1)).await];
         let _busy = held.each_ref().map(answering);
-        assert!(matches!(slots.admit(remote(1)).await, Admission::None));
+        assert!(slots.admit(remote(1)).await.is_none());
         assert_eq!(slots.make_room(remote(2)), Room::Free);
         assert_eq!(slots.make_room(LOCAL), Room::Free);
     }

@@ -161,8 +161,8 @@ async fn a_gap_and_a_foreign_cursor_are_announced() {
 /// A stalled reader must not block others (hashicorp/serf#369, moby#5456).
 #[tokio::test]
 async fn a_stalled_reader_is_disconnected() {
-    let idle_timeout = Duration::from_millis(300);
-    let adjust = |listener: Listener| listener.with_idle_timeout(idle_timeout);
+    let pause_timeout = Duration::from_millis(300);
+    let adjust = |listener: Listener| listener.with_pause_timeout(pause_timeout);
     let api = Api::serve_with(snapshot(), Writes::On, adjust).await;
     let mut reader = Reader::open(&api, "/v1/events", "").await;
     reader.until("retry:").await;

@@ -8,12 +8,13 @@ use tokio::net::TcpStream;
 use super::api::{Api, SOON};
 use super::snapshot;
 use crate::daemon::http::Writes;
+use crate::daemon::http::server::connection::Listener;
 
 const SHORT: Duration = Duration::from_millis(150);
 
 async fn impatient() -> Api {
     Api::serve_with(snapshot(), Writes::On, |listener| {
-        listener.with_idle_timeout(SHORT)
+        listener.with_pause_timeout(SHORT)
     })
     .await
 }
@@ -55,19 +56,79 @@ async fn incomplete_headers_time_out() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed_and_a_blocked_read_is_not() {
+async fn blocked_and_idle_connections_outlast_the_timeout() {
     let api = impatient().await;
     let mut stream = TcpStream::connect(api.address).await.expect("connects");
-    let wait = 4 * SHORT.as_millis();
-    let request = format!(
-        "GET /v1/members?index=42&wait={wait}ms HTTP/1.1\r\nHost: {}\r\n\r\n",
-        api.address
-    );
-    stream.write_all(request.as_bytes()).await.expect("sent");
-    // The query outlasts the idle timeout, which applies only after the response.
+    let wait = 3 * SHORT.as_millis();
+    let blocked = format!("GET /v1/members?index=42&wait={wait}ms HTTP/1.1\r\n\r\n");
+    for request in [&blocked, "GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n"] {
+        tokio::time::sleep(3 * SHORT).await;
+        stream.write_all(request.as_bytes()).await.expect("sent");
+        stream.peek(&mut [0]).await.expect("a response");
+    }
     let text = drained(stream).await;
-    assert!(text.starts_with("HTTP/1.1 200 OK"), "{text}");
-    assert!(text.contains("\"index\":42"), "{text}");
+    assert!(
+        text.contains("\"index\":42") && text.ends_with("ok\n"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_client_that_closes_its_sending_side_gets_its_response() {
+    let api = Api::serve(snapshot()).await;
+    let put = "PUT /v1/self/tags HTTP/1.1\r\nContent-Type: application/json\r\n";
+    for (request, status, end) in [
+        (
+            "GET /v1/members?index=42&wait=10m HTTP/1.1\r\n\r\n",
+            200,
+            "}",
+        ),
+        ("GET /openapi.json HTTP/1.1\r\n\r\n", 200, "\n}\n"),
+        (
+            "GET /v1/events HTTP/1.1\r\n\r\nGET /livez HTTP/1.1\r\n\r\n",
+            200,
+            "ok\n",
+        ),
+        (&format!("{put}Content-Length: 2\r\n\r\n{{}}"), 200, "{}"),
+        (
+            &format!("{put}Transfer-Encoding: chunked\r\n\r\n2\r\n{{}}\r\n0\r\n\r\n"),
+            200,
+            "{}",
+        ),
+        (&format!("{put}Content-Length: 3\r\n\r\n{{}}"), 400, "}"),
+    ] {
+        let mut stream = TcpStream::connect(api.address).await.expect("connects");
+        stream.write_all(request.as_bytes()).await.expect("sent");
+        stream.shutdown().await.expect("closed");
+        let text = drained(stream).await;
+        let is_right = text.starts_with(&format!("HTTP/1.1 {status}")) && text.ends_with(end);
+        assert!(is_right, "{request}: {text:.500}");
+    }
+}
+
+#[tokio::test]
+async fn a_closed_stream_frees_its_place_however_many_connections_are_open() {
+    let widen = |listener| Listener {
+        connections_max: 400,
+        ..listener
+    };
+    let api = Api::serve_with(snapshot(), Writes::On, widen).await;
+    let open = async |path: &str| {
+        let mut stream = TcpStream::connect(api.address).await.expect("connects");
+        let request = format!("GET {path} HTTP/1.1\r\nAccept: text/event-stream\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.expect("sent");
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.expect("a response");
+        assert_eq!(&status, b"HTTP/1.1 200");
+        stream
+    };
+    let mut idle = Vec::new();
+    for _ in 0..210 {
+        idle.push(open("/livez").await);
+        let mut stream = open("/v1/events").await;
+        stream.shutdown().await.expect("closed");
+        drained(stream).await;
+    }
 }
 
 #[tokio::test]
@@ -77,11 +138,11 @@ async fn an_excess_connection_waits_for_a_slot() {
     for _ in 0..8 {
         idle.push(TcpStream::connect(api.address).await.expect("connects"));
     }
-    // Idle connections hold every slot until one times out.
+    // Idle connections hold every slot until one is evicted.
     assert_eq!(api.get("/livez").await.status, 200);
 }
 
-/// Eviction happens long before the idle timeout.
+/// Eviction happens long before the timeout.
 #[tokio::test]
 async fn incomplete_requests_are_evicted() {
     let api = Api::serve(snapshot()).await;

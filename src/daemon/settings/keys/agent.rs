@@ -226,6 +226,23 @@ pub(super) static KEYS: &[Key] = &[
         set: |settings, text| put(&mut settings.http_writes, text),
     },
     Key {
+        name: "http_connections",
+        value_name: "COUNT",
+        heading: HTTP,
+        help: "Maximum open HTTP connections, from 32 to 9216. Each takes about 32 KiB. Defaults \
+               to 5184, or 2304 with TLS",
+        kind: Kind::Number,
+        example: "1024",
+        default: |settings| settings.http_connections.map(|count| count.to_string()),
+        set: |settings, text| match text.trim().parse() {
+            Ok(count @ 32..=9216) => {
+                settings.http_connections = Some(count);
+                Ok(())
+            }
+            _ => Err(invalid("count", text, "a number from 32 to 9216")),
+        },
+    },
+    Key {
         name: "dns",
         value_name: "ADDR[:PORT]",
         heading: DNS,

@@ -12,6 +12,7 @@ use super::lookup::{answer_now, answer_with};
 use crate::daemon::http::openapi::{Operation, string, strings};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
+use crate::daemon::http::work::Lane;
 use crate::daemon::json::schema;
 use crate::daemon::services::catalog::Catalog;
 use crate::member::{Metadata, ServiceSet, Status, Tags};
@@ -38,7 +39,7 @@ fn agent_self_doc() -> Operation {
 
 async fn agent_members(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
-    let answer = answer_with(&app, move |output| {
+    let answer = answer_with(&app, Lane::Plain, move |output| {
         let members = snapshot.members.iter();
         output.list(members.map(|member| Ok(MemberJson::new(member, &snapshot.cluster))))
     });

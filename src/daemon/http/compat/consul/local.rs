@@ -16,9 +16,9 @@ use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
-use crate::daemon::http::permits::{Permit, Pool};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
+use crate::daemon::http::work::Lane;
 use crate::daemon::services::RegistryError;
 use crate::member::{Health, ServiceInstance, ServiceSet, keyed_hash};
 use crate::node::Snapshot;
@@ -32,25 +32,6 @@ const HEALTH_RESPONSES: [(u16, &str); 3] = [
 
 /// Domain separator for the keyed hash.
 const CONTENT_HASH_DOMAIN: u64 = 0x636f_6e73;
-
-/// A copy of the local services that a response holds until it is sent.
-struct LocalCopy {
-    set: ServiceSet,
-    _permit: Permit,
-}
-
-impl LocalCopy {
-    async fn of(app: &Agent) -> Result<Self, Problem> {
-        Ok(LocalCopy {
-            _permit: app.permits.wait(Pool::RegistryReads, 1).await?,
-            set: app.registry.local().await,
-        })
-    }
-
-    fn set(&self) -> &ServiceSet {
-        &self.set
-    }
-}
 
 /// Instances by ID.
 #[derive(Serialize, ToSchema)]
@@ -102,10 +83,10 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn services(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (query, local) = (ConsulQuery::read(&query)?, LocalCopy::of(&app).await?);
-    let answer = answer_with(&app, move |output| {
+    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await);
+    let answer = answer_with(&app, query.lane(), move |output| {
         let filter = query.selector(output.meter)?;
-        let services = local.set().instances().iter().map(LocalServiceJson::new);
+        let services = local.instances().iter().map(LocalServiceJson::new);
         let services = filter
             .select(services)
             .map(|it| it.map(|one| (one.id, one)));
@@ -120,10 +101,10 @@ fn services_doc() -> Operation {
 }
 
 async fn checks(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (query, local) = (ConsulQuery::read(&query)?, LocalCopy::of(&app).await?);
+    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await);
     let snapshot = app.node.snapshot();
-    let answer = answer_with(&app, move |output| {
-        let (filter, set) = (query.selector(output.meter)?, local.set());
+    let answer = answer_with(&app, query.lane(), move |output| {
+        let (filter, set) = (query.selector(output.meter)?, &local);
         let checks = CheckJson::local(&snapshot, set.node_checks(), set.instances());
         let checks = filter
             .select(checks)
@@ -167,15 +148,15 @@ async fn health_by_id(
 ) -> Answer {
     let (id, local, snapshot) = (
         path_text(id)?,
-        LocalCopy::of(&app).await?,
+        app.registry.local().await,
         app.node.snapshot(),
     );
-    let (code, word) = aggregate(&health(&snapshot, local.set(), find(local.set(), &id)?).checks);
+    let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
     if wants_text(&query, &headers) {
         return Ok((code, word).into_response());
     }
-    let answer = answer_with(&app, move |output| {
-        output.json(&health(&snapshot, local.set(), find(local.set(), &id)?))
+    let answer = answer_with(&app, Lane::Plain, move |output| {
+        output.json(&health(&snapshot, &local, find(&local, &id)?))
     });
     Ok((code, answer.await?).into_response())
 }
@@ -192,19 +173,19 @@ async fn health_by_name(
     headers: HeaderMap,
 ) -> Answer {
     let name = path_text(name)?;
-    let (local, snapshot) = (LocalCopy::of(&app).await?, app.node.snapshot());
-    let instances = local.set().instances().iter();
+    let (local, snapshot) = (app.registry.local().await, app.node.snapshot());
+    let instances = local.instances().iter();
     let instances: Vec<_> = instances.filter(|it| it.is_named(&name)).cloned().collect();
     if instances.is_empty() {
         return Err(RegistryError::UnknownService(name).into());
     }
-    let node_checks = local.set().node_checks();
+    let node_checks = local.node_checks();
     let (code, word) = aggregate(&CheckJson::local(&snapshot, node_checks, &instances));
     if wants_text(&query, &headers) {
         return Ok((code, word).into_response());
     }
-    let answer = answer_with(&app, move |output| {
-        let entry = |one| Ok(health(&snapshot, local.set(), one));
+    let answer = answer_with(&app, Lane::Plain, move |output| {
+        let entry = |one| Ok(health(&snapshot, &local, one));
         output.list(instances.iter().map(entry))
     });
     Ok((code, answer.await?).into_response())

@@ -12,13 +12,14 @@ use super::query::Selector;
 use super::{Answer, ConsulQuery};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::blocking::Blocking;
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::render::{Content, Output};
 use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::Meter;
+use crate::daemon::http::work::{Lane, Meter};
 use crate::daemon::services::catalog::{Catalog, Host, Instance};
 use crate::daemon::services::{Scope, View};
 use crate::node::Coordinates;
@@ -32,7 +33,7 @@ pub(super) type Written = Result<(), Problem>;
 pub(super) struct Lookup(Arc<Request>);
 
 struct Request {
-    app: App,
+    caller: Caller,
     query: ConsulQuery,
     /// Equal for the requests that have the same result.
     key: String,
@@ -61,8 +62,8 @@ impl FromRequestParts<Agent> for Lookup {
             .fold(format!("{}?", parts.uri.path()), |key, pair| {
                 key + pair + "&"
             });
-        let app = App::clone(app);
-        Ok(Lookup(Arc::new(Request { app, query, key })))
+        let Ok(caller) = Caller::from_request_parts(parts, app).await;
+        Ok(Lookup(Arc::new(Request { caller, query, key })))
     }
 }
 
@@ -131,7 +132,7 @@ impl Lookup {
         if self.0.query.near.is_some() {
             let answer = async {
                 // The order also depends on the sampled round-trip times.
-                self.0.app.sampled().await;
+                self.0.caller.app.sampled().await;
                 self.answer_with_coordinates(scope, write.clone(), write)
                     .await
             };
@@ -156,14 +157,19 @@ impl Lookup {
         watched: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> Answer {
-        let coordinates = self.0.app.node.coordinates().await;
+        let coordinates = self.0.caller.app.node.coordinates().await;
         let (index, _) = self.0.wait(scope, &self.cached(scope, watched)).await?;
         let request = Arc::clone(&self.0);
-        let response = self.0.app.renderer.json(move |output| {
-            let view = request.view()?;
-            let reading = request.reading(&view, Some(&coordinates), output.meter)?;
-            write(&reading, output)
-        });
+        let response = self
+            .0
+            .caller
+            .app
+            .renderer
+            .json(self.0.query.lane(), move |output| {
+                let view = request.view()?;
+                let reading = request.reading(&view, Some(&coordinates), output.meter)?;
+                write(&reading, output)
+            });
         Ok(with_index(index, Box::pin(response).await?))
     }
 
@@ -173,18 +179,25 @@ impl Lookup {
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> CachedRead<'_> {
         let request = Arc::clone(&self.0);
-        self.0.app.responses.read(&self.0.key, move |output| {
-            let view = request.view()?;
-            write(&request.reading(&view, None, output.meter)?, output)?;
-            Ok(Stamp::at(view.index(scope)))
-        })
+        let mut read = self
+            .0
+            .caller
+            .app
+            .responses
+            .read(&self.0.key, move |output| {
+                let view = request.view()?;
+                write(&request.reading(&view, None, output.meter)?, output)?;
+                Ok(Stamp::at(view.index(scope)))
+            });
+        read.lane = self.0.query.lane();
+        read
     }
 }
 
 impl Request {
     /// Fails while the catalog may be incomplete.
     fn view(&self) -> Result<View, Problem> {
-        let view = self.app.view();
+        let view = self.caller.app.view();
         match view.is_complete() {
             true => Ok(view),
             false => Err(not_ready(&view.snapshot)),
@@ -213,7 +226,7 @@ impl Request {
         read: &CachedRead<'_>,
     ) -> Result<(u64, Option<Content>), Problem> {
         let blocking = Blocking {
-            app: &self.app,
+            caller: &self.caller,
             read,
             scope,
             after: self.query.after,
@@ -232,10 +245,11 @@ pub(super) fn answer_now(app: &App, value: &impl Serialize) -> Answer {
 /// Like [`answer_now`], for a response that can be large or expensive.
 pub(super) async fn answer_with(
     app: &App,
+    lane: Lane,
     write: impl Fn(&mut Output<'_>) -> Written + Send + Sync + 'static,
 ) -> Answer {
     let index = app.node.snapshot().index;
-    Ok(with_index(index, app.renderer.json(write).await?))
+    Ok(with_index(index, app.renderer.json(lane, write).await?))
 }
 
 fn with_index(index: u64, response: Response) -> Response {

@@ -9,7 +9,7 @@ use super::filter::Filter;
 use crate::daemon::http::extract::query::{Parameters, parse_flag};
 use crate::daemon::http::pattern::Pattern;
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::work::Meter;
+use crate::daemon::http::work::{Lane, Meter};
 use crate::daemon::services::catalog::Host;
 use crate::member::InstanceRef;
 use crate::node::Snapshot;
@@ -121,6 +121,14 @@ impl ConsulQuery {
             tags.any(|tag| tag.0.eq_ignore_ascii_case(key) && tag.1.eq_ignore_ascii_case(value))
         };
         self.tags.iter().all(|wanted| splits(wanted).any(held))
+    }
+
+    /// The lane for rendering. A filter with a pattern always contains its operator.
+    pub(super) fn lane(&self) -> Lane {
+        match &self.filter {
+            Some(filter) if filter.contains("matches") => Lane::Pattern,
+            _ => Lane::Plain,
+        }
     }
 
     /// Compiles `filter`.

@@ -1,8 +1,8 @@
 //! The `kind` and `name` filters of `GET /v1/events`, and the reads that apply them.
 
 use crate::api::{GAP_KIND, HEALTH_KIND, USER_KIND};
+use crate::daemon::http::budgets::Permit;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::permits::{Permit, Pool};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::kind;
@@ -29,7 +29,7 @@ impl HeldPage {
         read: impl Future<Output = Result<Page, Unreadable>>,
     ) -> Result<Self, Problem> {
         let permit = match app.store.needs_database(&app.node.events(), after) {
-            true => Some(app.permits.wait(Pool::StoreReads, 1).await?),
+            true => Some(app.budgets.wait(&app.store_reads, 1).await?),
             false => None,
         };
         Ok(HeldPage {

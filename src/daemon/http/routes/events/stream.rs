@@ -10,22 +10,21 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_core::Stream;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use super::filter::{EventFilter, HeldPage};
 use crate::api;
-use crate::daemon::http::permits::Pool;
+use crate::daemon::http::budgets::{Limit, Permit};
+use crate::daemon::http::caller::Caller;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::render::{Content, Output, Render};
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::Cause;
+use crate::daemon::http::work::{Cause, Lane};
 use crate::node::{Page, Reset};
 
-/// Maximum concurrent streams.
-pub(crate) const STREAMS_MAX: usize = 64;
 /// Maximum entries and payload bytes per chunk, which bounds the memory that a stalled client
 /// holds.
 const PAGE: usize = 64;
@@ -46,55 +45,58 @@ impl Stream for Chunks {
     }
 }
 
-/// A stream of the events after `after`.
-pub(crate) fn serve(app: &App, after: u64, filter: EventFilter) -> Result<Response, Problem> {
-    let permit = app.permits.take(Pool::Streams);
-    // Streams count as blocking reads, so that connections remain for other requests.
-    let connection = app.permits.take(Pool::Blocked);
-    let (Some(permit), Some(connection)) = (permit, connection) else {
-        let detail = "too many event streams are open; close one, or read without streaming";
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1));
-    };
-    let (chunks, body) = mpsc::channel(1);
-    tokio::spawn(feed(
-        app.clone(),
-        after,
-        filter,
-        chunks,
-        [permit, connection],
-    ));
-    let head = [
-        (
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("text/event-stream"),
-        ),
-        (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-    ];
-    Ok((head, Body::from_stream(Chunks(body))).into_response())
+impl IntoResponse for Chunks {
+    fn into_response(self) -> Response {
+        // Without the second header, nginx forwards nothing until its buffer is full.
+        let head = [("cache-control", "no-store"), ("x-accel-buffering", "no")];
+        (head, Body::from_stream(self)).into_response()
+    }
 }
 
-/// Writes until the reader has gone or the server stops.
+/// A stream of the events after `after`.
+pub(crate) fn serve(
+    caller: Caller,
+    streams: &Limit,
+    after: u64,
+    filter: EventFilter,
+) -> Result<Response, Problem> {
+    let budgets = &caller.app.budgets;
+    let permits = [budgets.hold(streams)?, budgets.hold(&budgets.blocked)?];
+    let (chunks, body) = mpsc::channel(1);
+    tokio::spawn(feed(caller, after, filter, chunks, permits));
+    let head = [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CONNECTION, "close"),
+    ];
+    Ok((head, Chunks(body)).into_response())
+}
+
+/// Writes until the reader has gone or is interrupted.
 async fn feed(
-    app: App,
+    caller: Caller,
     after: u64,
     filter: EventFilter,
     chunks: mpsc::Sender<Bytes>,
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: [Permit; 2],
 ) {
+    let app = &caller.app;
     // After a failure, the client reconnects and resumes at its last id.
     let write = async {
         let mut changes = app.node.events().changes();
         let mut cursor = after;
         chunks.send(PREAMBLE.into()).await.ok()?;
         loop {
-            let next = next_page(&app, &filter, &mut cursor, &mut changes);
+            let next = next_page(app, &filter, &mut cursor, &mut changes);
             let Ok(held) = tokio::time::timeout(KEEP_ALIVE, next).await else {
                 chunks.send(":\n\n".into()).await.ok()?;
                 continue;
             };
             let held = held.ok()?;
             let render: Render<()> = Arc::new(move |output| encode(held.page(), output));
-            let rendered = app.renderer.render(Cause::Request, &render).await;
+            let rendered = app
+                .renderer
+                .render(Lane::Plain, Cause::Request, &render)
+                .await;
             drop(render);
             let ((), Content::Buffered(buffer)) = rendered.ok()? else {
                 return None::<Infallible>;
@@ -105,9 +107,10 @@ async fn feed(
         }
     };
     tokio::select! {
-        None = write => {}
+        biased;
+        _ = caller.interrupted() => {}
         () = chunks.closed() => {}
-        () = app.stopping() => {}
+        None = write => {}
     }
 }
 

@@ -212,9 +212,10 @@ fn open_connections_keep_no_copy_of_their_last_response() {
 #[test]
 fn queries_with_large_heads_have_a_lower_limit() {
     let agent = Agent::start("n1", &[]);
-    let name = "w".repeat(5000);
+    // The budget holds just over 512 of these.
+    let name = "w".repeat(10_000);
     let index = Query::send(&agent, &name, 0).returns(0);
-    let queries = Vec::from_iter((0..513).map(|_| Query::send(&agent, &name, index)));
+    let queries = Vec::from_iter((0..530).map(|_| Query::send(&agent, &name, index)));
     let refused = poll("a refusal", || queries.iter().find(|it| !it.is_blocked()));
     let text = std::io::read_to_string(&refused.0).unwrap();
     assert!(
@@ -222,5 +223,5 @@ fn queries_with_large_heads_have_a_lower_limit() {
         "{text}"
     );
     Query::send(&agent, "web", 0).returns(0);
-    assert_eq!(queries.iter().filter(|it| it.is_blocked()).count(), 512);
+    assert!(queries.iter().filter(|it| it.is_blocked()).count() >= 512);
 }

@@ -1,0 +1,150 @@
+//! The budgets that all requests share: request bytes, response bytes and blocked requests.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::problem::Problem;
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::Refusal;
+
+/// The longest wait for a permit.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
+/// For this many blocking queries, one further request may wait for a permit.
+const BLOCKED_PER_QUEUED: usize = 16;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+/// A share of a [`Limit`], returned on drop.
+pub(crate) type Permit = OwnedSemaphorePermit;
+
+/// The metric label and the message for a request that a limit has no room for.
+#[derive(Clone, Copy)]
+pub(crate) struct Shortage(pub(crate) Refusal, pub(crate) &'static str);
+
+pub(super) const NO_RESPONSE_MEMORY: Shortage = Shortage(
+    Refusal::Memory,
+    "the memory for large responses is in use; retry later or request less",
+);
+
+/// A bounded amount of something. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Limit {
+    free: Arc<Semaphore>,
+    /// The part that [`Limit::try_hold`] leaves for short uses.
+    reserve: usize,
+    pub(crate) shortage: Shortage,
+}
+
+impl Limit {
+    pub(crate) fn new(size: usize, shortage: Shortage) -> Self {
+        Limit {
+            free: Arc::new(Semaphore::new(size)),
+            reserve: 0,
+            shortage,
+        }
+    }
+
+    /// A route's own limit on its long requests. `detail` is the message beyond it.
+    pub(crate) fn of_route(size: usize, detail: &'static str) -> Self {
+        Limit::new(size, Shortage(Refusal::Busy, detail))
+    }
+
+    /// Adds room that long uses cannot take.
+    pub(crate) fn with_reserve(self, reserve: usize) -> Self {
+        self.free.add_permits(reserve);
+        Limit { reserve, ..self }
+    }
+
+    /// Takes `amount` if that much is free.
+    pub(crate) fn try_take(&self, amount: usize) -> Option<Permit> {
+        Arc::clone(&self.free)
+            .try_acquire_many_owned(units(amount))
+            .ok()
+    }
+
+    /// Like [`try_take`](Self::try_take), for a use that may last minutes.
+    pub(crate) fn try_hold(&self, amount: usize) -> Option<Permit> {
+        self.try_take(amount)
+            .filter(|_| self.free.available_permits() >= self.reserve)
+    }
+
+    /// Takes `amount`, in order of arrival.
+    pub(crate) async fn acquire(&self, amount: usize) -> Permit {
+        let permit = Arc::clone(&self.free).acquire_many_owned(units(amount));
+        permit.await.expect("the semaphore is never closed")
+    }
+}
+
+/// The budgets of one server. That for request bytes is part of `server`, which an embedded node lacks.
+pub(crate) struct Budgets {
+    /// The bytes of large responses, whether they are being built, cached or sent.
+    pub(crate) responses: Limit,
+    /// Requests that wait for a change or a permit. They must leave connections for health checks.
+    pub(crate) blocked: Limit,
+    /// Counts the requests that lacked memory, which slow readers may be holding.
+    pub(super) shortages: AtomicU64,
+    metrics: Arc<Metrics>,
+}
+
+impl Budgets {
+    pub(crate) fn new(blocked: usize, metrics: Arc<Metrics>) -> Self {
+        let detail =
+            "too many blocking queries and streams are open; retry later, or read without waiting";
+        Budgets {
+            responses: Limit::new(RESPONSE_BYTES_MAX, NO_RESPONSE_MEMORY),
+            blocked: Limit::new(blocked, Shortage(Refusal::Busy, detail))
+                .with_reserve(blocked.div_ceil(BLOCKED_PER_QUEUED)),
+            shortages: AtomicU64::new(0),
+            metrics,
+        }
+    }
+
+    /// Takes one permit for a long use, or refuses at once.
+    pub(crate) fn hold(&self, limit: &Limit) -> Result<Permit, Problem> {
+        limit.try_hold(1).ok_or_else(|| self.refuse(limit.shortage))
+    }
+
+    /// Takes `amount`, in order of arrival and within [`QUEUE_TIMEOUT`].
+    pub(crate) async fn wait(&self, limit: &Limit, amount: usize) -> Result<Permit, Problem> {
+        match limit.try_take(amount) {
+            Some(permit) => Ok(permit),
+            None => self.queue(limit.shortage, limit.acquire(amount)).await,
+        }
+    }
+
+    /// Waits for `turn` for at most [`QUEUE_TIMEOUT`]. The request counts as blocked meanwhile.
+    pub(crate) async fn queue<T>(
+        &self,
+        shortage: Shortage,
+        turn: impl Future<Output = T>,
+    ) -> Result<T, Problem> {
+        self.note(shortage);
+        let _blocked = self
+            .blocked
+            .try_take(1)
+            .ok_or_else(|| self.refuse(shortage))?;
+        let turn = tokio::time::timeout(QUEUE_TIMEOUT, turn);
+        turn.await.map_err(|_| self.refuse(shortage))
+    }
+
+    /// Counts and describes a refusal.
+    pub(crate) fn refuse(&self, shortage @ Shortage(reason, detail): Shortage) -> Problem {
+        self.note(shortage);
+        self.metrics.counter(reason).increment(1);
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
+    }
+
+    fn note(&self, Shortage(reason, _): Shortage) {
+        if matches!(reason, Refusal::Memory) {
+            self.shortages.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// No limit is as large as the saturated value.
+fn units(amount: usize) -> u32 {
+    u32::try_from(amount).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,77 @@
+//! Waits on behalf of a client. A wait ends when the server stops, the client closes its side of
+//! the connection, or its token is revoked. Nothing else that a request does is interrupted.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::extract::{FromRef, FromRequestParts};
+use axum::http::request::Parts;
+use tokio::sync::watch;
+
+use super::problem::Problem;
+use super::state::{App, Pending};
+
+/// A request extension that becomes true when the client has closed its sending side.
+#[derive(Clone)]
+pub(crate) struct Hangup(pub(crate) watch::Receiver<bool>);
+
+/// A request extension whose futures complete when the request has lost its authorization.
+#[derive(Clone)]
+pub(crate) struct Revocation(pub(crate) Arc<dyn Fn() -> Pending<Problem> + Send + Sync>);
+
+/// The client of one request.
+pub(crate) struct Caller {
+    pub(crate) app: App,
+    hangup: Option<Hangup>,
+    revocation: Option<Revocation>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller
+where
+    App: FromRef<S>,
+{
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Infallible> {
+        Ok(Caller {
+            app: App::from_ref(state),
+            hangup: parts.extensions.remove(),
+            revocation: parts.extensions.remove(),
+        })
+    }
+}
+
+impl Caller {
+    /// Awaits `wait` as a blocked request. Returns `None` if that is interrupted.
+    pub(crate) fn block<T>(
+        &self,
+        wait: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<Option<T>, Problem>> {
+        // An `async fn` would reserve room for `wait` twice, in every request.
+        let wait = Box::pin(wait);
+        async move {
+            let _permit = self.app.budgets.hold(&self.app.budgets.blocked)?;
+            tokio::select! {
+                biased;
+                interrupted = self.interrupted() => interrupted.map(|()| None),
+                value = wait => Ok(Some(value)),
+            }
+        }
+    }
+
+    /// Completes when the request must stop waiting.
+    pub(crate) async fn interrupted(&self) -> Result<(), Problem> {
+        let revoked = async { Some(self.revocation.as_ref()?.0().await) };
+        let hung_up = async {
+            // An error means that the connection has ended.
+            let _ = self.hangup.clone()?.0.wait_for(|&it| it).await;
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            Some(problem) = revoked => Err(problem),
+            Some(()) = hung_up => Ok(()),
+            () = self.app.stopping() => Ok(()),
+        }
+    }
+}

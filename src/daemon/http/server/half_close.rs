@@ -1,0 +1,99 @@
+//! Answers a client that has closed its sending side.
+//!
+//! hyper either abandons a request at the end of its input, or does not look for that end and so
+//! misses a disconnect. This stream reports the end to the request, which stops waiting, and to
+//! hyper only once the response has been sent.
+
+use std::io::{self, IoSlice};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+
+use super::slots::ConnectionState;
+
+/// A read that fills hyper's buffer would enlarge it for the life of the connection.
+const READ_BYTES_MAX: u64 = 8 * 1024 - 1;
+
+pub(super) struct HalfClose<S> {
+    stream: S,
+    state: Arc<ConnectionState>,
+    has_ended: bool,
+    is_flushed: bool,
+}
+
+impl<S> HalfClose<S> {
+    pub(super) fn new(stream: S, state: Arc<ConnectionState>) -> Self {
+        HalfClose {
+            stream,
+            state,
+            has_ended: false,
+            is_flushed: true,
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.has_ended && self.is_flushed && !self.state.is_busy()
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.has_ended {
+            let filled = buffer.filled().len();
+            match ready!(pin!((&mut self.stream).take(READ_BYTES_MAX)).poll_read(context, buffer)) {
+                Ok(()) if buffer.filled().len() == filled => {}
+                // A TLS client has closed without `close_notify`.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+                result => return Poll::Ready(result),
+            }
+            self.has_ended = true;
+            self.state.hang_up();
+        }
+        match self.is_finished() {
+            true => Poll::Ready(Ok(())),
+            false => Poll::Pending,
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.is_flushed = false;
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+        if !std::mem::replace(&mut self.is_flushed, true) && self.is_finished() {
+            // Nothing else wakes the pending read.
+            context.waker().wake_by_ref();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
