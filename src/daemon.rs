@@ -7,6 +7,8 @@
 mod agent;
 #[cfg(feature = "status")]
 pub(crate) mod build;
+#[cfg(feature = "status")]
+mod catalog;
 #[cfg(feature = "daemon")]
 mod checks;
 #[cfg(feature = "daemon")]
@@ -41,9 +43,9 @@ mod mutex;
 #[cfg(feature = "daemon")]
 mod process;
 #[cfg(feature = "daemon")]
+mod registry;
+#[cfg(feature = "daemon")]
 mod seeds;
-#[cfg(feature = "status")]
-mod services;
 #[cfg(feature = "daemon")]
 pub mod settings;
 #[cfg(feature = "store")]

@@ -76,8 +76,15 @@ pub(crate) struct LocalService<'a> {
     pub(crate) port: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning_weight: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) enable_tag_override: Option<bool>,
     #[schema(value_type = schema::Tags)]
     pub(crate) tags: BTreeMap<&'a str, &'a str>,
+    /// The tags as they were registered, if `tags` alone would not reproduce them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tag_list: Option<&'a [String]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = schema::Tags)]
     pub(crate) meta: Option<&'a Tags>,

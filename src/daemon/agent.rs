@@ -17,6 +17,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
 use self::shutdown::Serving;
+use super::catalog::Views;
 use super::credentials::{CredentialError, Credentials};
 use super::descriptors;
 use super::dns;
@@ -28,8 +29,8 @@ use super::process::ready::Ready;
 use super::process::reload::{self, Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
+use super::registry::{self, DataDir, Registry, Restored, Window};
 use super::seeds::{self, Sources};
-use super::services::{self, Registry, Restored, Views, Window};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
@@ -167,7 +168,7 @@ pub(crate) async fn run_configured(
     let writes = decide_writes(&settings)?;
     let credentials = load_credentials(&settings)?;
     let store = open_store(&settings)?;
-    let (restored, metadata) = restore_services(&settings)?;
+    let (restored, metadata) = restore_services(&settings, &store)?;
     let keyring = load_keys(&settings, &store)?;
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
@@ -213,7 +214,7 @@ pub(crate) async fn run_configured(
         listener.map(|(listener, address)| Server::start(listener, address, state, subsystems));
     announce(&node, server.as_ref().map(|server| server.address), dns);
     supervisor.ready();
-    let _background = start_background(&node, &registry, views, &metrics, &supervisor);
+    let _background = start_background(&node, views, &metrics, &supervisor);
     let reloader = Reloader {
         reread,
         seeds,
@@ -260,17 +261,14 @@ fn serve_reload_socket(requests: &Requests, reloads: &http::Reloads) -> JoinSet<
     tasks
 }
 
-/// Runs the tasks for health checks, the catalog, metrics and the service manager until the set is
-/// dropped.
+/// Runs the tasks for the catalog, metrics and the service manager until the set is dropped.
 fn start_background(
     node: &Node,
-    registry: &Registry,
     views: Arc<Views>,
     metrics: &Arc<Metrics>,
     supervisor: &Arc<Supervisor>,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(registry.clone().run_checks());
     tasks.spawn(http::follow_catalog(views, Arc::new(node.clone())));
     tasks.spawn(telemetry::upkeep(Arc::clone(metrics)));
     tasks.spawn(telemetry::measure_convergence(
@@ -448,7 +446,7 @@ fn options(settings: &AgentConfig, store: &Arc<SqliteStore>, mut metadata: Metad
     }
 }
 
-fn valid_definitions(settings: &AgentConfig) -> Result<services::Definitions, StartError> {
+fn valid_definitions(settings: &AgentConfig) -> Result<registry::Definitions, StartError> {
     let definitions = settings.all_definitions().map_err(StartError::Instances)?;
     definitions
         .validate(&settings.tags)
@@ -467,8 +465,15 @@ fn check_startup(settings: &AgentConfig) -> Result<(), RunError> {
 }
 
 /// Combines the configured and the saved tags and services.
-fn restore_services(settings: &AgentConfig) -> Result<(Restored, Metadata), RunError> {
-    let data_dir = settings.data_dir.as_deref();
+fn restore_services(
+    settings: &AgentConfig,
+    store: &SqliteStore,
+) -> Result<(Restored, Metadata), RunError> {
+    let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
+        path,
+        previous: store.previous_generation,
+        generation: store.generation(),
+    });
     let definitions = valid_definitions(settings)?;
     Restored::load(&settings.tags, &definitions, data_dir).map_err(|error| {
         RunError::Store(StoreError::File {
@@ -476,14 +481,14 @@ fn restore_services(settings: &AgentConfig) -> Result<(Restored, Metadata), RunE
                 .data_dir
                 .clone()
                 .unwrap_or_default()
-                .join(services::FILE_NAME),
+                .join(registry::FILE_NAME),
             reason: error.to_string(),
         })
     })
 }
 
 fn registry(restored: Restored, node: Node) -> Registry {
-    Registry::new(restored, move |changes, expected| {
+    Registry::start(restored, move |changes, expected| {
         Membership::change_services(&node, changes, expected)
     })
 }

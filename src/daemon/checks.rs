@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use self::definition::{Check, CheckSpec, InvalidField, Kind, Target};
 pub(crate) use self::outcome::{Outcome, Status};
-pub(crate) use self::slots::{Demand, History, Slots};
+pub(crate) use self::slots::{CheckSlots, Demand, History};
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::connector::within;
 const COMMAND_COST: u32 = 8;
 
 impl Target {
-    /// The number of [`Slots`] that a run takes. Two addresses of a host name are tried at once.
+    /// The number of [`CheckSlots`] that a run takes. Two addresses of a host name are tried at once.
     pub(crate) fn cost(&self) -> u32 {
         match self {
             Target::Command(_) => COMMAND_COST,

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 pub(crate) use self::fields::Fields;
 use crate::daemon::checks::{Check, CheckSpec, InvalidField};
-use crate::daemon::services::Definition;
+use crate::daemon::registry::Definition;
 use crate::member::{ServiceInstance, Tags};
 
 /// Consul raises shorter intervals to this.

@@ -41,7 +41,7 @@ use crate::protocol::Config;
 
 use super::dns::Zone;
 use super::handlers::{Target, TargetOptions};
-use super::services::Definitions;
+use super::registry::Definitions;
 
 pub(crate) use crate::member::tags::split_tag;
 pub(crate) use addresses::{DEFAULT_HTTP_PORT, http_listen_address, join_addresses};

@@ -84,6 +84,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open store. The data directory stays locked until it is dropped.
 pub struct SqliteStore {
+    /// The highest generation of the earlier runs.
+    pub(super) previous_generation: Option<Generation>,
     node_id: NodeId,
     generation: Generation,
     first_second: FirstSecond,
@@ -129,7 +131,7 @@ impl SqliteStore {
         };
         let identity = Identity {
             cluster: cluster.into(),
-            node_id: last.map_or_else(random, |last| last.node_id),
+            node_id: last.as_ref().map_or_else(random, |last| last.node_id),
             generation,
         };
         let failed = |error: rusqlite::Error| StoreError::File {
@@ -149,7 +151,10 @@ impl SqliteStore {
         };
         rows::begin_run(&mut connection, &identity).map_err(failed)?;
         let medium = Medium::File(path.clone());
-        Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)
+        let mut store =
+            Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
+        store.previous_generation = last.map(|last| Generation(last.generation));
+        Ok(store)
     }
 
     /// Creates an in-memory store, for an agent without a data directory.
@@ -203,6 +208,7 @@ impl SqliteStore {
             .spawn(move || writer.run(&received))
             .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
         Ok(SqliteStore {
+            previous_generation: None,
             node_id: NodeId(node_id),
             generation: Generation(generation),
             first_second,

@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 
 use super::check_startup;
 use crate::daemon::http::{RestartReply, RestartRequests};
-use crate::daemon::services::{Handover, Registry, Window};
+use crate::daemon::registry::{Handover, Registry, Window};
 use crate::daemon::settings::{Loader, Settings};
 use crate::daemon::subprocess;
+use crate::member::Generation;
 use crate::node::{Node, Readiness};
 
 /// The agent's side of `POST /v1/restart`.
@@ -76,7 +77,7 @@ impl Restarter {
             .await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|error| format!("the agent would not start again: {error}"))?;
-        let written = handover.write(&self.registry, None).await;
+        let written = handover.write(&self.registry, generation(node), None).await;
         handover.discard().await;
         written.map_err(|error| {
             format!("cannot write to the data directory ({error}); check the disk and try again")
@@ -102,10 +103,19 @@ impl Restarter {
             );
             return;
         };
-        if let Err(error) = handover.write(&self.registry, window(node)).await {
+        if let Err(error) = handover
+            .write(&self.registry, generation(node), window(node))
+            .await
+        {
             tracing::warn!(%error, "cannot save the health of services for the restart");
         }
     }
+}
+
+fn generation(node: &Node) -> Generation {
+    let snapshot = node.snapshot();
+    let own = snapshot.member(snapshot.local.as_str());
+    own.map(|it| it.generation).unwrap_or_default()
 }
 
 /// The rest of the node's maintenance window, if it is in one.

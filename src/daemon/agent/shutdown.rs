@@ -10,7 +10,7 @@ use super::{RunError, Server};
 use crate::daemon::http::RestartReply;
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
-use crate::daemon::services::Registry;
+use crate::daemon::registry::Registry;
 use crate::daemon::store::SqliteStore;
 use crate::member::Status;
 use crate::node::{LeaveReport, Node, Readiness, Stopped};

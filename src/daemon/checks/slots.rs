@@ -32,7 +32,7 @@ const SILENT_ATTEMPT: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The slots of all checks. A slot stands for one descriptor.
-pub(crate) struct Slots {
+pub(crate) struct CheckSlots {
     full: Semaphore,
     trial: Semaphore,
     /// A quota of the full slots.
@@ -46,7 +46,7 @@ pub(crate) struct Slots {
     warned: Mutex<Option<Instant>>,
 }
 
-/// A check's cost, timing and state, from which [`Slots`] decides when it may run.
+/// A check's cost, timing and state, from which [`CheckSlots`] decides when it may run.
 pub(crate) struct Demand {
     /// The number of slots that a run takes.
     pub(crate) cost: u32,
@@ -67,14 +67,14 @@ pub(crate) enum History {
     Silent,
 }
 
-/// Slots and the quota that they count against. Dropping this frees both.
+/// CheckSlots and the quota that they count against. Dropping this frees both.
 type Held<'a> = [Option<SemaphorePermit<'a>>; 2];
 
-impl Slots {
+impl CheckSlots {
     pub(crate) fn new(descriptors: usize) -> Self {
         let sixteenth = descriptors.clamp(SLOTS_MIN, SLOTS_MAX) / 16;
         let share = |sixteenths: usize| Semaphore::new(sixteenths * sixteenth);
-        Slots {
+        CheckSlots {
             full: share(8),
             trial: share(8),
             critical: share(6),

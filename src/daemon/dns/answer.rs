@@ -7,7 +7,7 @@ use super::message::{Reply, Written, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
 use super::resolver::{is_negative, resolve};
 use super::zone::Zone;
-use crate::daemon::services::catalog::Catalog;
+use crate::daemon::catalog::Catalog;
 use crate::daemon::telemetry::counters::DnsOutcome;
 
 /// Maximum UDP response size without EDNS (RFC 1035 2.3.4).

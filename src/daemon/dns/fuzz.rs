@@ -6,8 +6,7 @@ use std::time::SystemTime;
 
 use super::answer::{Transport, answer};
 use super::zone::Zone;
-use crate::daemon::services::Directory;
-use crate::daemon::services::catalog::Catalog;
+use crate::daemon::catalog::{Catalog, Directory};
 use crate::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Service, Status, Tags, Version, WireRange,
 };

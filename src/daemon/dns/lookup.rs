@@ -7,8 +7,8 @@ use domain::base::iana::Rtype;
 
 use super::reverse;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
+use crate::daemon::catalog::{Catalog, Host, Instance, routable};
 use crate::daemon::json::full_name;
-use crate::daemon::services::catalog::{Catalog, Host, Instance, routable};
 use crate::member::Tags;
 
 /// The protocol label that matches every instance, whatever its tags.

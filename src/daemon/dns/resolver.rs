@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 
 use super::lookup::{Data, Entry, Found, look_up};
 use super::zone::{DnsName, Zone};
-use crate::daemon::services::catalog::Catalog;
+use crate::daemon::catalog::Catalog;
 
 /// Maximum length of a chain of aliases within the zone.
 const CHAIN_MAX: usize = 8;

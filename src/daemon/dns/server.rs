@@ -14,9 +14,8 @@ use tokio::time::{sleep, timeout};
 use super::answer::{Answer, Transport, answer};
 use super::datagrams::Datagrams;
 use super::zone::Zone;
+use crate::daemon::catalog::{Catalog, View};
 use crate::daemon::descriptors;
-use crate::daemon::services::View;
-use crate::daemon::services::catalog::Catalog;
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::DnsOutcome;
 

@@ -13,11 +13,8 @@ use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 
 use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, Transport, answer};
 use super::zone::Zone;
-use crate::daemon::services::Views;
-use crate::daemon::services::catalog::Catalog;
-use crate::daemon::services::catalog::tests::{
-    LONG_NAME, give_long_name, isolate, offering, service,
-};
+use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
+use crate::daemon::catalog::{Catalog, Views};
 use crate::daemon::telemetry::counters::DnsOutcome;
 use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};

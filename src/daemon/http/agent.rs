@@ -12,7 +12,7 @@ use super::state::{App, Writes};
 use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::locks::Gateway;
-use crate::daemon::services::Registry;
+use crate::daemon::registry::Registry;
 use crate::node::LeaveReport;
 
 /// The way to the lock group, if this server has one.

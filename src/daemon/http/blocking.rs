@@ -7,14 +7,14 @@ use super::problem::Problem;
 use super::render::Content;
 use super::response_cache::CachedRead;
 use super::work::Cause;
-use crate::daemon::services::{Scope, View};
+use crate::daemon::catalog::{Topic, View};
 
 /// A read that waits until its result differs from the one that the client holds.
 pub(crate) struct Blocking<'a> {
     pub(crate) caller: &'a Caller,
-    /// Its version and index must be the index of `scope`.
+    /// Its version and index must be the index of `topic`.
     pub(crate) read: &'a CachedRead<'a>,
-    pub(crate) scope: Scope,
+    pub(crate) topic: Topic,
     /// The index that the client holds.
     pub(crate) after: u64,
     pub(crate) timeout: Duration,
@@ -23,7 +23,7 @@ pub(crate) struct Blocking<'a> {
 /// The highest index that this node has given out: the table's, unless the catalog has changed
 /// ahead of it.
 pub(crate) fn latest_index(view: &View) -> u64 {
-    view.snapshot.index.max(view.index(Scope::All))
+    view.snapshot.index.max(view.index(Topic::All))
 }
 
 impl Blocking<'_> {
@@ -36,7 +36,7 @@ impl Blocking<'_> {
         &self,
         view: impl Fn() -> Result<View, Problem>,
     ) -> Result<(u64, Option<Content>), Problem> {
-        let version = || view().map(|view| view.index(self.scope));
+        let version = || view().map(|view| view.index(self.topic));
         let (known, content) = self.read.peek(Cause::Request, version()?).await?;
         if self.after < known || self.after > latest_index(&self.caller.app.view()) {
             return Ok((known, content));
@@ -44,7 +44,7 @@ impl Blocking<'_> {
         drop(content);
         let changed = async {
             // The result is read again after subscribing, so no change can fall between the two.
-            let mut watcher = self.caller.app.views.watch(self.scope);
+            let mut watcher = self.caller.app.views.watch(self.topic);
             loop {
                 let found = self.read.peek(Cause::Change, version()?).await?;
                 if found.0 != known {

@@ -18,12 +18,11 @@ use super::routes::events::last_event_id;
 use super::routes::events::publish::{EventBody, payload};
 use super::routes::lifecycle::{self, JoinBody};
 use super::routes::maintenance::{self, MaintenanceBody};
-use super::routes::metadata::{TagsBody, expected};
+use super::routes::metadata::{TagsBody, precondition};
 use super::routes::queries::{QueryBody, matching};
 use super::routes::registration::ServiceBody;
 use super::table::filter::Filter;
 use super::work::Meter;
-use crate::daemon::checks::CheckSpec;
 use crate::daemon::consul_format::{self, Fields, Source};
 
 /// Runs the parsers and returns the status of each rejection. The input has the request target on
@@ -39,7 +38,7 @@ pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
     let mut outcomes = vec![
         check_host(Hosts::Loopback, &request),
         key_of(headers).map(drop),
-        expected(headers).map(drop),
+        precondition(headers).map(drop),
         last_event_id(headers).map(|_| ()),
     ];
     outcomes.extend(read_query(&request));
@@ -96,10 +95,7 @@ fn read_query(request: &Request) -> Vec<Result<(), Problem>> {
 
 fn read_body(body: &[u8]) -> Vec<Result<(), Problem>> {
     let event = |body: EventBody| payload(body.payload, body.payload_base64).map(drop);
-    let service = |body: ServiceBody| {
-        let spec = body.into_spec("web".into())?;
-        spec.validate(CheckSpec::validate).map_err(invalid)
-    };
+    let service = |body: ServiceBody| body.into_definition("web".into(), None);
     vec![
         parse::<TagsBody>(body).map(drop),
         parse(body).and_then(service).map(drop),

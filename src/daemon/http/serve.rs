@@ -16,8 +16,9 @@ use super::router::router;
 use super::server;
 use super::server::connection::{Listener, connections_max};
 use super::state::{App, Membership, Process, Writes};
+use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::services::{Registry, Restored, Views};
+use crate::daemon::registry::{Registry, Restored};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 
@@ -100,12 +101,11 @@ pub(super) async fn serve_on(
 ) {
     // No agent manages the node, so its registry saves nothing.
     let node = Arc::clone(&state.node);
-    let registry = Registry::new(Restored::default(), move |changes, expected| {
+    let registry = Registry::start(Restored::default(), move |changes, expected| {
         node.change_services(changes, expected)
     });
     let mut tasks = JoinSet::new();
     tasks.spawn(follow_catalog(Arc::clone(&views), Arc::clone(&state.node)));
-    tasks.spawn(registry.clone().run_checks());
     let subsystems = Subsystems {
         registry,
         views,

@@ -14,7 +14,7 @@ use super::problem::Problem;
 use super::render::{Output, Renderer};
 use super::response_cache::{ResponseCache, Stamp};
 use crate::api;
-use crate::daemon::services::{View, Views};
+use crate::daemon::catalog::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, KeyringChange, NodeName, ServiceChange, ServiceError};

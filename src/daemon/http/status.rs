@@ -17,7 +17,7 @@ use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
 use super::state::{App, Process};
-use crate::daemon::services::Views;
+use crate::daemon::catalog::Views;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Node;

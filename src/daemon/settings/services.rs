@@ -10,7 +10,7 @@ use super::AgentConfig;
 use super::error::{Place, SettingsError};
 use super::sources::RawSettings;
 use crate::daemon::checks::CheckSpec;
-use crate::daemon::services::{Definition, Definitions, ServiceSpec};
+use crate::daemon::registry::{Definition, Definitions, ServiceSpec};
 use crate::member::{INSTANCES_MAX, ServiceInstance};
 
 /// The commented example in the default configuration file.

@@ -7,7 +7,7 @@ use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::targets::Targets;
 use super::{AgentConfig, Profile};
-use crate::daemon::services::Definitions;
+use crate::daemon::registry::Definitions;
 
 /// One value as it was written.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod disk;
+mod updates;
 
 use std::fs;
 use std::net::TcpListener;

@@ -70,3 +70,21 @@ fn an_upgrade_and_a_rollback_resume_an_announced_restart() {
     }
     assert_eq!(peer.metric("rumord_events_total", &["member-dead"]), 0.0);
 }
+
+/// These releases leave `restart.json` in place.
+#[test]
+fn a_run_of_an_older_release_outdates_the_state_from_a_restart() {
+    for released in [Release::V0_1, Release::V0_2]
+        .into_iter()
+        .filter_map(Release::program)
+    {
+        let cluster = Cluster::new(&[]).persistent();
+        let mut agent = cluster.launch(0, &[]);
+        clean(&agent.command(&["service", "add", "web", "--port", "1"]));
+        agent.signal(Signal::USR2);
+        agent.wait_for_end();
+        cluster.launch_program(&released, 0, &[]).kill();
+        let services = cluster.launch(0, &[]).json("/v1/agent/services");
+        assert_eq!(services, serde_json::json!({}));
+    }
+}

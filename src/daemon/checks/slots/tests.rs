@@ -15,14 +15,14 @@ const INSTANT: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
 struct Host {
-    slots: Arc<Slots>,
+    slots: Arc<CheckSlots>,
     descriptors: Arc<Semaphore>,
 }
 
 impl Host {
     fn new() -> Self {
         Host {
-            slots: Arc::new(Slots::new(DESCRIPTORS)),
+            slots: Arc::new(CheckSlots::new(DESCRIPTORS)),
             descriptors: Arc::new(Semaphore::new(DESCRIPTORS)),
         }
     }

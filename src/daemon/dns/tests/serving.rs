@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Response, large_cluster, question};
+use crate::daemon::catalog::Views;
+use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Served, Sockets, serve};
-use crate::daemon::services::Views;
-use crate::daemon::services::catalog::tests::offering;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 

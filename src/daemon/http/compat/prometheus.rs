@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
+use crate::daemon::catalog::{Catalog, Instance, View, routable};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::{Problem, isolated};
@@ -19,8 +20,6 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::services::View;
-use crate::daemon::services::catalog::{Catalog, Instance, routable};
 use crate::member::Tags;
 use crate::member::tags::join_tag;
 

@@ -6,7 +6,7 @@ mod agent;
 use serde_json::{Value, json};
 
 #[cfg(feature = "daemon")]
-pub(crate) use self::agent::{CHALLENGE, CONSUL_INDEX, LOCATION, REPLAYED};
+pub(crate) use self::agent::{CHALLENGE, CONSUL_INDEX, LOCATION, REPLAYED, RESOURCE_ETAG};
 
 pub(crate) struct Header {
     pub(super) name: &'static str,

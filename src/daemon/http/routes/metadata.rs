@@ -1,6 +1,7 @@
 //! `/v1/self/tags`, and the preconditions for changes of this node's metadata.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
@@ -8,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
-use super::local::{entity_tag, etag_header, tag_text};
+use super::local::etag_header;
 use crate::api::{UserTags, schema};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
@@ -17,7 +18,8 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::member::{Generation, MetadataError, Tags};
+use crate::daemon::registry::Precondition;
+use crate::member::{Generation, Metadata, MetadataError, Tags, keyed_hash};
 use crate::node::{DescribeError, Described, Expected, MetadataVersion};
 use crate::protocol::MetadataChange;
 
@@ -29,17 +31,33 @@ pub(crate) struct TagsBody(#[serde(deserialize_with = "values::tags")] Tags);
 /// Returns this node's tags and their ETag.
 pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
+    respond(&UserTags::of(own_metadata(&app).as_deref()))
+}
+
+fn own_metadata(app: &App) -> Option<Arc<Metadata>> {
     let snapshot = app.node.snapshot();
-    let own = snapshot.members.iter().find(|member| member.local);
-    let metadata = own.and_then(|member| member.metadata.as_deref());
-    let json = Json(UserTags::of(metadata));
-    Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
+    snapshot.member(snapshot.local.as_str())?.metadata.clone()
+}
+
+fn respond(tags: &UserTags<'_>) -> Result<Response, Problem> {
+    Ok((etag_header(digest_text(digest(tags)?)), Json(tags)).into_response())
+}
+
+/// Identifies the tags as a client sees them, whatever the order of their escaped keys.
+fn digest(tags: &UserTags<'_>) -> serde_json::Result<u64> {
+    let sorted = Tags::deserialize(serde_json::to_value(tags)?)?;
+    Ok(keyed_hash(0, &serde_json::to_vec(&sorted)?))
+}
+
+/// The ETag of a resource with this digest.
+pub(super) fn digest_text(digest: u64) -> String {
+    format!("\"{digest:016x}\"")
 }
 
 pub(crate) fn tags_doc() -> Operation {
     Operation::new("getTags", "Get this node's tags")
         .json::<schema::Tags>(200, "The tags.")
-        .header(&[200], headers::METADATA_ETAG)
+        .header(&[200], headers::RESOURCE_ETAG)
 }
 
 /// Replaces all tags of this node.
@@ -50,17 +68,44 @@ pub(crate) async fn put_tags(
     RequiredBody(TagsBody(tags)): RequiredBody<TagsBody>,
 ) -> Result<Response, Problem> {
     query.allow(&["persist"])?;
-    let persist = persists(&app, &query).await?;
-    let expected = expected(&headers)?;
+    let persist = persists(&app, &query)? == Some(true);
+    let precondition = precondition(&headers)?;
     tracing::info!(tags = tags.len(), "tag update requested over HTTP");
-    let change = MetadataChange::Tags(tags.clone());
-    let described = describe(&app, change, expected).await?;
+    replace_tags(&app, &tags, precondition).await?;
     if persist && let Err(error) = app.registry.save_tags(tags.clone()).await {
         let detail = format!("the tags were changed but not saved: {error}");
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     }
-    let etag = etag_header(tag_text(described.version));
-    Ok((etag, Json(UserTags(Cow::Owned(tags)))).into_response())
+    respond(&UserTags(Cow::Owned(tags)))
+}
+
+async fn replace_tags(
+    app: &App,
+    tags: &Tags,
+    precondition: Precondition,
+) -> Result<Described, Problem> {
+    let (change, mut rejected) = (|| MetadataChange::Tags(tags.clone()), None);
+    // The node compares versions, which any change of the metadata raises. Each retry follows one.
+    while let Some(own) = own_metadata(app)
+        && let version = (MetadataVersion {
+            generation: own.generation,
+            version: own.version,
+        })
+        && rejected.replace(version) != Some(version)
+        && precondition
+            .digests
+            .contains(&digest(&UserTags::of(Some(&own)))?)
+    {
+        match app
+            .node
+            .describe(change(), Expected::OneOf(vec![version]))
+            .await
+        {
+            Err(DescribeError::Stale) => {}
+            result => return result.map_err(refusal),
+        }
+    }
+    describe(app, change(), precondition.expected).await
 }
 
 pub(crate) fn put_tags_doc() -> Operation {
@@ -68,19 +113,19 @@ pub(crate) fn put_tags_doc() -> Operation {
         .description("Numbers and booleans are stored as strings.")
         .body::<schema::Tags>()
         .json::<schema::Tags>(200, "The new tags.")
-        .header(&[200], headers::METADATA_ETAG)
+        .header(&[200], headers::RESOURCE_ETAG)
 }
 
 /// Reads `?persist`, which needs a data directory.
-pub(super) async fn persists(app: &Agent, query: &Parameters) -> Result<bool, Problem> {
+pub(super) fn persists(app: &Agent, query: &Parameters) -> Result<Option<bool>, Problem> {
     let persist = query.flag("persist")?;
-    if persist && !app.registry.is_persistent().await {
+    if persist && !app.registry.is_persistent() {
         return Err(Problem::parameter(
             "persist",
             "the agent has no data directory; start it with --data-dir",
         ));
     }
-    Ok(persist)
+    Ok(query.one("persist")?.map(|_| persist))
 }
 
 pub(super) fn persist_doc(operation: Operation) -> Operation {
@@ -95,8 +140,8 @@ pub(super) fn conditional_doc(id: &'static str, summary: &str) -> Operation {
         .request_header(
             "If-Match",
             string(),
-            "Apply the change only if this node's metadata still has this ETag. `*` requires \
-             only that the service exists.",
+            "Apply the change only if the resource, or GET /v1/self, still has this ETag. `*` \
+             requires only that the service exists.",
         )
         .error(412, "A precondition header did not match.")
 }
@@ -117,8 +162,8 @@ pub(super) fn refusal(error: DescribeError) -> Problem {
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
         }
         DescribeError::Stale => {
-            let detail = "If-Match failed because this node's metadata has changed; fetch the \
-                          current ETag with GET /v1/self/tags and retry";
+            let detail = "If-Match failed because the resource has changed; fetch its current \
+                          ETag with GET /v1/self/tags or /v1/self/services/ID and retry";
             return Problem::new(StatusCode::PRECONDITION_FAILED, detail);
         }
         DescribeError::Exists => {
@@ -140,7 +185,7 @@ pub(super) fn refusal(error: DescribeError) -> Problem {
 }
 
 /// Parses the precondition headers.
-pub(crate) fn expected(headers: &HeaderMap) -> Result<Expected, Problem> {
+pub(crate) fn precondition(headers: &HeaderMap) -> Result<Precondition, Problem> {
     let mut absent = headers.get_all(header::IF_NONE_MATCH).iter().peekable();
     if absent.peek().is_none() {
         return matching(headers);
@@ -153,19 +198,25 @@ pub(crate) fn expected(headers: &HeaderMap) -> Result<Expected, Problem> {
         let detail = "If-Match and If-None-Match cannot be used together";
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
-    Ok(Expected::Absent)
+    Ok(Precondition {
+        expected: Expected::Absent,
+        ..Precondition::NONE
+    })
 }
 
 /// Parses `If-Match`. Comparison is strong (RFC 9110 13.1.1), so a weak ETag never matches.
-fn matching(headers: &HeaderMap) -> Result<Expected, Problem> {
-    let mut versions = Vec::new();
+fn matching(headers: &HeaderMap) -> Result<Precondition, Problem> {
+    let (mut versions, mut digests) = (Vec::new(), Vec::new());
     let mut given = false;
     for value in headers.get_all(header::IF_MATCH) {
         let text = value.to_str().map_err(|_| wrong_if_match())?;
         for tag in text.split(',').map(str::trim) {
             given = true;
             if tag == "*" {
-                return Ok(Expected::Present);
+                return Ok(Precondition {
+                    expected: Expected::Present,
+                    ..Precondition::NONE
+                });
             }
             let opaque = tag
                 .trim_start_matches("W/")
@@ -174,14 +225,16 @@ fn matching(headers: &HeaderMap) -> Result<Expected, Problem> {
                 .ok_or_else(wrong_if_match)?;
             if !tag.starts_with("W/") {
                 versions.extend(version_of(opaque));
+                digests.extend(u64::from_str_radix(opaque, 16));
             }
         }
     }
-    Ok(if given {
+    let expected = if given {
         Expected::OneOf(versions)
     } else {
         Expected::Any
-    })
+    };
+    Ok(Precondition { digests, expected })
 }
 
 fn version_of(opaque: &str) -> Option<MetadataVersion> {
@@ -193,6 +246,6 @@ fn version_of(opaque: &str) -> Option<MetadataVersion> {
 }
 
 fn wrong_if_match() -> Problem {
-    let detail = "If-Match must be * or an ETag from GET /v1/self/tags, including its quotes";
+    let detail = "If-Match must be * or an ETag from a GET of the resource, including its quotes";
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }

@@ -1,5 +1,6 @@
 //! `/v1/self/services` and `/v1/self/checks`: this node's service instances and health checks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use axum::Json;
@@ -14,7 +15,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::local::{entity_tag, etag_header, tag_text};
-use super::metadata::{conditional_doc, expected, persist_doc, persists, refusal};
+use super::metadata::{conditional_doc, digest_text, persist_doc, persists, precondition, refusal};
 use crate::api::{self, schema};
 use crate::daemon::checks::{CheckSpec, Outcome};
 use crate::daemon::credentials::redact::redact;
@@ -25,10 +26,10 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::services::{
+use crate::daemon::registry::{
     Definition, Origin, Registration, RegistryError, ServiceSpec, TagsSpec,
 };
-use crate::member::tags::is_tag_key;
+use crate::member::tags::{is_tag_key, join_tag, split_tag};
 use crate::member::{
     CHECKS_MAX, Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags,
 };
@@ -54,10 +55,18 @@ pub(crate) struct ServiceBody {
     port: u16,
     /// The load-balancing weight. The default is 1.
     weight: Option<u16>,
+    /// The weight while a check warns. The default is 1.
+    warning_weight: Option<u16>,
+    /// Consul's `EnableTagOverride`, which has no effect.
+    #[serde(default)]
+    enable_tag_override: bool,
     /// A list of free-form strings, such as `["primary", "v=2"]`, is also accepted.
     #[serde(default, deserialize_with = "tags")]
     #[schema(value_type = schema::Tags)]
     tags: Option<TagsSpec>,
+    /// As in the body of a GET. It keeps the order and spelling of the `tags` that are unchanged.
+    #[serde(default)]
+    tag_list: Vec<String>,
     /// The default is a copy of the tags that have simple keys.
     #[serde(default)]
     #[schema(value_type = schema::Tags)]
@@ -85,7 +94,7 @@ pub(crate) struct CheckReport {
     output: String,
 }
 
-/// Returns one instance and the metadata's ETag.
+/// Returns one instance and its ETag.
 pub(crate) async fn show(
     State(app): State<Agent>,
     path: IdPath,
@@ -93,6 +102,11 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let id = path_id(path)?;
+    if let Some((instance, digest)) = app.registry.instance(&id).await? {
+        let json = Json(api::LocalService::new(&instance));
+        return Ok((etag_header(digest_text(digest)), json).into_response());
+    }
+    // An embedding program may have registered it on the node directly.
     let view = app.view();
     let own = view.members().find(|(member, ..)| member.local);
     let instance = own.and_then(|(_, _, services)| services.instance(&id));
@@ -105,7 +119,7 @@ pub(crate) fn show_doc() -> Operation {
     Operation::new("getService", "Get one of this node's service instances")
         .path("name", string(), ID_HELP)
         .json::<api::LocalService<'_>>(200, "The instance.")
-        .header(&[200], headers::METADATA_ETAG)
+        .header(&[200], headers::RESOURCE_ETAG)
         .error(404, UNKNOWN_HELP)
 }
 
@@ -120,18 +134,16 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     query.allow(&["persist"])?;
     let keep_checks = body.checks.is_none();
-    let definition = body
-        .into_spec(path_id(path)?)?
-        .validate(CheckSpec::validate)
-        .map_err(bad_request)?;
+    let id = path_id(path)?;
+    let current = app.registry.instance(&id).await?.map(|it| it.0);
+    let definition = body.into_definition(id, current.as_deref())?;
     let options = Registration {
-        origin: if persists(&app, &query).await? {
-            Origin::Persistent
-        } else {
-            Origin::Transient
-        },
+        origin: persists(&app, &query)?.map(|persist| match persist {
+            true => Origin::Persistent,
+            false => Origin::Transient,
+        }),
         keep_checks,
-        expected: expected(&headers)?,
+        precondition: precondition(&headers)?,
     };
     let instance = definition.instance.clone();
     tracing::info!(
@@ -139,10 +151,10 @@ pub(crate) async fn put(
         port = instance.port,
         "service registration requested over HTTP"
     );
-    let described = app.registry.register(definition, options).await?;
-    let etag = etag_header(tag_text(described.version));
+    let edited = app.registry.register(definition, options).await?;
+    let etag = edited.digest.map(digest_text).map(etag_header);
     let json = Json(api::LocalService::new(&instance));
-    if described.outcome != MetadataOutcome::Added {
+    if edited.described.outcome != MetadataOutcome::Added {
         return Ok((etag, json).into_response());
     }
     let location = HeaderValue::try_from(uri.path()).map(|value| [(header::LOCATION, value)]);
@@ -154,6 +166,7 @@ pub(crate) fn put_doc() -> Operation {
         "setService",
         "Register or replace a service instance",
     ))
+    .description("A persistent instance stays persistent, unless the request has `persist=false`.")
     .path("name", string(), ID_HELP)
     .request_header(
         "If-None-Match",
@@ -164,7 +177,7 @@ pub(crate) fn put_doc() -> Operation {
     .json::<api::LocalService<'_>>(200, "The instance was replaced.")
     .json::<api::LocalService<'_>>(201, "The instance was created.")
     .header(&[201], headers::LOCATION)
-    .header(&[200, 201], headers::METADATA_ETAG)
+    .header(&[200, 201], headers::RESOURCE_ETAG)
 }
 
 /// Deregisters an instance and its checks.
@@ -177,7 +190,11 @@ pub(crate) async fn remove(
     query.allow(&[])?;
     let id = path_id(path)?;
     tracing::info!(service = id, "service removal requested over HTTP");
-    let described = app.registry.deregister(&id, expected(&headers)?).await?;
+    let described = app
+        .registry
+        .deregister(&id, precondition(&headers)?)
+        .await?
+        .described;
     if described.outcome == MetadataOutcome::Absent {
         return Err(no_service(&id));
     }
@@ -247,7 +264,7 @@ pub(crate) async fn checks(
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let local = app.registry.local().await;
+    let local = app.registry.local().await?;
     let mut checks: Vec<_> = local
         .node_checks()
         .iter()
@@ -296,30 +313,67 @@ pub(crate) fn report_doc() -> Operation {
 }
 
 impl ServiceBody {
-    pub(crate) fn into_spec(self, id: String) -> Result<ServiceSpec, Problem> {
+    /// The name and port of the `current` instance are accepted even if only Consul's routes could
+    /// have registered them.
+    pub(crate) fn into_definition(
+        self,
+        id: String,
+        current: Option<&ServiceInstance>,
+    ) -> Result<Definition, Problem> {
         if let Some(other) = self.id.filter(|other| !other.eq_ignore_ascii_case(&id)) {
             return Err(bad_request(format!(
                 "the body has the id {other:?} but the path has {id:?}; use one ID"
             )));
         }
-        let name = self
-            .name
-            .filter(|name| !name.eq_ignore_ascii_case(&id))
-            .unwrap_or_else(|| id.clone());
-        check_name(&name)?;
+        let name = match self.name {
+            Some(name) if current.is_some_and(|it| it.name == name) => name,
+            name => {
+                let name = name.filter(|name| !name.eq_ignore_ascii_case(&id));
+                check_name(name.as_ref().unwrap_or(&id))?.to_string()
+            }
+        };
+        let tags = match self.tags {
+            Some(TagsSpec::Pairs(pairs)) => Some(TagsSpec::List(tag_list(&pairs, &self.tag_list)?)),
+            tags => tags,
+        };
         let checks = self.checks.unwrap_or_default();
         Definition::validate_count(checks.count).map_err(RegistryError::from)?;
-        Ok(ServiceSpec {
+        let spec = ServiceSpec {
             name,
             id: Some(id),
             address: self.address,
             port: self.port,
             weight: self.weight,
-            tags: self.tags,
+            tags,
             meta: self.meta,
             checks: checks.specs,
-        })
+        };
+        let definition = match current.is_some_and(|it| it.port == spec.port) {
+            true => spec.validate_with_any_port(CheckSpec::validate),
+            false => spec.validate(CheckSpec::validate),
+        };
+        let mut definition = definition.map_err(bad_request)?;
+        definition.instance.warning_weight = self.warning_weight.unwrap_or(1);
+        definition.instance.enable_tag_override = self.enable_tag_override;
+        Ok(definition)
     }
+}
+
+/// The tags in `pairs`. Those that `known` has with the same value come first, as written there.
+fn tag_list(pairs: &Tags, known: &[String]) -> Result<Vec<String>, Problem> {
+    let mut kept: BTreeMap<_, _> = known.iter().map(|tag| split_tag(tag)).collect();
+    kept.retain(|&key, value| pairs.get(key).is_some_and(|it| it == value));
+    let old = known
+        .iter()
+        .filter(|tag| kept.contains_key(split_tag(tag).0));
+    let new = pairs
+        .iter()
+        .filter(|(key, _)| !kept.contains_key(key.as_str()));
+    let new = new.map(|(key, value)| match is_tag_key(key) {
+        true => Ok(join_tag(key, value)),
+        false => Err(bad_request(MetadataError::TagKey(key.clone()).to_string())),
+    });
+    old.cloned().map(Ok).chain(new).collect()
 }
 
 impl<'a> api::LocalService<'a> {
@@ -328,13 +382,20 @@ impl<'a> api::LocalService<'a> {
             .to_service()
             .map(|service| service.tags)
             .unwrap_or_default();
+        let pairs = instance
+            .tag_pairs()
+            .map(|(key, value)| (key.into(), value.into()));
+        let is_exact = tag_list(&pairs.collect(), &[]).is_ok_and(|it| it == instance.tags);
         api::LocalService {
             name: &instance.name,
             id: Some(instance.id.as_str()).filter(|id| *id != instance.name),
             address: instance.address.as_deref(),
             port: instance.port,
             weight: Some(instance.weight).filter(|&weight| weight != 1),
+            warning_weight: Some(instance.warning_weight).filter(|&weight| weight != 1),
+            enable_tag_override: instance.enable_tag_override.then_some(true),
             tags: instance.tag_pairs().collect(),
+            tag_list: (!is_exact).then_some(&instance.tags),
             meta: Some(&instance.meta).filter(|meta| **meta != default_meta),
         }
     }
@@ -371,10 +432,7 @@ fn tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<TagsSpec>, 
         return Ok(Some(TagsSpec::List(list)));
     }
     let pairs = values::tags(raw).map_err(D::Error::custom)?;
-    match pairs.keys().find(|key| !is_tag_key(key)) {
-        Some(key) => Err(D::Error::custom(MetadataError::TagKey(key.clone()))),
-        None => Ok(Some(TagsSpec::Pairs(pairs))),
-    }
+    Ok(Some(TagsSpec::Pairs(pairs)))
 }
 
 fn path_id(path: IdPath) -> Result<String, Problem> {

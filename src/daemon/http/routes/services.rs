@@ -11,6 +11,8 @@ use axum::response::{IntoResponse, Response};
 use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
+use crate::daemon::catalog::table::{Instance, ServiceTable, routable};
+use crate::daemon::catalog::{Topic, View};
 use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
@@ -20,8 +22,6 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
-use crate::daemon::services::table::{Instance, ServiceTable, routable};
-use crate::daemon::services::{Scope, View};
 use crate::member::{CheckRef, Health};
 
 const PARAMETERS: [&str; 8] = [
@@ -119,29 +119,29 @@ async fn block(
     wait: Duration,
 ) -> Result<(), Problem> {
     let app = &caller.app;
-    let scope = selection
+    let topic = selection
         .filter
         .service()
-        .map_or(Scope::All, Scope::service);
+        .map_or(Topic::All, Topic::service);
     let (owner, watched) = (app.clone(), Arc::clone(&selection));
     let read = app
         .responses
         .read(&format!("instances {selection:?}"), move |output| {
             let view = owner.view();
             watched.write(&view, output)?;
-            Ok(Stamp::at(view.index(scope)))
+            Ok(Stamp::at(view.index(topic)))
         });
     // The client's response came from another entry. This one shows the same instances only if
-    // the scope is still unchanged after it has been rendered.
-    let version = app.view().index(scope);
+    // the topic is still unchanged after it has been rendered.
+    let version = app.view().index(topic);
     read.peek(Cause::Request, version).await?;
-    if after < app.view().index(scope) {
+    if after < app.view().index(topic) {
         return Ok(());
     }
     let blocking = Blocking {
         caller,
         read: &read,
-        scope,
+        topic,
         after,
         timeout: wait,
     };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::daemon::catalog::View;
 use crate::daemon::http::extract::query::{Parameters, split_tag};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::services::View;
 use crate::member::tags::is_tag_key;
 use crate::member::{IndexedInstance, NameHash, NodeName, Status, Tags, keyed_hash};
 use crate::node::MemberView;

@@ -12,11 +12,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::fake::FakeNode;
+use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::http::serve::serve_on;
 use crate::daemon::http::server::connection::Listener;
 use crate::daemon::http::{Membership, State, Writes};
-use crate::daemon::services::Views;
 use crate::daemon::settings::HttpSecurity;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{Answer, Api, SOON};
+use crate::daemon::catalog::tests::{isolate, offering, service};
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
-use crate::daemon::services::catalog::tests::{isolate, offering, service};
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 

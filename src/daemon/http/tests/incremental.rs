@@ -9,8 +9,8 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use super::api::{Answer, Api};
+use crate::daemon::catalog::tests::offering;
 use crate::daemon::http::Membership;
-use crate::daemon::services::catalog::tests::offering;
 use crate::member::{Check, Health, ServiceChange, ServiceInstance, Status};
 use crate::node::{MemberView, Snapshot};
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::api::{Answer, Api};
 use super::snapshot;
-use crate::daemon::services::catalog::tests::{LONG_NAME, give_long_name, offering};
+use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, offering};
 
 const JSON: &str = "Content-Type: application/json";
 

@@ -23,7 +23,6 @@ async fn replacing_tags_honours_if_match() {
     let read = api.get("/v1/self/tags").await;
     assert_eq!(read.json(), json!({"zone": "a"}));
     let tag = read.header("etag").expect("a tag").to_owned();
-    assert_eq!(api.get("/v1/self").await.header("etag"), Some(tag.as_str()));
     let written = put_if(&api, "/v1/self/tags", &tag, r#"{"rack": "1"}"#).await;
     assert_eq!(written.status, 200);
     assert_eq!(written.json(), json!({"rack": "1"}));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::api::Api;
-use crate::daemon::services::catalog::tests::offering;
+use crate::daemon::catalog::tests::offering;
 use crate::member::Status;
 use crate::node::Readiness;
 

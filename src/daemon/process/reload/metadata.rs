@@ -3,7 +3,7 @@
 //! Only the differences between the old and new settings are applied, so that changes made over the
 //! API are preserved. The exception is that deregistered services and checks return.
 
-use crate::daemon::services::Registry;
+use crate::daemon::registry::Registry;
 use crate::daemon::settings::{AgentConfig, Settings};
 use crate::member::Tags;
 use crate::node::Node;

@@ -9,12 +9,12 @@ use super::Answer;
 use super::doc::consul_doc;
 use super::json::{EmptyObject, uuid};
 use super::lookup::{answer_now, answer_with};
+use crate::daemon::catalog::Catalog;
 use crate::daemon::http::openapi::{Operation, string, strings};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::Lane;
 use crate::daemon::json::schema;
-use crate::daemon::services::catalog::Catalog;
 use crate::member::{Metadata, ServiceSet, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 

@@ -9,13 +9,12 @@ use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted
 use super::json::{CatalogServiceJson, NodeEntryJson, NodeJson, NodeServicesJson, ServiceJson};
 use super::lookup::{Lookup, Reading, answer_now};
 use super::{Answer, Named};
+use crate::daemon::catalog::{Host, Topic};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
-use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::Host;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -44,7 +43,7 @@ fn datacenters_doc() -> Operation {
 }
 
 async fn nodes(lookup: Lookup) -> Answer {
-    let answer = lookup.answer(Scope::Hosts, |reading, output| {
+    let answer = lookup.answer(Topic::Hosts, |reading, output| {
         let hosts = reading.hosts()?.into_iter();
         let nodes = hosts.map(|host| NodeJson::new(reading.catalog, host));
         output.list(reading.filter.select(nodes))
@@ -59,7 +58,7 @@ fn nodes_doc() -> Operation {
 
 /// The filter applies to each instance, in the format of [`service`].
 async fn services(lookup: Lookup) -> Answer {
-    let answer = lookup.answer(Scope::Definitions, |reading, output| {
+    let answer = lookup.answer(Topic::Definitions, |reading, output| {
         let error = OnceCell::new();
         let services = reading.catalog.services(|one| {
             let keeps = || -> Result<bool, Problem> {
@@ -91,7 +90,7 @@ fn services_doc() -> Operation {
 
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let instances = reading.instances(&name)?.into_iter();
         let entries = instances.map(|one| CatalogServiceJson::new(reading.catalog, one));
         output.list(reading.filter.select(entries))
@@ -106,7 +105,7 @@ fn service_doc() -> Operation {
 
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         output.json(&NodeEntryJson::new(find_node(reading, &name)?))
     });
     answer.await
@@ -119,7 +118,7 @@ fn node_doc() -> Operation {
 
 async fn node_services(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         output.json(&find_node(reading, &name)?)
     });
     answer.await

@@ -7,14 +7,13 @@ use utoipa::ToSchema;
 use super::doc::{blocking_doc, named_node_doc};
 use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
+use crate::daemon::catalog::{Host, Topic};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::render::Output;
 use crate::daemon::http::route::Route;
 use crate::daemon::json::schema;
-use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::Host;
 
 /// The number of dimensions that Consul's clients expect. Zero padding changes no distance.
 const DIMENSIONS: usize = 8;
@@ -59,7 +58,7 @@ async fn nodes(lookup: Lookup) -> Answer {
         output.list(hosts.map(|host| Ok(host.member.name.as_str())))
     };
     lookup
-        .answer_with_coordinates(Scope::Hosts, names, render)
+        .answer_with_coordinates(Topic::Hosts, names, render)
         .await
 }
 
@@ -78,7 +77,7 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
         output.list(reading.filter.select(entry(reading, host)))
     };
     lookup
-        .answer_with_coordinates(Scope::Hosts, render.clone(), render)
+        .answer_with_coordinates(Topic::Hosts, render.clone(), render)
         .await
 }
 

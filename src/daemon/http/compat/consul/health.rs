@@ -7,12 +7,11 @@ use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
 use super::lookup::Lookup;
 use super::{Answer, Named};
+use crate::daemon::catalog::{Instance, Topic, routable};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::route::Route;
-use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::{Instance, routable};
 use crate::member::{Availability, Health};
 
 /// No check is ever `unknown`, but Consul accepts the word.
@@ -30,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let entry = |one| HealthEntry::new(reading.catalog, one);
         let mut instances = Vec::new();
         for one in reading.instances(&name)? {
@@ -67,7 +66,7 @@ fn service_doc() -> Operation {
 
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         let host = reading.catalog.host(&name).into_iter();
         let checks = host.flat_map(|host| CheckJson::all(host, Health::Passing));
         output.list(reading.filter.select(checks))
@@ -82,7 +81,7 @@ fn node_doc() -> Operation {
 
 async fn checks(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+    let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let instances = reading.instances(&name)?.into_iter();
         let checks = instances.flat_map(CheckJson::own_or_inherited);
         output.list(reading.filter.select(checks))
@@ -103,7 +102,7 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         let detail = format!("invalid state {state:?}: expected any, passing, warning or critical");
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
-    let answer = lookup.answer(Scope::All, move |reading, output| {
+    let answer = lookup.answer(Topic::All, move |reading, output| {
         let hosts = reading.hosts()?;
         let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
         let least = state.parse().unwrap_or(Health::Passing);

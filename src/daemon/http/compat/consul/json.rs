@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
+use crate::daemon::catalog::{Catalog, Host, Instance, Versions};
 use crate::daemon::json::schema;
-use crate::daemon::services::catalog::{Catalog, Host, Instance, Versions};
 use crate::member::{
     Check, CheckRef, Health, InstanceRef, NodeId, ServiceInstance, Status, Tags, Texts,
 };

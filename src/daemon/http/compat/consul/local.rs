@@ -19,7 +19,7 @@ use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::work::Lane;
-use crate::daemon::services::RegistryError;
+use crate::daemon::registry::RegistryError;
 use crate::member::{Health, ServiceInstance, ServiceSet, keyed_hash};
 use crate::node::Snapshot;
 
@@ -83,7 +83,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn services(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await);
+    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await?);
     let answer = answer_with(&app, query.lane(), move |output| {
         let filter = query.selector(output.meter)?;
         let services = local.instances().iter().map(LocalServiceJson::new);
@@ -101,7 +101,7 @@ fn services_doc() -> Operation {
 }
 
 async fn checks(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await);
+    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await?);
     let snapshot = app.node.snapshot();
     let answer = answer_with(&app, query.lane(), move |output| {
         let (filter, set) = (query.selector(output.meter)?, &local);
@@ -120,7 +120,7 @@ fn checks_doc() -> Operation {
 }
 
 async fn service(State(app): State<Agent>, id: Named) -> Answer {
-    let set = app.registry.local().await;
+    let set = app.registry.local().await?;
     let service = LocalServiceJson::new(find(&set, &path_text(id)?)?);
     let hash = keyed_hash(CONTENT_HASH_DOMAIN, &serde_json::to_vec(&service)?);
     let content_hash = format!("{hash:016x}");
@@ -148,7 +148,7 @@ async fn health_by_id(
 ) -> Answer {
     let (id, local, snapshot) = (
         path_text(id)?,
-        app.registry.local().await,
+        app.registry.local().await?,
         app.node.snapshot(),
     );
     let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
@@ -173,7 +173,7 @@ async fn health_by_name(
     headers: HeaderMap,
 ) -> Answer {
     let name = path_text(name)?;
-    let (local, snapshot) = (app.registry.local().await, app.node.snapshot());
+    let (local, snapshot) = (app.registry.local().await?, app.node.snapshot());
     let instances = local.instances().iter();
     let instances: Vec<_> = instances.filter(|it| it.is_named(&name)).cloned().collect();
     if instances.is_empty() {

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::query::Selector;
 use super::{Answer, ConsulQuery};
+use crate::daemon::catalog::{Catalog, Host, Instance, Topic, View};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::blocking::Blocking;
 use crate::daemon::http::caller::Caller;
@@ -20,8 +21,6 @@ use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::{Lane, Meter};
-use crate::daemon::services::catalog::{Catalog, Host, Instance};
-use crate::daemon::services::{Scope, View};
 use crate::node::Coordinates;
 
 /// Means this node in `near`.
@@ -122,27 +121,27 @@ impl<'a> Reading<'a> {
 }
 
 impl Lookup {
-    /// Responds with the output of `write`, which must read nothing outside `scope`. If the client
+    /// Responds with the output of `write`, which must read nothing outside `topic`. If the client
     /// already has that output, first blocks until it changes or the wait elapses.
     pub(super) async fn answer(
         self,
-        scope: Scope,
+        topic: Topic,
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Clone + Send + Sync + 'static,
     ) -> Answer {
         if self.0.query.near.is_some() {
             let answer = async {
                 // The order also depends on the sampled round-trip times.
                 self.0.caller.app.sampled().await;
-                self.answer_with_coordinates(scope, write.clone(), write)
+                self.answer_with_coordinates(topic, write.clone(), write)
                     .await
             };
             return Box::pin(answer).await;
         }
-        let read = self.cached(scope, write);
-        let (index, response) = match self.0.wait(scope, &read).await? {
+        let read = self.cached(topic, write);
+        let (index, response) = match self.0.wait(topic, &read).await? {
             (index, Some(content)) => (index, read.respond(content).await?),
             (_, None) => {
-                let version = self.0.view()?.index(scope);
+                let version = self.0.view()?.index(topic);
                 read.get(version).await?
             }
         };
@@ -153,12 +152,12 @@ impl Lookup {
     /// the coordinates. They are fetched first, so that they do not delay the news of a change.
     pub(super) async fn answer_with_coordinates(
         &self,
-        scope: Scope,
+        topic: Topic,
         watched: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> Answer {
         let coordinates = self.0.caller.app.node.coordinates().await;
-        let (index, _) = self.0.wait(scope, &self.cached(scope, watched)).await?;
+        let (index, _) = self.0.wait(topic, &self.cached(topic, watched)).await?;
         let request = Arc::clone(&self.0);
         let response = self
             .0
@@ -175,7 +174,7 @@ impl Lookup {
 
     fn cached(
         &self,
-        scope: Scope,
+        topic: Topic,
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> CachedRead<'_> {
         let request = Arc::clone(&self.0);
@@ -187,7 +186,7 @@ impl Lookup {
             .read(&self.0.key, move |output| {
                 let view = request.view()?;
                 write(&request.reading(&view, None, output.meter)?, output)?;
-                Ok(Stamp::at(view.index(scope)))
+                Ok(Stamp::at(view.index(topic)))
             });
         read.lane = self.0.query.lane();
         read
@@ -222,13 +221,13 @@ impl Request {
 
     async fn wait(
         &self,
-        scope: Scope,
+        topic: Topic,
         read: &CachedRead<'_>,
     ) -> Result<(u64, Option<Content>), Problem> {
         let blocking = Blocking {
             caller: &self.caller,
             read,
-            scope,
+            topic,
             after: self.query.after,
             timeout: self.query.timeout(),
         };

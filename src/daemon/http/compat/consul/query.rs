@@ -6,11 +6,11 @@ use axum::http::StatusCode;
 use serde::Serialize;
 
 use super::filter::Filter;
+use crate::daemon::catalog::Host;
 use crate::daemon::http::extract::query::{Parameters, parse_flag};
 use crate::daemon::http::pattern::Pattern;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::work::{Lane, Meter};
-use crate::daemon::services::catalog::Host;
 use crate::member::InstanceRef;
 use crate::node::Snapshot;
 

@@ -17,9 +17,8 @@ use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
-use crate::daemon::services::{Origin, Registration};
+use crate::daemon::registry::{Origin, Precondition, Registration};
 use crate::member::Health;
-use crate::node::Expected;
 
 type Written = Result<(), Problem>;
 
@@ -96,9 +95,9 @@ pub(super) fn routes() -> Vec<Route> {
 async fn register(Scoped(app): Scoped, query: Parameters, body: Body) -> Written {
     let definition = read(body, |fields| consul_format::service(fields, Source::Api)).await?;
     let options = Registration {
-        origin: Origin::Persistent,
+        origin: Some(Origin::Persistent),
         keep_checks: !query.flag("replace-existing-checks")?,
-        expected: Expected::Any,
+        precondition: Precondition::NONE,
     };
     app.registry.register(definition, options).await?;
     Ok(())
@@ -119,7 +118,7 @@ fn register_doc() -> Operation {
 
 async fn deregister(Scoped(app): Scoped, id: Named) -> Written {
     app.registry
-        .deregister(&path_text(id)?, Expected::Any)
+        .deregister(&path_text(id)?, Precondition::NONE)
         .await?;
     Ok(())
 }

@@ -28,3 +28,9 @@ pub(crate) const CHALLENGE: Header = Header {
     description: "A Bearer challenge (RFC 6750).",
     schema: || json!({"type": "string"}),
 };
+
+pub(crate) const RESOURCE_ETAG: Header = Header {
+    name: "ETag",
+    description: "Changes only with this resource, and not with its health. Use it in If-Match.",
+    schema: || json!({"type": "string"}),
+};

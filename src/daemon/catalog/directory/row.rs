@@ -1,10 +1,10 @@
-//! The directory's copy of one member, and the scopes that a change of it affects.
+//! The directory's copy of one member, and the topics that a change of it affects.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::Scope;
+use super::Topic;
 use super::versions::Versions;
 use crate::member::{
     ChangedKey, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex, Status, Tags,
@@ -12,16 +12,16 @@ use crate::member::{
 use crate::node::{MemberView, ServiceCache};
 
 /// Everything that the catalog shows of a member, apart from samples.
-pub(in crate::daemon::services) struct Row {
+pub(in crate::daemon::catalog) struct Row {
     pub(super) name: NodeName,
     identity: Identity,
-    pub(in crate::daemon::services) status: Status,
+    pub(in crate::daemon::catalog) status: Status,
     isolated_verdict: bool,
     /// The reason for the current maintenance window.
     maintenance: Option<String>,
-    pub(in crate::daemon::services) tags: Arc<Tags>,
-    pub(in crate::daemon::services) services: Arc<ServiceIndex>,
-    pub(in crate::daemon::services) versions: Versions,
+    pub(in crate::daemon::catalog) tags: Arc<Tags>,
+    pub(in crate::daemon::catalog) services: Arc<ServiceIndex>,
+    pub(in crate::daemon::catalog) versions: Versions,
 }
 
 /// Another row of the same member, and the keys in which it differs.
@@ -117,12 +117,12 @@ impl Row {
         versions
     }
 
-    /// Adds the scopes in which this row shows something that `other` does not. Returns the
+    /// Adds the topics in which this row shows something that `other` does not. Returns the
     /// instances that `other` lacks or defines differently.
     pub(super) fn compare(
         &self,
         other: Option<Difference<'_>>,
-        changed: &mut BTreeSet<Scope>,
+        changed: &mut BTreeSet<Topic>,
     ) -> Vec<IndexedInstance<'_>> {
         let same_host = other.filter(|(it, _)| it.has_host_of(self));
         let same_health = same_host.filter(|(other, keys)| {
@@ -134,7 +134,7 @@ impl Row {
             Some((_, keys)) => self.services.select(keys).collect(),
             None => self.services.instances().collect(),
         };
-        changed.extend(affected.iter().map(|one| Scope::service(one.name())));
+        changed.extend(affected.iter().map(|one| Topic::service(one.name())));
         let differs = same_health.is_none() || !affected.is_empty();
         let redefined = other.map_or(affected, |(_, keys)| {
             let keys = keys
@@ -144,13 +144,13 @@ impl Row {
                 .collect()
         });
         if same_host.is_none() {
-            changed.insert(Scope::Hosts);
+            changed.insert(Topic::Hosts);
         }
         if same_host.is_none() || !redefined.is_empty() {
-            changed.insert(Scope::Definitions);
+            changed.insert(Topic::Definitions);
         }
         if differs {
-            changed.extend([Scope::All, Scope::Host(self.name.hash())]);
+            changed.extend([Topic::All, Topic::Host(self.name.hash())]);
         }
         redefined
     }

@@ -58,6 +58,14 @@ impl ServiceSpec {
                 self.name
             ));
         }
+        self.validate_with_any_port(validate_check)
+    }
+
+    /// Like [`validate`](Self::validate), but accepts port 0, as Consul's routes do.
+    pub(crate) fn validate_with_any_port(
+        self,
+        validate_check: fn(CheckSpec) -> Result<Check, InvalidField>,
+    ) -> Result<Definition, String> {
         let mut instance = ServiceInstance {
             id: self.id.unwrap_or_else(|| self.name.clone()),
             address: self.address,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::*;
+use crate::daemon::catalog::{View, Views, routable};
 use crate::daemon::http::tests::snapshot;
-use crate::daemon::services::{View, Views};
 use crate::member::{Attribute, Health, Lease, Metadata, Service, Status};
 use crate::node::{Readiness, Snapshot};
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Scope, View, Views};
+use super::{Topic, View, Views};
 use crate::node::Snapshot;
 
-/// A subscription to the changes of one scope.
+/// A subscription to the changes of one topic.
 pub(crate) struct Watcher<'a> {
     views: &'a Views,
-    scope: Scope,
+    topic: Topic,
     /// `None` if the node had already stopped.
     changes: Option<watch::Receiver<()>>,
 }
@@ -34,14 +34,14 @@ impl Views {
         state.watchers.clear();
     }
 
-    /// Subscribes to the changes of `scope` that later views show.
-    pub(crate) fn watch(&self, scope: Scope) -> Watcher<'_> {
+    /// Subscribes to the changes of `topic` that later views show.
+    pub(crate) fn watch(&self, topic: Topic) -> Watcher<'_> {
         let mut state = self.lock();
         let changes =
-            (!state.has_stopped).then(|| state.watchers.entry(scope).or_default().subscribe());
+            (!state.has_stopped).then(|| state.watchers.entry(topic).or_default().subscribe());
         Watcher {
             views: self,
-            scope,
+            topic,
             changes,
         }
     }
@@ -57,7 +57,7 @@ impl Views {
 }
 
 impl Watcher<'_> {
-    /// Waits until the scope changes or the catalog becomes unavailable. Returns `false` once the
+    /// Waits until the topic changes or the catalog becomes unavailable. Returns `false` once the
     /// node has stopped.
     pub(crate) async fn changed(&mut self) -> bool {
         match &mut self.changes {
@@ -72,17 +72,17 @@ impl Drop for Watcher<'_> {
         self.changes = None;
         let watchers = &mut self.views.lock().watchers;
         if watchers
-            .get(&self.scope)
+            .get(&self.topic)
             .is_some_and(watch::Sender::is_closed)
         {
-            watchers.remove(&self.scope);
+            watchers.remove(&self.topic);
         }
     }
 }
 
 impl View {
-    /// An index since which `scope` has not changed. It increases with every change of the scope.
-    pub(crate) fn index(&self, scope: Scope) -> u64 {
-        self.directory.index(scope)
+    /// An index since which `topic` has not changed. It increases with every change of the topic.
+    pub(crate) fn index(&self, topic: Topic) -> u64 {
+        self.directory.index(topic)
     }
 }

@@ -12,8 +12,8 @@ use tokio::sync::{Mutex, Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
-use crate::daemon::checks::{Check, Demand, History, Kind, Outcome, Slots, Status};
-use crate::daemon::services::state::{LocalCheck, State};
+use super::state::{LocalCheck, State};
+use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Status};
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
@@ -47,12 +47,12 @@ struct Runner {
 }
 
 struct Shared {
-    slots: Slots,
+    slots: CheckSlots,
     results: mpsc::Sender<Run>,
 }
 
 impl Runners {
-    pub(super) fn new(slots: Slots, results: mpsc::Sender<Run>) -> Self {
+    pub(super) fn new(slots: CheckSlots, results: mpsc::Sender<Run>) -> Self {
         let shared = Shared { slots, results };
         Runners {
             tasks: JoinSet::new(),

@@ -5,10 +5,9 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-pub(crate) use super::directory::versions::Versions;
-use super::directory::{Directory, Scope};
-use super::table::ServiceTable;
-pub(crate) use super::table::{Host, Instance, routable};
+use super::directory::versions::Versions;
+use super::directory::{Directory, Topic};
+use super::table::{Host, Instance, ServiceTable};
 use crate::member::{IndexedInstance, NodeName, Tags};
 use crate::node::MemberView;
 
@@ -39,10 +38,10 @@ impl Directory {
     }
 }
 
-impl Scope {
-    /// The scope of the host with this name or full name.
+impl Topic {
+    /// The topic of the host with this name or full name.
     pub(crate) fn host(name: &str) -> Self {
-        NodeName::shorten(name).map_or(Scope::Hosts, |name| Scope::Host(name.hash()))
+        NodeName::shorten(name).map_or(Topic::Hosts, |name| Topic::Host(name.hash()))
     }
 }
 

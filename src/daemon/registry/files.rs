@@ -34,6 +34,8 @@ pub(super) struct Files {
     digest: Option<[u8; 32]>,
     /// The TTL states that supersede those of `base`.
     amended: Reports,
+    /// Whether the last write failed. It may still have replaced its file.
+    has_failed: bool,
 }
 
 impl Files {
@@ -44,6 +46,7 @@ impl Files {
             base: Saved::default(),
             digest: None,
             amended: Reports::new(),
+            has_failed: false,
         };
         let path = dir.join(FILE_NAME);
         let Some(bytes) = read(&path)? else {
@@ -74,31 +77,21 @@ impl Files {
         saved
     }
 
-    pub(super) fn has_registrations_of(&self, saved: &Saved) -> bool {
-        self.base.has_same_registrations(saved)
-    }
-
-    /// Makes the next save bring `services.json` itself up to date.
-    pub(super) fn stop_amending(&mut self) {
-        self.digest = None;
-    }
-
-    /// Makes `saved` durable. Writes nothing if it already is.
-    pub(super) async fn save(&mut self, saved: Saved) -> Result<(), RegistryError> {
-        match (saved.reports_since(&self.base), self.digest) {
+    /// Makes `saved` durable, in `services.json` alone if `is_final`. Writes nothing if it already is.
+    pub(super) fn save(&mut self, saved: Saved, is_final: bool) -> Result<(), RegistryError> {
+        let reports = saved.reports_since(&self.base).filter(|_| !self.has_failed);
+        match (reports, self.digest.filter(|_| !is_final)) {
             (Some(reports), _) if reports.is_empty() && self.amended.is_empty() => {}
             (Some(reports), Some(_)) if reports == self.amended => {}
             (Some(reports), Some(amends)) if reports.len() <= saved.reports.len() / 2 => {
                 let amendment = Amendment { amends, reports };
-                self.write(REPORTS_FILE_NAME, &amendment, None).await?;
+                self.write(REPORTS_FILE_NAME, &amendment)?;
                 self.amended = amendment.reports;
             }
             _ => {
-                // A write that fails may still have replaced the file.
-                self.stop_amending();
-                let bytes = self
-                    .write(FILE_NAME, &saved, Some(REPORTS_FILE_NAME))
-                    .await?;
+                let bytes = self.write(FILE_NAME, &saved)?;
+                // The file is usually absent, and is ignored if it remains.
+                let _ = fs::remove_file(self.dir.join(REPORTS_FILE_NAME));
                 self.digest = (bytes.len() > BLOCK_BYTES).then(|| digest(&bytes));
                 self.base = saved;
                 self.amended.clear();
@@ -107,28 +100,13 @@ impl Files {
         Ok(())
     }
 
-    /// Replaces the file `name`, removes the `obsolete` one and returns the bytes written.
-    async fn write(
-        &self,
-        name: &'static str,
-        contents: &impl Serialize,
-        obsolete: Option<&'static str>,
-    ) -> Result<Vec<u8>, RegistryError> {
-        let (dir, bytes) = (self.dir.clone(), serde_json::to_vec(contents));
-        let task = tokio::task::spawn_blocking(move || -> io::Result<_> {
-            let bytes = bytes?;
-            write_atomically(&dir.join(name), &bytes, PRIVATE)?;
-            if let Some(obsolete) = obsolete {
-                // The file is usually absent, and is ignored if it remains.
-                let _ = fs::remove_file(dir.join(obsolete));
-            }
-            Ok(bytes)
-        });
-        let written = task.await.unwrap_or_else(|error| Err(error.into()));
-        written.map_err(|source| RegistryError::Save {
-            path: self.dir.join(name),
-            source,
-        })
+    /// Replaces the file `name` and returns the bytes written.
+    fn write(&mut self, name: &str, contents: &impl Serialize) -> Result<Vec<u8>, RegistryError> {
+        let path = self.dir.join(name);
+        let bytes = serde_json::to_vec(contents).map_err(io::Error::from);
+        let written = bytes.and_then(|it| write_atomically(&path, &it, PRIVATE).map(|()| it));
+        self.has_failed = written.is_err();
+        written.map_err(|source| RegistryError::Save { path, source })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Carries the registry across an announced restart, in `restart.json`.
 //!
 //! The file adds what `services.json` omits: transient registrations, the states of all checks and
-//! the maintenance window. It is used only by a start that follows soon, because later these would
-//! be out of date.
+//! the maintenance window. It is used only by the next run, and only if that starts soon, because
+//! otherwise these would be out of date.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,13 @@ use tokio::time::timeout;
 
 use super::definition::Definition;
 use super::error::RegistryError;
-use super::registry::Registry;
+use super::handle::Registry;
+use super::restore::DataDir;
 use super::state::{Origin, Output, State, target_digest};
 use crate::daemon::checks::Check;
 use crate::daemon::digest::Sum;
 use crate::daemon::files::{PRIVATE, write_atomically};
-use crate::member::{self, Health, ServiceInstance};
+use crate::member::{self, Generation, Health, ServiceInstance};
 
 const FILE_NAME: &str = "restart.json";
 /// The age above which the file is ignored. No member waits longer for a restart.
@@ -33,6 +34,8 @@ pub(crate) struct Handover(PathBuf);
 #[derive(Serialize, Deserialize)]
 struct Contents {
     written: SystemTime,
+    /// The generation of the last run that wrote or read the file. Release 0.3.0 omits it.
+    generation: Option<u64>,
     instances: Vec<HandedInstance>,
     checks: BTreeMap<String, HandedCheck>,
     window: Option<Window>,
@@ -73,9 +76,11 @@ impl Handover {
     pub(crate) async fn write(
         &self,
         registry: &Registry,
+        generation: Generation,
         window: Option<Window>,
     ) -> io::Result<()> {
-        let contents = Contents::of(&registry.committer.live.lock().await.state, window);
+        let contents = registry.read(None, move |state| Contents::of(state, generation, window));
+        let contents = contents.await.map_err(io::Error::other)?;
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
         on_disk(move || write_atomically(&path, &bytes, PRIVATE)).await
     }
@@ -90,9 +95,10 @@ impl Handover {
     /// Adds the file's contents to `state`, which holds the settings and the saved registrations.
     /// Returns the maintenance window to continue. A file that cannot be used does not prevent the
     /// start.
-    pub(super) fn resume(&self, state: &mut State) -> Option<Window> {
-        let path = self.0.display();
-        let contents: Contents = match fs::read(&self.0).map(|it| serde_json::from_slice(&it)) {
+    pub(super) fn resume(dir: DataDir<'_>, state: &mut State) -> Option<Window> {
+        let file = dir.path.join(FILE_NAME);
+        let path = file.display();
+        let mut contents: Contents = match fs::read(&file).map(|it| serde_json::from_slice(&it)) {
             Ok(Ok(contents)) => contents,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             // The message of a parse error could quote a check's credentials.
@@ -104,10 +110,14 @@ impl Handover {
         // The clock may have been set back.
         let age = contents.written.elapsed();
         let age = age.unwrap_or_else(|ahead| ahead.duration());
-        if age > AGE_MAX {
-            tracing::info!(%path, "the announced restart is too long ago to resume");
+        // A release that does not know the file leaves it in place.
+        let last = contents.generation.replace(dir.generation.0);
+        if age > AGE_MAX || last.is_some_and(|it| Some(Generation(it)) < dir.previous) {
+            tracing::info!(%path, "the state from the announced restart is out of date");
             return None;
         }
+        // This matters only if this start fails, and lets the next one resume.
+        let _ = serde_json::to_vec(&contents).map(|it| write_atomically(&file, &it, PRIVATE));
         let mut resumed = state.clone();
         match contents.register(&mut resumed) {
             Ok(()) => *state = resumed,
@@ -137,7 +147,7 @@ async fn on_disk(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::
 }
 
 impl Contents {
-    fn of(state: &State, window: Option<Window>) -> Self {
+    fn of(state: &State, generation: Generation, window: Option<Window>) -> Self {
         let instances = state.instances.values().map(|local| HandedInstance {
             instance: ServiceInstance::clone(&local.instance),
             origin: local.origin,
@@ -156,30 +166,32 @@ impl Contents {
         });
         Contents {
             written: SystemTime::now(),
+            generation: Some(generation.0),
             instances: instances.collect(),
             checks: checks.collect(),
             window,
         }
     }
 
-    /// Adds the registrations from the API. The settings take precedence for the IDs that they
-    /// define, and what they no longer define stays removed.
+    /// Adds the transient registrations. The settings and `services.json` decide about all others.
     fn register(&self, state: &mut State) -> Result<(), RegistryError> {
         for handed in &self.instances {
             let id = &handed.instance.id;
-            if handed.origin != Origin::Settings && state.instance_mut(id).is_err() {
+            if handed.origin == Origin::Transient && state.instance_mut(id).is_err() {
                 let definition = Definition::from(handed.instance.clone());
                 state.register(&definition, handed.origin, true)?;
-            }
-            if let Ok(local) = state.instance_mut(id) {
-                local.maintenance.clone_from(&handed.maintenance);
+                state
+                    .instance_mut(id)?
+                    .maintenance
+                    .clone_from(&handed.maintenance);
             }
         }
         for (id, handed) in &self.checks {
             let service = handed.service.as_deref();
             if let Some(check) = &handed.check
                 && !state.checks.contains_key(id)
-                && service.is_none_or(|key| state.instances.contains_key(key))
+                && let Some(owner) = service.and_then(|key| state.instances.get(key))
+                && [handed.origin, owner.origin].contains(&Origin::Transient)
             {
                 state.put_check(id.clone(), service, check, handed.origin)?;
             }
@@ -192,7 +204,7 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::services::Definitions;
+    use crate::daemon::registry::Definitions;
 
     fn configured(port: u16) -> State {
         let definitions = Definitions {
@@ -218,24 +230,35 @@ mod tests {
         let mut before = configured(1);
         let api = ServiceInstance::new("api", 9).into();
         before.register(&api, Origin::Transient, true).unwrap();
-        let written = |ago| {
+        let removed = ServiceInstance::new("removed", 9).into();
+        before.register(&removed, Origin::Persistent, true).unwrap();
+        let written = |ago, generation| {
             let contents = Contents {
                 written: SystemTime::now() - ago,
-                ..Contents::of(&before, None)
+                ..Contents::of(&before, Generation(generation), None)
             };
             serde_json::to_string(&contents).unwrap()
         };
         let dir = tempfile::tempdir().unwrap();
         let handover = Handover::in_dir(dir.path());
         for (text, expected) in [
-            (written(Duration::ZERO), &["api", "web2"][..]),
-            (written(2 * AGE_MAX), &["web2"]),
+            (written(Duration::ZERO, 7), &["api", "web2"][..]),
+            (written(Duration::ZERO, 6), &["web2"]),
+            (written(2 * AGE_MAX, 7), &["web2"]),
             ("{".into(), &["web2"]),
         ] {
             fs::write(&handover.0, text).unwrap();
-            let mut after = configured(2);
-            handover.resume(&mut after);
-            assert_eq!(Vec::from_iter(after.instances.keys()), expected);
+            // The first start fails, and so leaves the file.
+            for previous in [7, 8] {
+                let dir = DataDir {
+                    path: dir.path(),
+                    previous: Some(Generation(previous)),
+                    generation: Generation(previous + 1),
+                };
+                let mut after = configured(2);
+                Handover::resume(dir, &mut after);
+                assert_eq!(Vec::from_iter(after.instances.keys()), expected);
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The scope that each change of the registry requires.
 //!
 //! Scopes name services, not instances, so the answer depends on the current registrations. It is
-//! found under the same lock as the change, which no other registration can then overtake.
+//! found in the same step as the change, which no other registration can then overtake.
 
 use super::definition::{Definition, standalone_id};
 use super::state::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, State};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{Notify, watch};
 
-use super::directory::{Directory, Scope};
+use super::directory::{Directory, Topic};
 use crate::member::{ServiceIndex, Tags};
 use crate::node::{MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
@@ -35,7 +35,7 @@ struct State {
     snapshot: Weak<Snapshot>,
     cursor: RowCursor,
     directory: Arc<Directory>,
-    watchers: HashMap<Scope, watch::Sender<()>>,
+    watchers: HashMap<Topic, watch::Sender<()>>,
     has_stopped: bool,
 }
 
@@ -68,7 +68,7 @@ impl Views {
             if snapshot.is_complete() {
                 changed
                     .iter()
-                    .filter_map(|scope| state.watchers.get(scope))
+                    .filter_map(|topic| state.watchers.get(topic))
                     .for_each(wake);
             } else {
                 state.watchers.values().for_each(wake);

@@ -82,11 +82,11 @@ impl Versions {
         }
     }
 
-    pub(in crate::daemon::services) fn of_instance(&self, instance: IndexedInstance<'_>) -> u64 {
+    pub(in crate::daemon::catalog) fn of_instance(&self, instance: IndexedInstance<'_>) -> u64 {
         self.instances[instance.position]
     }
 
-    pub(in crate::daemon::services) fn of_checks(&self, instance: IndexedInstance<'_>) -> &[u64] {
+    pub(in crate::daemon::catalog) fn of_checks(&self, instance: IndexedInstance<'_>) -> &[u64] {
         &self.checks[instance.checks()]
     }
 }

@@ -5,9 +5,9 @@ use crate::member::{NameHash, keyed_hash};
 /// Domain separator for the keyed hash.
 const SERVICE_HASH_DOMAIN: u64 = 0x7376_6373;
 
-/// The part of the catalog that a query reads. A scope may cover more than the query shows.
+/// The part of the catalog that a query reads. A topic may cover more than the query shows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum Scope {
+pub(crate) enum Topic {
     /// The whole catalog.
     All,
     /// The hosts, without their health or instances.
@@ -20,10 +20,10 @@ pub(crate) enum Scope {
     Service(u64),
 }
 
-impl Scope {
-    /// The scope of the service `name`. It ignores case and trailing slashes, as routes do.
+impl Topic {
+    /// The topic of the service `name`. It ignores case and trailing slashes, as routes do.
     pub(crate) fn service(name: &str) -> Self {
         let name = name.trim_end_matches('/').to_ascii_lowercase();
-        Scope::Service(keyed_hash(SERVICE_HASH_DOMAIN, name.as_bytes()))
+        Topic::Service(keyed_hash(SERVICE_HASH_DOMAIN, name.as_bytes()))
     }
 }

@@ -1,6 +1,7 @@
 //! The contents of the registry and the rules for changing them. This module does no IO.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,8 @@ pub(super) struct State {
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,
+    /// Keeps a digest from confirming a guess at a check's credentials.
+    digest_key: RandomState,
 }
 
 #[derive(Clone)]
@@ -118,11 +121,24 @@ impl State {
         }
         self.checks
             .retain(|id, check| keep_checks || !check.belongs_to(&key) || ids.contains(id));
-        let checks = self.checks.values_mut();
-        checks
-            .filter(|check| check.belongs_to(&key))
-            .for_each(LocalCheck::restart);
+        for check in self.checks.values_mut().filter(|it| it.belongs_to(&key)) {
+            check.restart();
+            // An instance must not outlast its checks.
+            if (origin, check.origin) == (Origin::Persistent, Origin::Transient) {
+                check.origin = origin;
+            }
+        }
         Ok(())
+    }
+
+    /// Identifies the definitions of an instance and its checks, but not their health.
+    pub(super) fn digest(&self, id: &str) -> Option<u64> {
+        let key = id.to_ascii_lowercase();
+        let local = self.instances.get(&key)?;
+        let checks = self.checks.iter().filter(|(_, it)| it.belongs_to(&key));
+        let checks = Vec::from_iter(checks.map(|(id, it)| (id, &it.definition.spec)));
+        let json = serde_json::to_vec(&(&*local.instance, local.origin, checks)).ok()?;
+        Some(self.digest_key.hash_one(json))
     }
 
     /// Removes an instance and its checks.
@@ -228,30 +244,6 @@ impl State {
             self.unpublished.insert(check.service.clone());
         }
         changed
-    }
-
-    /// Returns to the registrations of `earlier`, but keeps the check results recorded since.
-    pub(super) fn revert_to(&mut self, earlier: State) {
-        let mut later = std::mem::replace(self, earlier);
-        for (id, check) in &mut self.checks {
-            if let Some(newer) = later.checks.remove(id) {
-                let is_same = newer.definition == check.definition;
-                *check = LocalCheck {
-                    definition: Arc::clone(&check.definition),
-                    service: check.service.take(),
-                    origin: check.origin,
-                    expires: if is_same {
-                        newer.expires
-                    } else {
-                        check.expires
-                    },
-                    ..newer
-                };
-            }
-        }
-        let keys = self.instances.keys().chain(later.instances.keys());
-        self.unpublished
-            .extend(keys.cloned().map(Some).chain([None]));
     }
 
     /// Applies the differences between two versions of the settings, and restores the instances and

@@ -1,11 +1,11 @@
-//! Indexes the members' services by name, and records when each scope last changed.
+//! Indexes the members' services by name, and records when each topic last changed.
 //!
 //! An update compares a few fields of the replaced members, and reads only their changed keys.
 
 mod row;
-mod scope;
 #[cfg(test)]
 mod tests;
+mod topic;
 pub(super) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use self::row::Difference;
 pub(super) use self::row::Row;
-pub(crate) use self::scope::Scope;
+pub(crate) use self::topic::Topic;
 use crate::member::Status;
 use crate::node::{MemberView, ServiceCache};
 
@@ -29,9 +29,9 @@ pub(crate) struct Directory {
     pub(super) rows: Vec<Arc<Row>>,
     /// The sorted positions of the members that run each service, by lower-case name.
     providers: BTreeMap<String, Vec<usize>>,
-    /// The index of each scope's last change.
-    indexes: HashMap<Scope, u64>,
-    /// The scopes that are not in `indexes` have not changed since this index.
+    /// The index of each topic's last change.
+    indexes: HashMap<Topic, u64>,
+    /// The topics that are not in `indexes` have not changed since this index.
     floor: u64,
     /// The index of the table at the last update.
     table_index: u64,
@@ -47,13 +47,13 @@ impl Directory {
     }
 
     /// Catches up with `members`, whose table has `index`. If `replaced` is given, the members at all
-    /// other positions are as before. Returns the scopes that changed.
+    /// other positions are as before. Returns the topics that changed.
     pub(super) fn update(
         &mut self,
         members: &[MemberView],
         replaced: Option<BTreeSet<usize>>,
         index: u64,
-    ) -> BTreeSet<Scope> {
+    ) -> BTreeSet<Topic> {
         let mut changed = BTreeSet::new();
         let names = self.rows.iter().map(|row| &row.name);
         if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
@@ -82,7 +82,7 @@ impl Directory {
     }
 
     /// Adds and removes rows so that they have the names of `members`. Both are sorted by name.
-    fn realign(&mut self, members: &[MemberView], changed: &mut BTreeSet<Scope>) {
+    fn realign(&mut self, members: &[MemberView], changed: &mut BTreeSet<Topic>) {
         let mut kept = vec![None; members.len()];
         let (mut moved, mut next) = (vec![0; self.rows.len()], 0);
         for (from, row) in std::mem::take(&mut self.rows).into_iter().enumerate() {
@@ -112,7 +112,7 @@ impl Directory {
         position: usize,
         new: &Row,
         old: Option<Difference<'_>>,
-        changed: &mut BTreeSet<Scope>,
+        changed: &mut BTreeSet<Topic>,
     ) {
         for instance in new.compare(old, changed) {
             let providers = self
@@ -131,7 +131,7 @@ impl Directory {
         position: usize,
         old: &Row,
         new: Option<Difference<'_>>,
-        changed: &mut BTreeSet<Scope>,
+        changed: &mut BTreeSet<Topic>,
     ) {
         for instance in old.compare(new, changed) {
             let name = instance.name().to_ascii_lowercase();
@@ -146,25 +146,25 @@ impl Directory {
         }
     }
 
-    fn record(&mut self, changed: &BTreeSet<Scope>, index: u64) {
+    fn record(&mut self, changed: &BTreeSet<Topic>, index: u64) {
         // A maintenance window can end just before the table's index advances. The change must
         // still come after any index that clients have.
         let is_ahead = std::mem::replace(&mut self.table_index, index) == index;
         let index = index.saturating_add(is_ahead.into());
-        let index = index.max(self.index(Scope::All).saturating_add(1));
+        let index = index.max(self.index(Topic::All).saturating_add(1));
         let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
         if self.floor == 0 || self.indexes.len() > limit {
             self.indexes.clear();
             self.floor = index;
         } else {
             self.indexes
-                .extend(changed.iter().map(|&scope| (scope, index)));
+                .extend(changed.iter().map(|&topic| (topic, index)));
         }
     }
 
-    /// An index since which `scope` has not changed. It increases with every change of the scope.
-    pub(super) fn index(&self, scope: Scope) -> u64 {
-        self.indexes.get(&scope).copied().unwrap_or(self.floor)
+    /// An index since which `topic` has not changed. It increases with every change of the topic.
+    pub(super) fn index(&self, topic: Topic) -> u64 {
+        self.indexes.get(&topic).copied().unwrap_or(self.floor)
     }
 
     /// The lower-case name of a service, and the positions of the members that run it.

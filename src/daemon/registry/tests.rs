@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::state::State;
 use super::*;
 use crate::daemon::checks::Outcome;
-use crate::member::{Generation, Health, ServiceChange, ServiceInstance, Tags};
-use crate::node::{Described, Expected, MetadataVersion};
+use crate::member::{Generation, Health, ServiceChange, ServiceInstance, ServiceSet, Tags};
+use crate::node::{Described, MetadataVersion};
 use crate::protocol::MetadataOutcome;
 
 /// A data directory, and the changes that its registries have published.
@@ -27,11 +26,24 @@ impl Host {
         }
     }
 
-    fn start(&self) -> Registry {
+    fn load(&self) -> Restored {
+        let dir = DataDir {
+            path: self.dir.path(),
+            previous: None,
+            generation: Generation(1),
+        };
         let (restored, _) =
-            Restored::load(&Tags::new(), &Definitions::default(), Some(self.dir.path())).unwrap();
+            Restored::load(&Tags::new(), &Definitions::default(), Some(dir)).unwrap();
+        restored
+    }
+
+    fn saved(&self) -> ServiceSet {
+        self.load().state.service_set(state::Output::Latest)
+    }
+
+    fn start(&self) -> Registry {
         let published = Arc::clone(&self.published);
-        Registry::new(restored, move |changes, _| {
+        Registry::start(self.load(), move |changes, _| {
             published.lock().unwrap().extend(changes);
             Box::pin(std::future::ready(Ok(Described {
                 outcome: MetadataOutcome::Unchanged,
@@ -50,11 +62,13 @@ impl Host {
             register(&registry, &[Origin::Persistent; 30]).await,
             [true; 30]
         );
+        // The TTLs have started after the write, so the next one saves all of them.
+        registry.report("service:s0", failure()).await.unwrap();
         registry
     }
 
-    async fn saved_health(&self, id: &str) -> Health {
-        let set = self.start().local().await;
+    fn saved_health(&self, id: &str) -> Health {
+        let set = self.saved();
         set.health(set.instance(id).unwrap())
     }
 
@@ -83,9 +97,9 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
     for (number, &origin) in origins.iter().enumerate() {
         let registry = registry.clone();
         let options = Registration {
-            origin,
+            origin: Some(origin),
             keep_checks: false,
-            expected: Expected::Any,
+            precondition: Precondition::NONE,
         };
         tasks.push(tokio::spawn(async move {
             registry.register(definition(number), options).await
@@ -101,17 +115,17 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
 async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     let host = Host::new();
     let registry = host.start_filled().await;
-    assert_eq!(host.start().local().await.instances().len(), 30);
+    assert_eq!(host.saved().instances().len(), 30);
     let before = host.file();
     registry.report("service:s7", failure()).await.unwrap();
-    assert_eq!(host.published.lock().unwrap().len(), 31);
+    assert_eq!(host.published.lock().unwrap().len(), 32);
     assert_eq!(host.file(), before);
-    assert_eq!(host.saved_health("s7").await, Health::Critical);
-    assert_eq!(host.saved_health("s8").await, Health::Passing);
+    assert_eq!(host.saved_health("s7"), Health::Critical);
+    assert_eq!(host.saved_health("s8"), Health::Passing);
 
     registry.flush().await;
     assert_eq!(fs::read_dir(&host.dir).unwrap().count(), 1);
-    assert_eq!(host.saved_health("s7").await, Health::Critical);
+    assert_eq!(host.saved_health("s7"), Health::Critical);
 }
 
 #[tokio::test]
@@ -124,7 +138,7 @@ async fn a_rewrite_by_another_release_supersedes_the_reports_file() {
         host.file().replace("passing", "warning"),
     )
     .unwrap();
-    assert_eq!(host.saved_health("s7").await, Health::Warning);
+    assert_eq!(host.saved_health("s7"), Health::Warning);
 }
 
 #[tokio::test]
@@ -134,54 +148,62 @@ async fn a_failed_save_refuses_only_the_edits_that_need_the_disk() {
     let registry = host.start();
     let origins = [Origin::Persistent, Origin::Transient].repeat(3);
     assert_eq!(register(&registry, &origins).await, [false, true].repeat(3));
-    assert_eq!(registry.local().await.instances().len(), 3);
+    assert_eq!(registry.local().await.unwrap().instances().len(), 3);
     let published = host.published.lock().unwrap();
     for (number, origin) in origins.into_iter().enumerate() {
         let id = format!("s{number}");
         let last = published.iter().rfind(|change| change.id() == Some(&id));
-        assert_eq!(
-            matches!(last, Some(ServiceChange::Put(_))),
-            origin == Origin::Transient
-        );
+        assert_eq!(last.is_some(), origin == Origin::Transient);
     }
 }
 
 #[test]
-fn reverting_a_registration_keeps_later_check_results() {
-    let mut state = State::default();
-    state
-        .register(&definition(0), Origin::Persistent, false)
+fn changes_apply_while_an_addition_is_written_and_survive_it() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime
+        .enable_all()
+        .max_blocking_threads(1)
+        .build()
         .unwrap();
-    let earlier = state.clone();
-    state
-        .register(&definition(1), Origin::Persistent, false)
-        .unwrap();
-    state.record("service:s0", failure());
-    state.revert_to(earlier);
-    assert_eq!(state.instances.len(), 1);
-    assert_eq!(state.checks["service:s0"].status, Health::Critical);
+    runtime.block_on(async {
+        let host = Host::new();
+        let registry = host.start_filled().await;
+        // No write can run while this has the only thread.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        let drain = async {
+            registry.report("service:s1", failure()).await.unwrap();
+            registry.deregister("s2", Precondition::NONE).await.unwrap();
+            assert_eq!(registry.local().await.unwrap().instances().len(), 29);
+            drop(release);
+        };
+        let (added, ()) = tokio::join!(register(&registry, &[Origin::Persistent; 31]), drain);
+        assert_eq!(added, [true; 31]);
+        registry.flush().await;
+        assert_eq!(host.saved_health("s1"), Health::Critical);
+        assert_eq!(host.saved_health("s30"), Health::Passing);
+        assert!(host.saved().instance("s2").is_none());
+    });
 }
 
 #[tokio::test(start_paused = true)]
 async fn abandoned_registrations_are_bounded_and_leave_room_for_drains() {
-    let host = Host::new();
-    let registry = host.start();
+    let registry = Registry::start(Restored::default(), |_, _| Box::pin(std::future::pending()));
     let patience = std::time::Duration::from_millis(100);
     let check = json!({"http": "http://localhost/", "body": "x".repeat(250_000)});
     let mut large = definition(0);
     large.checks = vec![serde_json::from_value(check).unwrap()];
-    let _stalled = registry.committer.live.lock().await;
     let mut refused = 0;
     for _ in 0..20 {
         let options = Registration {
-            origin: Origin::Persistent,
+            origin: Some(Origin::Persistent),
             keep_checks: false,
-            expected: Expected::Any,
+            precondition: Precondition::NONE,
         };
         let attempt = tokio::time::timeout(patience, registry.register(large.clone(), options));
         refused += usize::from(matches!(attempt.await, Ok(Err(RegistryError::Busy))));
     }
     assert_eq!(refused, 4);
-    let drain = tokio::time::timeout(patience, registry.deregister("s0", Expected::Any));
+    let drain = tokio::time::timeout(patience, registry.deregister("s0", Precondition::NONE));
     assert!(drain.await.is_err(), "it waits for its turn");
 }

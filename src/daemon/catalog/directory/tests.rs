@@ -1,7 +1,7 @@
-//! A change must affect only its own scopes.
+//! A change must affect only its own topics.
 
 use super::*;
-use crate::daemon::services::catalog::tests::{offering, service};
+use crate::daemon::catalog::tests::{offering, service};
 use crate::member::{Health, ServiceInstance, ServiceSet};
 
 #[test]
@@ -9,7 +9,7 @@ fn a_health_change_affects_one_service_and_one_row() {
     let mut members = offering().members;
     let mut directory = Directory::new(&members);
     let others = directory.rows[1..].to_vec();
-    let host = Scope::host("n1");
+    let host = Topic::host("n1");
     let mut report = |health, index| {
         let instances = vec![
             ServiceInstance::new("db", 1).with_health(health, ""),
@@ -27,11 +27,11 @@ fn a_health_change_affects_one_service_and_one_row() {
     report(Health::Passing, 10);
     assert_eq!(
         report(Health::Critical, 20),
-        [Scope::All, host, Scope::service("db")].into()
+        [Topic::All, host, Topic::service("db")].into()
     );
     assert_eq!(report(Health::Critical, 30), [].into());
     assert_eq!(
-        ["web", "DB"].map(|name| directory.index(Scope::service(name))),
+        ["web", "DB"].map(|name| directory.index(Topic::service(name))),
         [10, 20]
     );
     assert!(
@@ -48,7 +48,7 @@ fn removed_services_advance_their_index_and_use_bounded_memory() {
     let mut directory = Directory::new(&members);
     for index in 10..3 * REMOVED_SCOPES_MAX as u64 {
         let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
-        let removed = Scope::service(metadata.services[0].name.as_str());
+        let removed = Topic::service(metadata.services[0].name.as_str());
         metadata.services = vec![service(&format!("job{index}"), 1, &[])];
         directory.update(&members, None, index);
         assert_eq!(directory.index(removed), index);

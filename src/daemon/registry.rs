@@ -1,0 +1,38 @@
+//! The registry of this node's service instances and checks.
+//!
+//! ```text
+//! settings, HTTP ─► Registry ─► mailboxes ─► owner ─► member metadata
+//!                                  runners ─►  └─► saver ─► files
+//! ```
+//!
+//! One task owns the state. An addition that changes the saved registrations is written before it
+//! is applied, so nothing is ever rolled back. Any other change takes effect at once, even if the
+//! disk is full or hangs, so that an instance can always be drained.
+
+mod authority;
+mod damping;
+mod definition;
+mod edit;
+mod error;
+mod files;
+mod handle;
+mod handover;
+mod mailbox;
+mod overflow;
+mod owner;
+mod restore;
+mod runners;
+mod saved;
+mod saver;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::definition::{Definition, Definitions, ServiceSpec, TagsSpec};
+pub(crate) use self::edit::Precondition;
+pub(crate) use self::error::RegistryError;
+pub(crate) use self::handle::{Registration, Registry};
+pub(crate) use self::handover::{Handover, Window};
+pub(crate) use self::restore::{DataDir, Restored};
+pub(crate) use self::saved::FILE_NAME;
+pub(crate) use self::state::Origin;

@@ -1,0 +1,67 @@
+//! A requested change of the registry, and its precondition.
+
+use super::error::RegistryError;
+use super::state::State;
+use crate::node::{DescribeError, Described, Expected, RegisterError};
+
+/// The condition under which a resource may be changed.
+#[derive(Clone)]
+pub(crate) struct Precondition {
+    /// It holds if the resource has one of these digests.
+    pub(crate) digests: Vec<u64>,
+    /// Otherwise the node checks this.
+    pub(crate) expected: Expected,
+}
+
+impl Precondition {
+    pub(crate) const NONE: Self = Precondition {
+        digests: Vec::new(),
+        expected: Expected::Any,
+    };
+}
+
+type Apply = Box<dyn Fn(&mut State) -> Result<(), RegistryError> + Send + Sync>;
+
+/// A change that takes effect only if it can be applied and published.
+pub(super) struct Edit {
+    /// The ID of the instance that the request is about, with its precondition.
+    pub(super) subject: Option<(String, Precondition)>,
+    pub(super) apply: Apply,
+}
+
+/// The result of an edit.
+pub(crate) struct Edited {
+    pub(crate) described: Described,
+    /// The new digest of the instance that it was about.
+    pub(crate) digest: Option<u64>,
+}
+
+impl Edit {
+    pub(super) fn new(
+        apply: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
+    ) -> Self {
+        Edit {
+            subject: None,
+            apply: Box::new(apply),
+        }
+    }
+
+    /// The state after this edit, and the condition that the node has yet to check.
+    pub(super) fn preview(&self, state: &State) -> Result<(State, Expected), RegistryError> {
+        let mut next = state.clone();
+        (self.apply)(&mut next)?;
+        next.check_budget(state)?;
+        let Some((id, Precondition { digests, expected })) = &self.subject else {
+            return Ok((next, Expected::Any));
+        };
+        if !digests.is_empty() && state.digest(id).is_some_and(|it| digests.contains(&it)) {
+            return Ok((next, Expected::Any));
+        }
+        match expected {
+            Expected::OneOf(versions) if versions.is_empty() => {
+                Err(RegisterError::Rejected(DescribeError::Stale).into())
+            }
+            _ => Ok((next, expected.clone())),
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The operations of the registry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::definition::{Definition, Definitions, standalone_id};
+use super::edit::{Edit, Edited, Precondition};
+use super::error::RegistryError;
+use super::mailbox::{Mailbox, Reply, Request};
+use super::owner::{self, Publication};
+use super::restore::Restored;
+use super::state::{Origin, State};
+use crate::daemon::checks::{Check, Outcome};
+use crate::daemon::credentials::scope::Scopes;
+use crate::member::{Attribute, ServiceChange, ServiceInstance, ServiceSet, Tags};
+use crate::node::Expected;
+
+/// Timeout for the final write at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The capacities of the two mailboxes.
+const ADDITIONS_BYTES_MAX: u32 = 4 << 20;
+const UPDATES_BYTES_MAX: u32 = 6 << 20;
+/// The memory that a tag takes besides its text.
+const TAG_BYTES: usize = 64;
+
+/// A handle to the registry. Its checks run until the last handle is dropped.
+#[derive(Clone)]
+pub(crate) struct Registry {
+    is_persistent: bool,
+    /// Registrations and saved tags.
+    additions: Mailbox,
+    /// Removals, maintenance, TTL reports and reads, which registrations must not crowd out.
+    updates: Mailbox,
+    /// Limits the instances and checks that this handle may change.
+    scopes: Scopes,
+}
+
+/// The options of [`Registry::register`].
+pub(crate) struct Registration {
+    /// `None` keeps a persistent instance persistent, and is otherwise transient.
+    pub(crate) origin: Option<Origin>,
+    /// Keeps the instance's existing checks that the definition omits.
+    pub(crate) keep_checks: bool,
+    pub(crate) precondition: Precondition,
+}
+
+impl Registry {
+    pub(crate) fn start(
+        restored: Restored,
+        publish: impl Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync + 'static,
+    ) -> Self {
+        let (additions, added) = Mailbox::new(ADDITIONS_BYTES_MAX);
+        let (updates, updated) = Mailbox::new(UPDATES_BYTES_MAX);
+        let is_persistent = restored.files.is_some();
+        tokio::spawn(owner::run(restored, Box::new(publish), [added, updated]));
+        Registry {
+            is_persistent,
+            additions,
+            updates,
+            scopes: Scopes::all(),
+        }
+    }
+
+    /// A handle for a client with these scopes.
+    pub(crate) fn limited_to(&self, scopes: Scopes) -> Self {
+        Registry {
+            scopes,
+            ..self.clone()
+        }
+    }
+
+    /// Whether there is a data directory to save registrations in.
+    pub(crate) fn is_persistent(&self) -> bool {
+        self.is_persistent
+    }
+
+    /// The local instances and checks, with the full output of each check's latest run.
+    pub(crate) async fn local(&self) -> Result<Arc<ServiceSet>, RegistryError> {
+        self.updates.ask(Some(0), Request::List).await
+    }
+
+    /// The definition of an instance, and the digest of its registration.
+    pub(crate) async fn instance(
+        &self,
+        id: &str,
+    ) -> Result<Option<(Arc<ServiceInstance>, u64)>, RegistryError> {
+        let key = id.to_ascii_lowercase();
+        let find = move |state: &State| {
+            Some((
+                Arc::clone(&state.instances.get(&key)?.instance),
+                state.digest(&key)?,
+            ))
+        };
+        self.read(Some(id.len()), find).await
+    }
+
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        bytes: Option<usize>,
+        read: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let request =
+            |reply: Reply<T>| Request::Read(Box::new(|state| reply.send(Ok(read(state)), None)));
+        self.updates.ask(bytes, request).await
+    }
+
+    /// Adds or replaces an instance. Checks that exist already keep their state, and restart.
+    pub(crate) async fn register(
+        &self,
+        definition: Definition,
+        options: Registration,
+    ) -> Result<Edited, RegistryError> {
+        let (bytes, scopes) = (definition_bytes(&definition), self.scopes.clone());
+        let subject = Some((definition.instance.id.clone(), options.precondition));
+        let edit = Edit::new(move |state| {
+            state.may_register(&scopes, &definition)?;
+            let old = state
+                .instances
+                .get(&definition.instance.id.to_ascii_lowercase());
+            let kept = old
+                .map(|it| it.origin)
+                .filter(|&it| it == Origin::Persistent);
+            let origin = options.origin.or(kept).unwrap_or(Origin::Transient);
+            state.register(&definition, origin, options.keep_checks)
+        });
+        self.add(bytes, Edit { subject, ..edit }).await
+    }
+
+    /// Removes an instance and its checks. The outcome is `Absent` if there was none.
+    pub(crate) async fn deregister(
+        &self,
+        id: &str,
+        precondition: Precondition,
+    ) -> Result<Edited, RegistryError> {
+        let (bytes, id, scopes) = (id.len(), id.to_owned(), self.scopes.clone());
+        let subject = Some((id.clone(), precondition));
+        let edit = Edit::new(move |state| {
+            state.may_change(&scopes, Some(&id))?;
+            state.deregister(&id);
+            Ok(())
+        });
+        let request = |reply| Request::Update(Edit { subject, ..edit }, reply);
+        self.updates.ask(Some(bytes), request).await
+    }
+
+    /// Adds or replaces a check of the instance `service`, or of the node. Its ID defaults to its name.
+    pub(crate) async fn put_check(
+        &self,
+        service: Option<String>,
+        check: Check,
+        origin: Origin,
+    ) -> Result<(), RegistryError> {
+        let bytes = check.size + service.as_ref().map_or(0, String::len);
+        let scopes = self.scopes.clone();
+        let edit = Edit::new(move |state| {
+            state.may_put_check(&scopes, service.as_deref(), &check)?;
+            state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
+        });
+        self.add(bytes, edit).await.map(drop)
+    }
+
+    /// Removes a check, if it exists.
+    pub(crate) async fn remove_check(&self, id: &str) -> Result<(), RegistryError> {
+        let (id, scopes) = (id.to_owned(), self.scopes.clone());
+        self.edit(Some(id.len()), move |state| {
+            state.may_change_check(&scopes, &id)?;
+            state.remove_check(&id);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Puts the instance `service`, or the node, into maintenance. No `reason` ends it.
+    pub(crate) async fn set_maintenance(
+        &self,
+        service: Option<String>,
+        reason: Option<String>,
+    ) -> Result<(), RegistryError> {
+        let scopes = self.scopes.clone();
+        let bytes = service.iter().chain(&reason).map(String::len).sum();
+        self.edit(Some(bytes), move |state| {
+            state.may_set_maintenance(&scopes, service.as_deref())?;
+            match &service {
+                Some(id) => state.instance_mut(id)?.maintenance.clone_from(&reason),
+                None => state.set_node_maintenance(reason.clone()),
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
+    /// before this returns if the disk works.
+    pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
+        let bytes = id.len() + outcome.output.len();
+        let request = |reply| Request::Report(id.to_owned(), outcome, self.scopes.clone(), reply);
+        self.updates.ask(Some(bytes), request).await
+    }
+
+    /// Writes the whole state to `services.json`, where earlier releases also find it.
+    pub(crate) async fn flush(&self) {
+        if let Ok(mut saving) = self.updates.ask(None, Request::Flush).await
+            && tokio::time::timeout(FLUSH_TIMEOUT, saving.changed())
+                .await
+                .is_err()
+        {
+            tracing::warn!("timed out saving the state of services at shutdown");
+        }
+    }
+
+    /// Applies the differences between the `old` and `new` settings, and restores what is missing.
+    pub(crate) async fn reload(
+        &self,
+        old: Definitions,
+        new: Definitions,
+    ) -> Result<(), RegistryError> {
+        self.edit(None, move |state| state.configure(&old, &new))
+            .await
+    }
+
+    /// Saves the differences between `tags` and the configured tags for the next start.
+    pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
+        let bytes = tags_bytes(&tags);
+        let edit = Edit::new(move |state| {
+            let configured = &state.configured_tags;
+            state.tag_overrides = (tags.keys().chain(configured.keys()))
+                .filter(|key| {
+                    tags.get(*key) != configured.get(*key) && !Attribute::is_reserved(key)
+                })
+                .map(|key| (key.clone(), tags.get(key).cloned()))
+                .collect();
+            Ok(())
+        });
+        self.add(bytes, edit).await.map(drop)
+    }
+
+    /// Records the reloaded tags. A tag that has changed in the settings loses its saved value.
+    pub(crate) async fn reload_tags(&self, tags: Tags) -> Result<(), RegistryError> {
+        self.edit(None, move |state| {
+            state
+                .tag_overrides
+                .retain(|key, _| state.configured_tags.get(key) == tags.get(key));
+            state.configured_tags.clone_from(&tags);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn edit(
+        &self,
+        bytes: Option<usize>,
+        edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
+    ) -> Result<(), RegistryError> {
+        let request = |reply| Request::Update(Edit::new(edit), reply);
+        self.updates.ask(bytes, request).await.map(drop)
+    }
+
+    async fn add(&self, bytes: usize, edit: Edit) -> Result<Edited, RegistryError> {
+        self.additions
+            .ask(Some(bytes), |reply| Request::Add(edit, reply))
+            .await
+    }
+}
+
+fn definition_bytes(Definition { instance, checks }: &Definition) -> usize {
+    let tags: usize = instance.tags.iter().map(|tag| TAG_BYTES + tag.len()).sum();
+    let checks: usize = checks
+        .iter()
+        .map(|check| size_of::<Check>() + check.size)
+        .sum();
+    tags + tags_bytes(&instance.meta) + checks
+}
+
+fn tags_bytes(tags: &Tags) -> usize {
+    tags.iter()
+        .map(|(key, value)| TAG_BYTES + key.len() + value.len())
+        .sum()
+}

@@ -1,0 +1,224 @@
+//! The task that owns the registry's state, publishes its changes and runs its timers.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::time::{Instant, sleep_until};
+
+use super::edit::{Edit, Edited};
+use super::error::RegistryError;
+use super::mailbox::{Reply, Request, Saving};
+use super::restore::Restored;
+use super::runners::{Run, Runners};
+use super::saved::Saved;
+use super::saver::{SAVE_DELAY, Saver};
+use super::state::{Output, State};
+use crate::daemon::checks::{CheckSlots, Outcome};
+use crate::daemon::credentials::scope::Scopes;
+use crate::daemon::descriptors;
+use crate::member::{CHECKS_MAX, ServiceChange, ServiceSet};
+use crate::node::{Described, Expected, RegisterError};
+use crate::protocol::MetadataOutcome;
+
+pub(super) type Publication =
+    Pin<Box<dyn Future<Output = Result<Described, RegisterError>> + Send>>;
+/// Applies changes to the node's metadata.
+type Publish = Box<dyn Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync>;
+
+struct Owner {
+    state: State,
+    /// The copy of `state` that readers share, until that changes.
+    listing: Option<Arc<ServiceSet>>,
+    publish: Publish,
+    runners: Runners,
+    /// `None` without a data directory.
+    saver: Option<Saver>,
+}
+
+/// Serves the mailboxes in turn until they close. The node must have started with `restored`.
+pub(super) async fn run(
+    restored: Restored,
+    publish: Publish,
+    [mut additions, mut updates]: [UnboundedReceiver<Request>; 2],
+) {
+    let (sender, mut results) = mpsc::channel(CHECKS_MAX);
+    let mut owner = Owner {
+        state: restored.state,
+        listing: None,
+        publish,
+        runners: Runners::new(CheckSlots::new(descriptors::shares().checks), sender),
+        saver: restored.files.map(Saver::new),
+    };
+    owner.state.mark_published();
+    owner.runners.update(&owner.state);
+    loop {
+        let (deadline, mut runs) = (owner.state.next_deadline(), Vec::new());
+        tokio::select! {
+            request = updates.recv() => match request {
+                Some(request) => owner.handle(request).await,
+                None => return,
+            },
+            Some(request) = additions.recv() => owner.handle(request).await,
+            Some(written) = async { owner.saver.as_mut()?.write(&owner.state).await } => {
+                for (edit, reply) in written {
+                    owner.apply_written(&edit, reply).await;
+                }
+            }
+            _ = results.recv_many(&mut runs, CHECKS_MAX) => owner.advance(runs).await,
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                owner.advance(runs).await;
+            }
+        }
+    }
+}
+
+impl Owner {
+    async fn handle(&mut self, request: Request) {
+        let is_addition = matches!(request, Request::Add(..));
+        match request {
+            Request::Add(edit, reply) | Request::Update(edit, reply) => {
+                let (next, expected) = match edit.preview(&self.state) {
+                    Ok(previewed) => previewed,
+                    Err(error) => return reply.send(Err(error), None),
+                };
+                let needs_disk = self.saver.is_some()
+                    && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
+                if let Some(saver) = self.saver.as_mut().filter(|_| is_addition && needs_disk) {
+                    return saver.add(edit, reply);
+                }
+                let result = self.apply(&edit, next, expected).await;
+                let saving = self.note_change(needs_disk && result.is_ok());
+                reply.send(result, saving);
+            }
+            Request::Report(id, outcome, scopes, reply) => {
+                let changed = self.report(id, outcome, &scopes).await;
+                let saving = self.note_change(matches!(changed, Ok(true)));
+                reply.send(changed.map(drop), saving);
+            }
+            Request::List(reply) => {
+                let list = || Arc::new(self.state.service_set(Output::Latest));
+                reply.send(Ok(Arc::clone(self.listing.get_or_insert_with(list))), None);
+            }
+            Request::Read(read) => read(&self.state),
+            Request::Flush(reply) => {
+                if let Some(saver) = &mut self.saver {
+                    saver.is_final = true;
+                    reply.send(Ok(saver.schedule(Duration::ZERO)), None);
+                }
+            }
+        }
+    }
+
+    /// Schedules a save. Returns an urgent one, for a reply to wait for.
+    fn note_change(&mut self, is_urgent: bool) -> Option<Saving> {
+        self.listing = None;
+        let delay = if is_urgent {
+            Duration::ZERO
+        } else {
+            SAVE_DELAY
+        };
+        is_urgent.then_some(self.saver.as_mut()?.schedule(delay))
+    }
+
+    /// Applies an addition that is on disk. If it is refused after all, the file is written again.
+    async fn apply_written(&mut self, edit: &Edit, reply: Reply<Edited>) {
+        let result = match edit.preview(&self.state) {
+            Ok((next, expected)) => self.apply(edit, next, expected).await,
+            Err(error) => Err(error),
+        };
+        let saving = self.note_change(result.is_err());
+        reply.send(result, saving);
+    }
+
+    /// Continues with `next`, the state after `edit`, if the node accepts it.
+    async fn apply(
+        &mut self,
+        edit: &Edit,
+        mut next: State,
+        expected: Expected,
+    ) -> Result<Edited, RegistryError> {
+        let subject = edit.subject.as_ref().map(|(id, _)| id.to_ascii_lowercase());
+        let mut changes = next.unpublished_changes();
+        if subject.is_some() {
+            // The precondition and the outcome apply to the first change.
+            changes.sort_by_key(|change| change.id().map(str::to_ascii_lowercase) != subject);
+        }
+        let mut described = (self.publish)(changes, expected).await?;
+        if subject
+            .as_ref()
+            .is_some_and(|key| self.state.withheld.contains(key))
+        {
+            // The instance existed, although the node did not know it.
+            described.outcome = MetadataOutcome::Changed;
+        }
+        next.mark_published();
+        self.state = next;
+        self.runners.update(&self.state);
+        self.publish_withheld().await;
+        let digest = subject.and_then(|key| self.state.digest(&key));
+        Ok(Edited { described, digest })
+    }
+
+    /// Returns whether the report has changed the check's state.
+    async fn report(
+        &mut self,
+        id: String,
+        outcome: Outcome,
+        scopes: &Scopes,
+    ) -> Result<bool, RegistryError> {
+        self.state.may_change_check(scopes, &id)?;
+        let changed = match self.state.checks.get(&id) {
+            Some(check) if check.is_ttl() => self.state.record(&id, outcome),
+            Some(_) => return Err(RegistryError::NotTtl(id)),
+            None => return Err(RegistryError::UnknownCheck(id)),
+        };
+        if changed {
+            self.publish_changes().await?;
+        }
+        Ok(changed)
+    }
+
+    /// Records `runs` and handles the deadlines that have passed, as one change.
+    async fn advance(&mut self, runs: Vec<Run>) {
+        self.listing = None;
+        let mut changed = false;
+        for run in runs {
+            if let Some(check) = self.state.checks.get(&run.id)
+                && Arc::ptr_eq(&check.definition, &run.definition)
+            {
+                changed |= self.state.record(&run.id, run.outcome);
+            }
+        }
+        if self.state.expire(Instant::now()) {
+            changed = true;
+            self.runners.update(&self.state);
+            self.note_change(true);
+        }
+        if changed && let Err(error) = self.publish_changes().await {
+            tracing::warn!(%error, "cannot publish the health of services");
+        }
+    }
+
+    /// Publishes withheld instances for as long as they fit.
+    async fn publish_withheld(&mut self) {
+        while let Some(key) = self.state.withheld.first().cloned() {
+            let before = self.state.clone();
+            self.state.stop_withholding(&key);
+            if self.publish_changes().await.is_err() {
+                self.state = before;
+                return;
+            }
+            tracing::info!(instance = key, "a saved service instance fits again");
+        }
+    }
+
+    /// Sends only what has changed, which preserves instances that an embedding program registered
+    /// on the node directly.
+    async fn publish_changes(&mut self) -> Result<(), RegisterError> {
+        (self.publish)(self.state.unpublished_changes(), Expected::Any).await?;
+        self.state.mark_published();
+        Ok(())
+    }
+}

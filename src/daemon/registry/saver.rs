@@ -1,0 +1,128 @@
+//! Writes the registry in the background, together with the additions that wait for that.
+
+use std::mem::take;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::edit::{Edit, Edited};
+use super::error::RegistryError;
+use super::files::Files;
+use super::mailbox::{Reply, Saving};
+use super::saved::Saved;
+use super::state::State;
+use crate::daemon::mutex::locked;
+use crate::node::{RegisterError, Stopped};
+
+/// The delay before a minor change such as a TTL renewal is saved, which batches the writes.
+pub(super) const SAVE_DELAY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The additions that wait for a write are refused whenever it has taken this much longer.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Additions = Vec<(Edit, Reply<Edited>)>;
+
+pub(super) struct Saver {
+    files: Arc<Mutex<Files>>,
+    /// The time of the next write.
+    due: Option<Instant>,
+    /// Whether everything goes to `services.json`.
+    pub(super) is_final: bool,
+    next: Batch,
+    running: Option<Write>,
+}
+
+/// The requests that wait for one write.
+#[derive(Default)]
+struct Batch {
+    additions: Additions,
+    ended: watch::Sender<()>,
+}
+
+struct Write {
+    batch: Batch,
+    task: JoinHandle<Result<(), RegistryError>>,
+    deadline: Instant,
+}
+
+impl Saver {
+    pub(super) fn new(files: Files) -> Self {
+        Saver {
+            files: Arc::new(Mutex::new(files)),
+            due: Some(Instant::now()),
+            is_final: false,
+            next: Batch::default(),
+            running: None,
+        }
+    }
+
+    /// Saves the state after at most `delay`, or when the running write ends.
+    pub(super) fn schedule(&mut self, delay: Duration) -> Saving {
+        self.due = self.due.into_iter().chain([Instant::now() + delay]).min();
+        self.next.ended.subscribe()
+    }
+
+    pub(super) fn add(&mut self, edit: Edit, reply: Reply<Edited>) {
+        self.next.additions.push((edit, reply));
+        self.schedule(Duration::ZERO);
+    }
+
+    /// Makes the next write, and returns the additions that it has made durable. Cancel-safe.
+    pub(super) async fn write(&mut self, state: &State) -> Option<Additions> {
+        if self.running.is_none() {
+            if self.due? > Instant::now() {
+                sleep_until(self.due?).await;
+            }
+            self.start(state);
+        }
+        let write = self.running.as_mut()?;
+        let result = loop {
+            if let Ok(result) = timeout_at(write.deadline, &mut write.task).await {
+                break result.unwrap_or_else(|_| Err(RegisterError::from(Stopped).into()));
+            }
+            // A write cannot be cancelled, so the next one must replace its result.
+            (self.due, write.deadline) = (Some(write.deadline), Instant::now() + WRITE_TIMEOUT);
+            for batch in [&mut write.batch, &mut self.next] {
+                refuse(&mut batch.additions, RegistryError::DiskTimeout);
+            }
+        };
+        let mut additions = self.running.take()?.batch.additions;
+        if let Err(error) = result {
+            tracing::warn!(%error, "cannot save the state of services; will retry");
+            refuse(&mut additions, error);
+            self.schedule(RETRY_DELAY);
+        }
+        Some(additions)
+    }
+
+    fn start(&mut self, state: &State) {
+        let (mut batch, mut planned) = (take(&mut self.next), None);
+        for (edit, reply) in take(&mut batch.additions) {
+            match edit.preview(planned.as_ref().unwrap_or(state)) {
+                Ok((next, _)) => {
+                    planned = Some(next);
+                    batch.additions.push((edit, reply));
+                }
+                Err(error) => reply.send(Err(error), None),
+            }
+        }
+        let saved = Saved::of(planned.as_ref().unwrap_or(state));
+        let (files, is_final) = (Arc::clone(&self.files), self.is_final);
+        self.due = None;
+        self.running = Some(Write {
+            batch,
+            task: tokio::task::spawn_blocking(move || locked(&files).save(saved, is_final)),
+            deadline: Instant::now() + WRITE_TIMEOUT,
+        });
+    }
+}
+
+fn refuse(additions: &mut Additions, error: RegistryError) {
+    let error = Arc::new(error);
+    for (_, reply) in additions.drain(..) {
+        reply.send(Err(RegistryError::Unsaved(Arc::clone(&error))), None);
+    }
+}
