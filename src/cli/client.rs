@@ -8,9 +8,9 @@ use clap::Args;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::http::{HeaderValue, Response};
+use ureq::http::{HeaderValue, Method, Response};
 use ureq::tls::TlsConfig;
-use ureq::{Agent, Body, RequestBuilder};
+use ureq::{Agent, Body};
 use zeroize::Zeroizing;
 
 use super::auth::{Auth, HEADING};
@@ -84,6 +84,49 @@ impl Patience {
     }
 }
 
+/// A request for [`Client::send`].
+pub(super) struct Request<'a> {
+    method: Method,
+    path: &'a str,
+    body: Option<String>,
+    header: Option<(&'static str, &'a str)>,
+    /// The time that the agent may take to answer.
+    wait: Duration,
+}
+
+impl<'a> Request<'a> {
+    fn new(method: Method, path: &'a str, body: Option<&Value>, wait: Duration) -> Self {
+        Request {
+            method,
+            path,
+            body: body.map(Value::to_string),
+            header: None,
+            wait,
+        }
+    }
+
+    pub(super) fn get(path: &'a str, wait: Duration) -> Self {
+        Self::new(Method::GET, path, None, wait)
+    }
+
+    pub(super) fn put(path: &'a str, body: &Value, wait: Duration) -> Self {
+        Self::new(Method::PUT, path, Some(body), wait)
+    }
+
+    pub(super) fn post(path: &'a str, body: &Value, wait: Duration) -> Self {
+        Self::new(Method::POST, path, Some(body), wait)
+    }
+
+    pub(super) fn delete(path: &'a str, wait: Duration) -> Self {
+        Self::new(Method::DELETE, path, None, wait)
+    }
+
+    pub(super) fn header(self, name: &'static str, value: Option<&'a str>) -> Self {
+        let header = Some(name).zip(value);
+        Request { header, ..self }
+    }
+}
+
 /// An HTTP response.
 pub(super) struct Answer {
     /// The HTTP status code.
@@ -144,11 +187,7 @@ impl Target {
 fn select_base(AgentUrl { base, fallback }: AgentUrl) -> String {
     let is_agent = |url: &String| {
         let client = Client::new(url.clone());
-        let request = client.agent.get(client.url("/v1/self")).config();
-        let response = request
-            .timeout_recv_response(Some(READ_TIMEOUT))
-            .build()
-            .call();
+        let response = client.call(&Request::get("/v1/self", READ_TIMEOUT));
         let asks_for_token = response.as_ref().is_ok_and(|response| {
             let challenge = response.headers().get("WWW-Authenticate");
             challenge.is_some_and(|text| text == "Bearer realm=\"rumord\"")
@@ -179,8 +218,6 @@ impl Client {
             // Ignore proxy variables: they are meant for internet traffic.
             .proxy(None)
             .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_recv_response(Some(RESPONSE_TIMEOUT))
-            .timeout_recv_body(Some(RESPONSE_TIMEOUT))
             .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")))
             .build();
         Client {
@@ -215,20 +252,50 @@ impl Client {
         Zeroizing::new(line.unwrap_or_default())
     }
 
-    /// Adds the bearer token, if there is one.
-    fn authorized<T>(&self, request: RequestBuilder<T>) -> RequestBuilder<T> {
-        let Some(token) = &self.token else {
-            return request;
-        };
-        let text = Zeroizing::new(format!("Bearer {}", token.reveal()));
-        match HeaderValue::from_str(&text) {
-            Ok(mut value) => {
-                value.set_sensitive(true);
-                request.header("Authorization", value)
-            }
-            // Tokens are visible ASCII.
-            Err(_) => request,
+    /// Sends `request` once, and returns the response whatever its status.
+    ///
+    /// # Errors
+    /// The agent is unreachable.
+    pub(super) fn send(&self, request: Request<'_>) -> Result<Answer, Failure> {
+        self.read(self.call(&request))
+    }
+
+    fn call(&self, request: &Request<'_>) -> Result<Response<Body>, ureq::Error> {
+        let mut head = http::Request::builder()
+            .method(&request.method)
+            .uri(self.url(request.path));
+        if let Some(token) = &self.token {
+            let text = Zeroizing::new(format!("Bearer {}", token.reveal()));
+            let mut value = HeaderValue::from_str(&text).map_err(http::Error::from)?;
+            value.set_sensitive(true);
+            head = head.header("Authorization", value);
         }
+        if let Some((name, value)) = request.header {
+            head = head.header(name, value);
+        }
+        match &request.body {
+            Some(body) => self.run(
+                head.header("Content-Type", "application/json").body(body)?,
+                request.wait,
+            ),
+            None => self.run(head.body(())?, request.wait),
+        }
+    }
+
+    fn run(
+        &self,
+        request: http::Request<impl ureq::AsSendBody>,
+        wait: Duration,
+    ) -> Result<Response<Body>, ureq::Error> {
+        let config = self
+            .agent
+            .configure_request(request)
+            .timeout_recv_response(Some(wait));
+        self.agent.run(
+            config
+                .timeout_recv_body(Some(wait.max(RESPONSE_TIMEOUT)))
+                .build(),
+        )
     }
 
     /// Reads `path`.
@@ -264,14 +331,12 @@ impl Client {
         query: &[(&str, String)],
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let call = || {
-            let request = self.authorized(self.agent.get(self.url(path)));
-            let request = query
-                .iter()
-                .fold(request, |request, (name, value)| request.query(name, value));
-            let config = request.config().timeout_recv_response(Some(timeout));
-            config.build().call()
-        };
+        let mut target = path.to_owned();
+        for (name, value) in query {
+            target.push(if target.contains('?') { '&' } else { '?' });
+            target += &format!("{name}={}", path_segment(value));
+        }
+        let call = || self.call(&Request::get(&target, timeout));
         let is_busy = |response: &Response<Body>| {
             response.status() == 503 && response.headers().contains_key("Retry-After")
         };
@@ -290,88 +355,17 @@ impl Client {
         serde_json::from_value(answer.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
-    /// Reads `path`, whatever the status.
-    ///
-    /// # Errors
-    /// The agent is unreachable.
-    pub(super) fn get_answer(&self, path: &str) -> Result<Answer, Failure> {
-        self.read(self.authorized(self.agent.get(self.url(path))).call())
-    }
-
     /// Reads `path`, which answers with text, whatever the status.
     ///
     /// # Errors
     /// The agent is unreachable.
     pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
         let mut response = self
-            .authorized(self.agent.get(self.url(path)))
-            .call()
+            .call(&Request::get(path, RESPONSE_TIMEOUT))
             .map_err(|error| self.unreachable(&error))?;
         let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
         body.read_to_string()
             .map_err(|error| self.unreachable(&error))
-    }
-
-    /// Sends a PUT, conditional on `if_match` if given. Returns the response whatever its status.
-    ///
-    /// # Errors
-    /// The agent is unreachable.
-    pub(super) fn put(
-        &self,
-        path: &str,
-        body: &Value,
-        if_match: Option<&str>,
-        wait: Duration,
-    ) -> Result<Answer, Failure> {
-        let request = self
-            .authorized(self.agent.put(self.url(path)))
-            .content_type("application/json");
-        let request = if_match
-            .into_iter()
-            .fold(request, |request, tag| request.header("If-Match", tag));
-        let request = request.config().timeout_recv_response(Some(wait)).build();
-        self.read(request.send(body.to_string()))
-    }
-
-    /// Sends a DELETE. Returns the response whatever its status.
-    ///
-    /// # Errors
-    /// The agent is unreachable.
-    pub(super) fn delete(&self, path: &str, wait: Duration) -> Result<Answer, Failure> {
-        let request = self.authorized(self.agent.delete(self.url(path)));
-        let request = request.config().timeout_recv_response(Some(wait)).build();
-        self.read(request.call())
-    }
-
-    /// Sends a POST. Returns the response whatever its status.
-    ///
-    /// # Errors
-    /// The agent is unreachable.
-    pub(super) fn post(&self, path: &str, body: &Value, wait: Duration) -> Result<Answer, Failure> {
-        let request = self
-            .authorized(self.agent.post(self.url(path)))
-            .content_type("application/json");
-        let request = request.config().timeout_recv_response(Some(wait)).build();
-        self.read(request.send(body.to_string()))
-    }
-
-    /// Like [`Client::post`], with `key` as the raw `Idempotency-Key` header.
-    ///
-    /// # Errors
-    /// The agent is unreachable, or did not answer.
-    pub(super) fn post_once(
-        &self,
-        path: &str,
-        body: &Value,
-        key: &str,
-        wait: Duration,
-    ) -> Result<Answer, Failure> {
-        let request = self
-            .authorized(self.agent.post(self.url(path)))
-            .content_type("application/json")
-            .header("Idempotency-Key", key);
-        let request = request.config().timeout_recv_response(Some(wait)).build();
-        self.read(request.send(body.to_string()))
     }
 
     /// Sends a POST, and passes each line of JSON to `on_line` as it arrives. The agent may take
@@ -386,17 +380,8 @@ impl Client {
         wait: Duration,
         mut on_line: impl FnMut(Value) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let timeout = Some(wait + RESPONSE_TIMEOUT);
-        let request = self
-            .authorized(self.agent.post(self.url(path)))
-            .content_type("application/json")
-            .header("Accept", "application/x-ndjson");
-        let request = request
-            .config()
-            .timeout_recv_response(timeout)
-            .timeout_recv_body(timeout)
-            .build();
-        let response = match request.send(body.to_string()) {
+        let request = Request::post(path, body, wait + RESPONSE_TIMEOUT);
+        let response = match self.call(&request.header("Accept", Some("application/x-ndjson"))) {
             Ok(response) if response.status().is_success() => response,
             refused => return self.read(refused)?.done().map(drop),
         };

@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::api::read;
-use super::client::{Answer, Client, Target};
+use super::client::{Answer, Client, Request, Target};
 use super::output::{Format, escape};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
 use crate::api::Published;
@@ -126,14 +126,14 @@ fn random_key() -> Result<String, Failure> {
 /// Retries after connection failures and retryable statuses.
 fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
     for retries in 0..TRIES_MAX - 1 {
-        match client.post_once(PATH, body, key, WAIT) {
+        match client.send(Request::post(PATH, body, WAIT).header("Idempotency-Key", Some(key))) {
             Ok(answer) if !matches!(answer.status, 409 | 429) => return Ok(answer),
             Err(failure) if failure.code != EXIT_UNREACHABLE => return Err(failure),
             _ => {}
         }
         thread::sleep(doubled(PAUSE, retries, WAIT));
     }
-    client.post_once(PATH, body, key, WAIT)
+    client.send(Request::post(PATH, body, WAIT).header("Idempotency-Key", Some(key)))
 }
 
 /// `published deploy: id 17, origin n1, sequence 4, uid n1/1764516000/4`

@@ -12,7 +12,7 @@ use clap::Args;
 use self::batch::Batch;
 use self::filters::Filters;
 use super::api::{Member, read};
-use super::client::{Answer, Client, Target, member_path};
+use super::client::{Answer, Client, Request, Target, member_path};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
@@ -116,7 +116,7 @@ fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), 
 /// Starts a removal or reads its progress. Returns the response whatever its status.
 fn request_removal(client: &Client, name: &str, force: bool) -> Result<Answer, Failure> {
     let query = if force { "?force=true" } else { "" };
-    client.delete(&(member_path(name)? + query), FORGET_WAIT)
+    client.send(Request::delete(&(member_path(name)? + query), FORGET_WAIT))
 }
 
 fn describe(removal: &Forgetting) -> String {

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::api::read;
-use super::client::Target;
+use super::client::{Request, Target};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::table::align;
@@ -39,7 +39,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = json!({ "addresses": arguments.addresses.concat() });
     let client = arguments.target.client()?;
     let progress = Progress::start("contacting members");
-    let answer = client.post("/v1/join", &body, JOIN_WAIT)?;
+    let answer = client.send(Request::post("/v1/join", &body, JOIN_WAIT))?;
     drop(progress);
     // A failed join also has a result for each address.
     if let Ok(JoinResults { results }) = read(&answer.body) {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::api::read;
-use super::client::{Client, Target};
+use super::client::{Client, Request, Target};
 use super::output::{ListFormat, escape, print, show};
 use super::table::align;
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, names};
@@ -131,7 +131,7 @@ fn change_named(arguments: &NameArguments, op: &str) -> Result<Value, Failure> {
 }
 
 fn change(client: &Client, op: &str, key: &str) -> Result<Value, Failure> {
-    let answer = client.post(PATH, &json!({ "op": op, "key": key }), WAIT)?;
+    let answer = client.send(Request::post(PATH, &json!({ "op": op, "key": key }), WAIT))?;
     Ok(answer.done()?.body)
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::api::read;
-use super::client::Target;
+use super::client::{Request, Target};
 use super::output::{Format, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
@@ -30,7 +30,9 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let progress = Progress::start("waiting for the members to acknowledge");
-    let answer = client.post("/v1/leave", &json!({}), LEAVE_WAIT)?.done()?;
+    let answer = client
+        .send(Request::post("/v1/leave", &json!({}), LEAVE_WAIT))?
+        .done()?;
     drop(progress);
     let LeaveResult {
         acknowledged,

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Failure;
 use super::api::read;
-use super::client::Target;
+use super::client::{Request, Target};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use crate::api::Maintenance;
@@ -63,7 +63,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let duration = humantime::format_duration(arguments.duration).to_string();
             let body = json!({ "for": duration, "reason": arguments.reason });
             let client = arguments.target.client()?;
-            let answer = client.post(PATH, &body, WAIT)?.done()?;
+            let answer = client.send(Request::post(PATH, &body, WAIT))?.done()?;
             // The operator may power off as soon as this returns, so wait for the update to spread.
             let progress = Progress::start("waiting for members to confirm");
             let known = client
@@ -80,7 +80,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Off(arguments) => {
             let client = arguments.target.client()?;
-            client.delete(PATH, WAIT)?.done()?;
+            client.send(Request::delete(PATH, WAIT))?.done()?;
             let body = json!({ "maintenance": null });
             show(arguments.format, &body, |_| "maintenance ended\n".into())
         }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Failure;
 use super::api::read;
-use super::client::Target;
+use super::client::{Request, Target};
 use super::output::{Format, escape, or_dash, print_stderr, show};
 use super::table::align;
 use crate::api::{Call, Calls};
@@ -78,13 +78,18 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Discard(Selection { target, id, format }) => {
             let path = format!("/v1/outbox/{id}");
-            target.client()?.delete(&path, WAIT)?.done()?;
+            target
+                .client()?
+                .send(Request::delete(&path, WAIT))?
+                .done()?;
             let body = json!({ "call": id, "done": "discarded" });
             show(*format, &body, |_| format!("delivery {id} discarded\n"))
         }
         Command::Redrive(Selection { target, id, format }) => {
             let path = format!("/v1/outbox/{id}/redrive");
-            let answer = target.client()?.post(&path, &json!({}), WAIT)?;
+            let answer = target
+                .client()?
+                .send(Request::post(&path, &json!({}), WAIT))?;
             let answer = answer.done()?;
             let name = escape(&read::<Call>(&answer.body)?.target);
             show(*format, &answer.body, |_| {

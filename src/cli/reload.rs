@@ -9,7 +9,7 @@ use clap::{Args, ValueHint};
 use serde_json::{Value, json};
 
 use super::api::read;
-use super::client::Target;
+use super::client::{Request, Target};
 use super::output::{Format, escape, print_stderr, show};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
 use crate::api::Reload;
@@ -73,7 +73,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn over_http(target: &Target) -> Result<Value, Failure> {
     let answer = target
         .client()?
-        .post("/v1/reload", &json!({}), RESULT_WAIT)?;
+        .send(Request::post("/v1/reload", &json!({}), RESULT_WAIT))?;
     if answer.status == 404 {
         let message = "this agent is too old for this command; send it SIGHUP and check its log";
         return Err(Failure::new(EXIT_FAILED, message));

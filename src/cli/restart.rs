@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::api::read;
-use super::client::{Client, Target};
+use super::client::{Client, Request, Target};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let before: AgentInfo<'_> = client.get("/v1/self")?;
     let progress = Progress::start("waiting for the members to acknowledge");
-    let answer = client.post("/v1/restart", &json!({}), ANNOUNCEMENT_WAIT)?;
+    let answer = client.send(Request::post("/v1/restart", &json!({}), ANNOUNCEMENT_WAIT))?;
     if answer.status == 404 {
         let message = "this agent is too old to announce a restart; stop it and start it again";
         return Err(Failure::new(EXIT_FAILED, message));

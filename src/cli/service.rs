@@ -13,7 +13,7 @@ use serde_json::json;
 
 use self::lookup::Namesakes;
 use super::Failure;
-use super::client::{Answer, Client, Target, path_segment};
+use super::client::{Answer, Client, Request, Target, path_segment};
 use super::output::{Format, escape, show};
 use crate::member::{Health, NodeName};
 
@@ -92,19 +92,19 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         Command::Summary(arguments) => summary::run(arguments),
         Command::List(arguments) => list::run(arguments),
         Command::Add(arguments) => add::run(arguments),
-        Command::Remove(instance) => {
-            instance.change("removed", |client, path| client.delete(path, WAIT))
-        }
+        Command::Remove(instance) => instance.change("removed", |client, path| {
+            client.send(Request::delete(path, WAIT))
+        }),
         Command::Disable { instance, reason } => instance.change("disabled", |client, path| {
             let reason = path_segment(reason.as_deref().unwrap_or_default());
-            client.post(
+            client.send(Request::post(
                 &format!("{path}/maintenance?reason={reason}"),
                 &json!({}),
                 WAIT,
-            )
+            ))
         }),
         Command::Enable(instance) => instance.change("enabled", |client, path| {
-            client.delete(&format!("{path}/maintenance"), WAIT)
+            client.send(Request::delete(&format!("{path}/maintenance"), WAIT))
         }),
         Command::Report(arguments) => report(arguments),
     }
@@ -144,7 +144,7 @@ fn report(arguments: &ReportArguments) -> Result<(), Failure> {
         json!({ "status": status, "output": arguments.reason.as_deref().unwrap_or_default() });
     let put = |check: &str| {
         let path = format!("/v1/self/checks/{}", path_segment(check));
-        client.put(&path, &body, None, WAIT)
+        client.send(Request::put(&path, &body, WAIT))
     };
     let mut check = arguments.check.clone();
     let answer = put(&check)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::client::{Client, Target};
+use super::client::{Client, Request, Target};
 use super::output::{Format, count, print_stderr, show};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, input};
 
@@ -121,7 +121,7 @@ fn change(
     edit: impl Fn(&mut Tags) -> Result<(), Failure>,
 ) -> Result<Tags, Failure> {
     for _ in 0..TRIES_MAX {
-        let answer = client.get_answer(PATH)?.done()?;
+        let answer = client.send(Request::get(PATH, WAIT))?.done()?;
         let mut tags: Tags = super::api::read(&answer.body)?;
         let before = tags.clone();
         edit(&mut tags)?;
@@ -130,7 +130,8 @@ fn change(
         }
         let body: Value = json!(tags);
         let path = format!("{PATH}{}", if persist { "?persist" } else { "" });
-        let answer = client.put(&path, &body, answer.etag.as_deref(), WAIT)?;
+        let answer = client
+            .send(Request::put(&path, &body, WAIT).header("If-Match", answer.etag.as_deref()))?;
         if answer.status != 412 {
             return answer.done().map(|_| tags);
         }

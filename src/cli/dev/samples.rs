@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::listener;
 use crate::api::ServiceInstances;
-use crate::cli::client::Client;
+use crate::cli::client::{Client, Request};
 use crate::cli::service::groups::Group;
 use crate::cli::service::list;
 use crate::cli::table::align;
@@ -79,7 +79,9 @@ impl Samples {
                 let port = instance.address.port();
                 let body = json!({"name": instance.service, "port": port, "checks": [check]});
                 let path = format!("/v1/self/services/{}", instance.id);
-                client.put(&path, &body, None, REGISTER_TIMEOUT)?.done()?;
+                client
+                    .send(Request::put(&path, &body, REGISTER_TIMEOUT))?
+                    .done()?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::cli::client::Client;
+use crate::cli::client::{Client, Request};
 use crate::cli::{EXIT_FAILED, EXIT_USAGE, Failure};
 
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,7 +56,10 @@ impl Voters {
             .collect();
         let body = json!({"voters": names});
         let deadline = Instant::now() + INIT_TIMEOUT;
-        while let Err(failure) = client.post("/v1/voters/init", &body, INIT_TIMEOUT)?.done() {
+        while let Err(failure) = client
+            .send(Request::post("/v1/voters/init", &body, INIT_TIMEOUT))?
+            .done()
+        {
             if Instant::now() >= deadline {
                 return Err(failure);
             }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::cli::Failure;
-use crate::cli::client::{Answer, Client, Target};
+use crate::cli::client::{Answer, Client, Request, Target};
 use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
@@ -92,7 +92,7 @@ impl Holder {
             0 => self.path(),
             wait => format!("{}?wait={wait}ms", self.path()),
         };
-        self.send(|client| client.post(&path, &body, wait + REQUEST_TIMEOUT))
+        self.send(|client| client.send(Request::post(&path, &body, wait + REQUEST_TIMEOUT)))
     }
 
     /// The lock's token, or 0 if it is free. Waits up to `wait` while that is `known`.
@@ -108,7 +108,7 @@ impl Holder {
     pub(super) fn renew(&mut self, token: u64) -> Renewal {
         let body = json!({"holder": self.identity.id, "token": token});
         let (path, sent) = (self.path(), now());
-        match self.send(|client| client.put(&path, &body, None, REQUEST_TIMEOUT)) {
+        match self.send(|client| client.send(Request::put(&path, &body, REQUEST_TIMEOUT))) {
             Ok(answer) if answer.status == 409 => Renewal::Lost,
             answer => match answer.and_then(|answer| parse_grant(answer, sent)) {
                 Ok(grant) => Renewal::Renewed(grant.lease),
@@ -135,10 +135,11 @@ impl Holder {
     /// Prints a warning if this holder may still have the lock afterwards.
     pub(super) fn release(&mut self, token: u64) {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
-        let mut attempt = || match self.send(|client| client.delete(&path, REQUEST_TIMEOUT))? {
-            answer if matches!(answer.status, 204 | 409) => Ok(()),
-            answer => Err(answer.problem()),
-        };
+        let mut attempt =
+            || match self.send(|client| client.send(Request::delete(&path, REQUEST_TIMEOUT)))? {
+                answer if matches!(answer.status, 204 | 409) => Ok(()),
+                answer => Err(answer.problem()),
+            };
         let result =
             (1..RELEASE_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()));
         if let Err(cause) = result {

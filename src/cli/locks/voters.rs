@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::cli::Failure;
-use crate::cli::client::Target;
+use crate::cli::client::{Request, Target};
 use crate::cli::output::{Format, escape, show};
 use crate::cli::table::align;
 
@@ -92,7 +92,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let client = common.target.client()?;
     let overview = match change {
-        Some((path, body)) => client.post(path, &body, CHANGE_TIMEOUT)?.done()?.body,
+        Some((path, body)) => {
+            client
+                .send(Request::post(path, &body, CHANGE_TIMEOUT))?
+                .done()?
+                .body
+        }
         None => client.get("/v1/voters")?,
     };
     show(common.format, &overview, describe)

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{WAIT, path};
-use crate::cli::client::Target;
+use crate::cli::client::{Request, Target};
 use crate::cli::output::{Format, escape, show};
 use crate::cli::{Failure, input};
 use crate::member::NodeName;
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let answer = arguments
         .target
         .client()?
-        .put(&path, &body, None, WAIT)?
+        .send(Request::put(&path, &body, WAIT))?
         .done()
         .map_err(with_flag_name)?;
     let done = if answer.status == 201 {
