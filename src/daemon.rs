@@ -48,6 +48,8 @@ mod registry;
 mod seeds;
 #[cfg(feature = "daemon")]
 pub mod settings;
+#[cfg(feature = "daemon")]
+mod startup;
 #[cfg(feature = "store")]
 pub mod store;
 #[cfg(feature = "daemon")]
@@ -60,21 +62,23 @@ pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "locks")]
 pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
+pub use self::{
+    agent::run,
+    handlers as outbox,
+    process::ready,
+    process::reload::Reread,
+    process::signals::{Hangups, StdinRole},
+    startup::RunError,
+};
+#[cfg(feature = "daemon")]
 pub(crate) use self::{
     agent::{Ending, run_configured},
     process::reload::socket::REQUEST as RELOAD_REQUEST,
     process::signals::Restarts,
     process::supervisor::is_supervised,
+    startup::check::problems as start_problems,
     subprocess::reap_orphans,
     telemetry::logging::stderr_is_journal,
-};
-#[cfg(feature = "daemon")]
-pub use self::{
-    agent::{RunError, run},
-    handlers as outbox,
-    process::ready,
-    process::reload::Reread,
-    process::signals::{Hangups, StdinRole},
 };
 
 /// The lock service of a build without locks.

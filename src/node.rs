@@ -24,17 +24,13 @@ pub use crate::member::TagChange;
 pub use crate::member::{QueryError, QueryOutcome, QueryReply};
 pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
+pub use api::compat::{Options, start};
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
 pub use api::endpoints::{Endpoint, Endpoints};
 pub use api::handle::{Node, PublishError};
 pub use api::keys::KeysError;
 pub use api::peer::Peer;
-#[cfg(feature = "daemon")]
-pub(crate) use api::start::GossipAddresses;
-#[cfg(feature = "metrics")]
-pub(crate) use api::start::Prepared;
-pub use api::start::start;
 pub use api::subscription::{Notice, Subscription};
 pub use api::tag_changes::TagChanges;
 pub use crypto::encryption::SealingView;
@@ -71,7 +67,11 @@ pub use net::interfaces::is_of_this_host;
 pub(crate) use net::packet_info;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 pub(crate) use net::resolver::{Resolver, Stale};
-pub use options::{Observer, Options};
+#[cfg(feature = "daemon")]
+pub(crate) use options::GossipAddresses;
+#[cfg(feature = "metrics")]
+pub(crate) use options::NodeConfig;
+pub use options::Observer;
 pub use queries::query::Query;
 pub use queries::replies::QueryReplies;
 pub use queries::responder::{IncomingQuery, Responder};

@@ -35,6 +35,8 @@ pub struct CredentialError {
     problem: String,
     /// Whether the file could not be read for a reason that may pass.
     unavailable: bool,
+    /// Whether the problem is in reading the file, which depends on the user, and not in its contents.
+    pub(crate) is_about_access: bool,
 }
 
 impl CredentialError {
@@ -45,6 +47,7 @@ impl CredentialError {
             line: None,
             problem: problem.into(),
             unavailable: false,
+            is_about_access: false,
         }
     }
 

@@ -13,7 +13,7 @@ use super::keyring::{KeyringError, RingFile};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::Metrics;
 use crate::member::KeyId;
-use crate::node::{Builder, LeaveReport, Node, Options, StartError, Stopped};
+use crate::node::{Builder, LeaveReport, Node, NodeConfig, StartError, Stopped};
 
 /// The reason why an [`EmbeddedAgent`] did not start.
 #[derive(Debug, Error)]
@@ -80,7 +80,7 @@ impl EmbeddedAgent {
         let mut prepared = builder.prepare()?;
         let store_dir = dir.clone();
         let opening = runtime.spawn_blocking(move || {
-            open_store(&mut prepared.options, store_dir).map(|store| (store, prepared))
+            open_store(&mut prepared, store_dir).map(|store| (store, prepared))
         });
         let (store, prepared) = opening.await.map_err(|_| StartError::NoRuntime)??;
         let metrics = Arc::new(Metrics::new());
@@ -160,8 +160,11 @@ impl std::fmt::Debug for EmbeddedAgent {
 }
 
 /// Opens the store, and applies its identity and keyring to `options`.
-fn open_store(options: &mut Options, dir: Option<PathBuf>) -> Result<Arc<SqliteStore>, OpenError> {
-    let Options {
+fn open_store(
+    options: &mut NodeConfig,
+    dir: Option<PathBuf>,
+) -> Result<Arc<SqliteStore>, OpenError> {
+    let NodeConfig {
         generation,
         node_id,
         ..
@@ -181,7 +184,7 @@ fn open_store(options: &mut Options, dir: Option<PathBuf>) -> Result<Arc<SqliteS
     Ok(store)
 }
 
-fn restore_keyring(options: &mut Options, file: &RingFile) -> Result<(), OpenError> {
+fn restore_keyring(options: &mut NodeConfig, file: &RingFile) -> Result<(), OpenError> {
     let Some(ring) = super::keyring::load(None, Some(file))? else {
         return Ok(());
     };

@@ -43,8 +43,8 @@ pub use target::{
 #[cfg(feature = "daemon")]
 pub(crate) use {
     outbox::{MemberCalls, Outbox},
-    runner::TargetOptions,
+    runner::Recipient,
     serf::NAME_PREFIX as SERF_NAME_PREFIX,
-    signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys},
+    signing::{SIGNATURE_HEADERS, SigningKey, SigningKeys},
     target::QUERY_KIND,
 };

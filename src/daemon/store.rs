@@ -24,6 +24,8 @@ mod generation;
 mod handover_row;
 mod history;
 mod inbox;
+#[cfg(feature = "daemon")]
+mod inspect;
 mod journal;
 mod key_rows;
 mod keyring_writer;
@@ -69,6 +71,7 @@ pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Ver
 pub(in crate::daemon) use pages::Unreadable;
 
 use batch::{Incoming, Job, Task, Waiting};
+use error::WriteError;
 use generation::next_generation;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
@@ -134,7 +137,7 @@ impl SqliteStore {
             node_id: last.as_ref().map_or_else(random, |last| last.node_id),
             generation,
         };
-        let failed = |error: rusqlite::Error| StoreError::File {
+        let failed = |error: WriteError| StoreError::File {
             path: path.clone(),
             reason: error.to_string(),
         };
@@ -149,7 +152,7 @@ impl SqliteStore {
                 (connection, Restored::default())
             }
         };
-        rows::begin_run(&mut connection, &identity).map_err(failed)?;
+        rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
         let medium = Medium::File(path.clone());
         let mut store =
             Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
@@ -176,7 +179,7 @@ impl SqliteStore {
             let restored = Restored::default();
             Self::start(Medium::Memory, connection, identity.clone(), restored, None)
         };
-        start().map_err(|error: rusqlite::Error| StoreError::Memory(error.to_string()))
+        start().map_err(|error: WriteError| StoreError::Memory(error.to_string()))
     }
 
     fn start(
@@ -185,7 +188,7 @@ impl SqliteStore {
         identity: Identity,
         restored: Restored,
         lock: Option<File>,
-    ) -> rusqlite::Result<Self> {
+    ) -> Result<Self, WriteError> {
         let shared = Arc::<Shared>::default();
         let (node_id, generation) = (identity.node_id, identity.generation);
         let first_second = match &medium {
@@ -205,8 +208,7 @@ impl SqliteStore {
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
         let thread = std::thread::Builder::new()
             .name("store".into())
-            .spawn(move || writer.run(&received))
-            .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
+            .spawn(move || writer.run(&received))?;
         Ok(SqliteStore {
             previous_generation: None,
             node_id: NodeId(node_id),

@@ -1,6 +1,7 @@
 //! The embedding API: starting a node and using it through its handle.
 
 pub(super) mod builder;
+pub(super) mod compat;
 mod coordinates;
 #[cfg(feature = "serde")]
 mod deserialization;

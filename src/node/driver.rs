@@ -41,7 +41,7 @@ use crate::node::discovery::resolve::Family;
 use crate::node::events::store::{Durable, Store};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::stream::StreamInput;
-use crate::node::options::{Observer, Options};
+use crate::node::options::{NodeConfig, Observer};
 use crate::node::queries::responder::{Answer, Responders};
 use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumbering};
 use crate::time::Instant;
@@ -119,7 +119,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(parts: Parts, options: Options) -> Self {
+    pub(super) fn new(parts: Parts, options: NodeConfig) -> Self {
         Driver {
             core: Core::new(parts.core),
             wall_clock_at: parts.clock.now() + WALL_CLOCK_PERIOD,

@@ -4,69 +4,49 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Generation, Keyring, NodeId, NodeName, Service, Tags};
-use crate::node::events::memory_store::MemoryStore;
+use crate::member::{Generation, Keyring, Lease, NodeId, NodeName, Service, Tags};
 use crate::node::events::store::Store;
+use crate::node::net::address::AddressSpec;
 use crate::protocol::{Config, Event, Notification};
 use crate::wire::SealingMode;
 
-/// The settings for [`start`](crate::node::start). [`Options::new`] supplies defaults. Most
-/// programs use [`Node::builder`](crate::node::Node::builder) instead.
+/// All settings of a node. [`Options`](crate::node::Options) documents the released ones.
 #[derive(Clone)]
-pub struct Options {
-    /// The member's name.
-    pub name: NodeName,
-    /// The cluster's name; nodes of another cluster are refused.
-    pub cluster: String,
-    /// The address to listen on, for UDP and TCP. Port 0 selects a free port.
-    pub bind: SocketAddr,
-    /// The address that other members use; `None` to detect it.
-    pub advertise: Option<SocketAddr>,
-    /// Join addresses: `host[:port]`, or SRV names, which start with `_` and need the `srv`
-    /// feature. They are re-resolved and retried indefinitely.
-    pub join: Vec<String>,
-    /// This member's tags.
-    pub tags: Tags,
-    /// Services of this member.
-    pub services: Vec<Service>,
-    /// Restart number of this run; larger than that of every earlier run.
-    pub generation: Generation,
-    /// Distinguishes a restart from another node with the same name.
-    pub node_id: NodeId,
-    /// Protocol parameters.
-    pub config: Config,
-    /// The encryption keys; `None` turns encryption off.
-    pub keyring: Option<Arc<Keyring>>,
-    /// The encryption mode, if there are keys.
-    pub sealing: SealingMode,
-    /// Maximum wait for acks when leaving.
-    pub leave_timeout: Duration,
-    /// The store for the generation, peers and event log.
-    pub store: Arc<dyn Store>,
-    /// Receives every core event. It runs on the node's task and must not block.
-    pub observer: Arc<dyn Observer>,
+pub(crate) struct NodeConfig {
+    pub(crate) name: NodeName,
+    pub(crate) cluster: String,
+    pub(crate) join: Vec<String>,
+    pub(crate) tags: Tags,
+    pub(crate) services: Vec<Service>,
+    pub(crate) generation: Generation,
+    pub(crate) node_id: NodeId,
+    pub(crate) config: Config,
+    pub(crate) keyring: Option<Arc<Keyring>>,
+    pub(crate) sealing: SealingMode,
+    pub(crate) leave_timeout: Duration,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) observer: Arc<dyn Observer>,
+    pub(crate) addresses: GossipAddresses,
+    pub(crate) exit_detection: bool,
+    pub(crate) dedicated_thread: bool,
+    /// A maintenance window that is in force before the first gossip.
+    pub(crate) maintenance: Option<Lease>,
+    /// Whether join addresses will be set later, so that an empty list starts no cluster.
+    pub(crate) expects_seeds: bool,
 }
 
-impl Options {
-    /// Options of a node that persists nothing, on any free loopback port.
-    #[must_use]
-    pub fn new(name: NodeName, generation: Generation, node_id: NodeId) -> Self {
-        Options {
-            name,
-            cluster: "default".into(),
-            bind: SocketAddr::from(([127, 0, 0, 1], 0)),
-            advertise: None,
-            join: Vec::new(),
-            tags: Tags::new(),
-            services: Vec::new(),
-            generation,
-            node_id,
-            config: Config::lan(),
-            keyring: None,
-            sealing: SealingMode::default(),
-            leave_timeout: Duration::from_secs(5),
-            store: Arc::new(MemoryStore::default()),
-            observer: Arc::new(()),
+/// The bind and advertise settings as written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct GossipAddresses {
+    pub(crate) bind: AddressSpec,
+    pub(crate) advertise: Option<AddressSpec>,
+}
+
+impl GossipAddresses {
+    pub(crate) fn literal(bind: SocketAddr, advertise: Option<SocketAddr>) -> Self {
+        GossipAddresses {
+            bind: bind.into(),
+            advertise: advertise.map(Into::into),
         }
     }
 }

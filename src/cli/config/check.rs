@@ -7,6 +7,7 @@ use super::unit::Unit;
 use crate::daemon::credentials::file::exposure;
 use crate::daemon::keyring::key_file::foreign_start_problem;
 use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
+use crate::daemon::start_problems;
 
 /// Validates `paths` and returns the warnings.
 ///
@@ -18,8 +19,8 @@ pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> 
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
     let mut warnings = if unit.reads(paths) {
         let config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
-        let problems = start_problems(&unit, &config, paths);
-        [config.warnings, problems].concat()
+        let problems = unit_problems(&unit, &config, paths);
+        with_failed_steps(&config, [config.warnings.clone(), problems].concat())
     } else {
         let location = |name: &str| {
             is_location_variable(name).then(|| std::env::var_os(name).or_else(|| of_unit(name)))?
@@ -27,11 +28,40 @@ pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> 
         let flags = Flags::default();
         let alone = AgentConfig::check(paths, &flags, |_| None);
         let config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
-        config.warnings
+        with_failed_steps(&config, config.warnings.clone())
     };
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
     Ok(warnings)
+}
+
+/// Adds the steps of a start that would fail on this host, except for files that have a warning.
+fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<String> {
+    // Reading a pipe could block.
+    if secrets(config).any(|file| file.exists() && !file.is_file()) {
+        return warnings;
+    }
+    for problem in start_problems(config).filter(|it| !it.is_about_access()) {
+        let problem = problem.to_string();
+        let file = problem.split(": ").next().unwrap_or_default();
+        if !warnings.iter().any(|it| mentions(it, file)) {
+            warnings.push(problem);
+        }
+    }
+    warnings
+}
+
+fn secrets(config: &AgentConfig) -> impl Iterator<Item = &PathBuf> {
+    let http = &config.http_security;
+    [
+        &config.key_file,
+        &http.tokens,
+        &http.certificate,
+        &http.key,
+        &http.client_ca,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Whether `warning` is about `path`, and not about a longer path that starts with it.
@@ -40,7 +70,7 @@ fn mentions(warning: &str, path: &str) -> bool {
 }
 
 /// The files that would stop the service from starting with a valid `config`.
-fn start_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<String> {
+fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<String> {
     let mut problems = Vec::new();
     for (_, source) in unit.credentials() {
         if source.is_absolute() && source.try_exists().is_ok_and(|exists| !exists) {
@@ -50,15 +80,7 @@ fn start_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<S
             ));
         }
     }
-    let http = &config.http_security;
-    let secrets = [
-        &config.key_file,
-        &http.tokens,
-        &http.certificate,
-        &http.key,
-        &http.client_ca,
-    ];
-    for file in secrets.into_iter().flatten().chain(paths) {
+    for file in secrets(config).chain(paths) {
         if source_of(unit, file).is_none()
             && let Some(user) = unit.user_who_cannot_read(file)
         {
@@ -69,7 +91,10 @@ fn start_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<S
             ));
         }
     }
-    for file in [&config.key_file, &http.tokens].into_iter().flatten() {
+    for file in [&config.key_file, &config.http_security.tokens]
+        .into_iter()
+        .flatten()
+    {
         if source_of(unit, file).is_none() {
             problems.extend(exposure(file).map(|error| error.to_string()));
         }

@@ -1,25 +1,20 @@
 //! Accepts requests for an announced restart, and prepares the next start.
 
-use std::env;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
-use super::check_startup;
+use super::program;
 use crate::daemon::http::{RestartReply, RestartRequests};
 use crate::daemon::registry::{Handover, Registry, Window};
-use crate::daemon::settings::{Loader, Settings};
-use crate::daemon::subprocess;
+use crate::daemon::startup::check::Running;
 use crate::member::Generation;
 use crate::node::{Node, Readiness};
 
 /// The agent's side of `POST /v1/restart`.
 pub(super) struct Restarter {
     requests: mpsc::Receiver<RestartReply>,
-    reread: Loader,
+    running: Running,
     registry: Registry,
     /// `None` without a data directory.
     handover: Option<Handover>,
@@ -27,19 +22,15 @@ pub(super) struct Restarter {
 
 impl Restarter {
     /// Must be called once the node has started, since it discards the previous handover.
-    pub(super) async fn new(
-        settings: &Settings,
-        reread: Loader,
-        registry: Registry,
-    ) -> (Self, RestartRequests) {
-        let handover = settings.data_dir.as_deref().map(Handover::in_dir);
+    pub(super) async fn new(running: Running, registry: Registry) -> (Self, RestartRequests) {
+        let handover = running.data_dir.as_deref().map(Handover::in_dir);
         if let Some(handover) = &handover {
             handover.discard().await;
         }
         let (sender, requests) = mpsc::channel(1);
         let restarter = Restarter {
             requests,
-            reread,
+            running,
             registry,
             handover,
         };
@@ -67,15 +58,9 @@ impl Restarter {
                     .into(),
             );
         };
-        let reread = Arc::clone(&self.reread);
-        let checked = tokio::task::spawn_blocking(move || {
-            let settings = reread().map_err(|error| error.to_string())?;
-            check_startup(&settings).map_err(|error| error.to_string())?;
-            check_program()
-        });
+        let checked = async { program::check(self.running.next_start().await?.paths).await };
         checked
             .await
-            .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|error| format!("the agent would not start again: {error}"))?;
         let written = handover.write(&self.registry, generation(node), None).await;
         handover.discard().await;
@@ -129,17 +114,4 @@ fn window(node: &Node) -> Option<Window> {
         reason: lease.reason.clone(),
         remaining: remaining.min(lease.length),
     })
-}
-
-/// Checks that the name by which this process was started still resolves to an executable file.
-fn check_program() -> Result<(), String> {
-    let program = env::args_os().next().unwrap_or_default();
-    let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-    if subprocess::resolves(&program, is_executable) {
-        return Ok(());
-    }
-    Err(format!(
-        "{} is not an executable file; restore it, or stop the agent and start it yourself",
-        program.display()
-    ))
 }

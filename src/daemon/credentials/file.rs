@@ -44,6 +44,7 @@ pub(crate) fn read(
         let problem = format!("cannot be read ({error}); check the path and its permissions");
         CredentialError {
             unavailable: may_pass(&error),
+            is_about_access: true,
             ..CredentialError::new(path, problem)
         }
     };
@@ -117,7 +118,10 @@ fn check(
     } else {
         return Ok(());
     };
-    Err(CredentialError::new(path, problem))
+    Err(CredentialError {
+        is_about_access: true,
+        ..CredentialError::new(path, problem)
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The tasks that perform deliveries: one per target, and one for all Serf handlers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -9,15 +9,26 @@ use tokio::task::JoinSet;
 use super::delivery::{await_due, deliver};
 use super::queries::QueryHandlers;
 use super::serf::queue::SerfQueue;
-use super::{Calls, Outbox, Signing, SigningKeys, Target};
+use super::{Calls, Outbox, SigningKeys, Target};
 use crate::node::Node;
 
-/// The settings of targets that [`Target`] has no fields for, by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TargetOptions {
-    pub(crate) signing: Signing,
-    /// The targets whose later deliveries wait for a retry.
-    pub(crate) ordered: BTreeSet<String>,
+/// A handler or webhook with all its settings.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Recipient {
+    pub(crate) target: Target,
+    pub(crate) keys: Option<SigningKeys>,
+    /// Whether later deliveries wait for a retry.
+    pub(crate) is_ordered: bool,
+}
+
+impl From<Target> for Recipient {
+    fn from(target: Target) -> Self {
+        Recipient {
+            target,
+            keys: None,
+            is_ordered: false,
+        }
+    }
 }
 
 /// The delivery tasks. Dropping this stops them and kills running handlers, whose deliveries stay
@@ -25,7 +36,7 @@ pub(crate) struct TargetOptions {
 pub struct Callers {
     calls: Arc<dyn Calls>,
     agent: Option<Agent>,
-    running: BTreeMap<String, (Worker, JoinSet<()>)>,
+    running: BTreeMap<String, (Recipient, JoinSet<()>)>,
 }
 
 /// The parts that need a node.
@@ -34,14 +45,6 @@ struct Agent {
     outbox: Arc<dyn Outbox>,
     queries: QueryHandlers,
     serf: Option<SerfQueue>,
-}
-
-/// The configuration of one target's task.
-#[derive(Clone, PartialEq)]
-struct Worker {
-    target: Target,
-    keys: Option<SigningKeys>,
-    is_ordered: bool,
 }
 
 impl Callers {
@@ -57,50 +60,42 @@ impl Callers {
         callers
     }
 
-    /// Like [`Self::start`], with `options`, queries and Serf's queue.
-    pub(crate) fn start_on(
-        node: &Node,
-        targets: &[Target],
-        options: &TargetOptions,
-        outbox: Arc<dyn Outbox>,
-    ) -> Self {
+    /// Like [`Self::start`], with queries and Serf's queue.
+    pub(crate) fn start_on(node: &Node, recipients: &[Recipient], outbox: Arc<dyn Outbox>) -> Self {
         let mut callers = Callers {
             calls: outbox.clone(),
             agent: Some(Agent {
                 node: node.clone(),
                 outbox,
-                queries: QueryHandlers::start(node, targets),
+                queries: QueryHandlers::start(node, &Recipient::targets(recipients)),
                 serf: None,
             }),
             running: BTreeMap::new(),
         };
-        callers.serve_with(targets, options);
+        callers.replace(recipients);
         callers
     }
 
     /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task
     /// is restarted and repeats any delivery that was in progress.
     pub fn serve(&mut self, targets: &[Target]) {
-        self.serve_with(targets, &TargetOptions::default());
+        self.replace(&Vec::from_iter(
+            targets.iter().cloned().map(Recipient::from),
+        ));
     }
 
-    /// Like [`Self::serve`], with `options`.
-    pub(crate) fn serve_with(&mut self, targets: &[Target], options: &TargetOptions) {
+    /// See [`Self::serve`].
+    pub(crate) fn replace(&mut self, recipients: &[Recipient]) {
         let has_queue = self.agent.is_some();
         let (serf, others): (Vec<_>, Vec<_>) =
-            (targets.iter().cloned()).partition(|target| has_queue && target.is_serf());
+            (recipients.iter().cloned()).partition(|it| has_queue && it.target.is_serf());
         if let Some(agent) = &mut self.agent {
-            agent.queries.replace(targets);
-            agent.serve_serf(serf);
+            agent.queries.replace(&Recipient::targets(recipients));
+            agent.serve_serf(Recipient::targets(&serf));
         }
         let mut previous = std::mem::take(&mut self.running);
-        for target in others {
-            let name = target.name.clone();
-            let worker = Worker {
-                keys: options.signing.get(&name).cloned(),
-                is_ordered: options.ordered.contains(&name),
-                target,
-            };
+        for worker in others {
+            let name = worker.target.name.clone();
             let kept = previous.remove(&name).filter(|(old, _)| *old == worker);
             let running = kept.unwrap_or_else(|| {
                 let outbox = self.agent.as_ref().map(|agent| Arc::clone(&agent.outbox));
@@ -123,7 +118,11 @@ impl Agent {
     }
 }
 
-impl Worker {
+impl Recipient {
+    pub(crate) fn targets(all: &[Recipient]) -> Vec<Target> {
+        all.iter().map(|it| it.target.clone()).collect()
+    }
+
     async fn serve(self, calls: Arc<dyn Calls>, outbox: Option<Arc<dyn Outbox>>) {
         let (name, mut changed) = (&self.target.name, calls.calls_changed());
         loop {

@@ -1,6 +1,5 @@
 //! HMAC-SHA256 webhook signatures, as defined by the Standard Webhooks specification.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -20,9 +19,6 @@ pub(crate) const SIGNATURE_HEADERS: [&str; 3] =
 /// The shortest key that the specification allows.
 const KEY_BYTES_MIN: usize = 24;
 const FILE_BYTES_MAX: usize = 4096;
-
-/// The signing keys of each signed webhook, by target name.
-pub(crate) type Signing = BTreeMap<String, SigningKeys>;
 
 /// One webhook's keys. A request is signed with all of them, which allows rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,12 +16,13 @@ use self::keys::KeyFile;
 use super::supervisor::Supervisor;
 use crate::api;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::handlers::Callers;
+use crate::daemon::handlers::{Callers, Recipient};
 use crate::daemon::http::Reloads;
 use crate::daemon::json::timestamp;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds::Sources;
-use crate::daemon::settings::{AgentConfig, Loader, Settings, SettingsError};
+use crate::daemon::settings::{AgentConfig, Settings, SettingsError};
+use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::{LogLevel, Metrics};
 use crate::node::Node;
@@ -81,7 +82,7 @@ impl Report {
 
 /// The components that a reload updates.
 pub(in crate::daemon) struct Reloader {
-    pub(in crate::daemon) reread: Loader,
+    pub(in crate::daemon) running: Running,
     pub(in crate::daemon) node: Node,
     pub(in crate::daemon) seeds: watch::Sender<Sources>,
     pub(in crate::daemon) registry: Registry,
@@ -124,6 +125,11 @@ impl Reloader {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
                 keys.reread(&self.node, &mut report).await;
+                if !report.0.needs_restart.is_empty()
+                    && let Err(error) = self.running.next_start().await
+                {
+                    report.warn(format!("the agent would not start again: {error}"));
+                }
             }
             Err(error) => report.fail(format!("{error} (nothing was changed)")),
         }
@@ -134,7 +140,7 @@ impl Reloader {
     }
 
     async fn read(&self) -> Result<AgentConfig, String> {
-        let reread = Arc::clone(&self.reread);
+        let reread = Arc::clone(&self.running.reread);
         let read = move || reread().map_err(|error| error.to_string());
         read_files("the configuration", read).await?
     }
@@ -148,8 +154,7 @@ impl Reloader {
         let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
             .partition(|key| RELOADABLE.contains(key));
-        let targets =
-            settings.targets != read.targets || settings.target_options != read.target_options;
+        let targets = settings.recipients != read.recipients;
         tracing::info!(
             changed = changed.join(" "),
             handlers_and_webhooks_changed = targets,
@@ -161,10 +166,9 @@ impl Reloader {
         }
         report.0.needs_restart = restart.into_iter().map(String::from).collect();
         if targets {
-            self.store.tell(read.targets.clone());
-            self.callers.serve_with(&read.targets, &read.target_options);
-            settings.target_options.clone_from(&read.target_options);
-            settings.targets.clone_from(&read.targets);
+            self.store.tell(Recipient::targets(&read.recipients));
+            self.callers.replace(&read.recipients);
+            settings.recipients.clone_from(&read.recipients);
         }
         if changed.contains(&"join") || changed.contains(&"join_command") {
             self.seeds.send_replace(Sources::of(&read));
@@ -192,14 +196,22 @@ impl Reloader {
         }
     }
 
-    async fn apply_sealing(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
+    async fn apply_sealing(
+        &self,
+        settings: &mut AgentConfig,
+        read: &AgentConfig,
+    ) -> Result<(), String> {
         let set = self.node.set_sealing(read.sealing.mode()).await;
         set.map_err(|error| error.to_string())?;
         settings.sealing = read.sealing;
         Ok(())
     }
 
-    fn apply_log_level(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
+    fn apply_log_level(
+        &self,
+        settings: &mut AgentConfig,
+        read: &AgentConfig,
+    ) -> Result<(), String> {
         let set = self.log.set(&read.log_level);
         set.map_err(|error| error.to_string())?;
         settings.log_level.clone_from(&read.log_level);

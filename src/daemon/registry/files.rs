@@ -71,6 +71,12 @@ impl Files {
         Ok(files)
     }
 
+    pub(super) fn check(dir: &Path) -> io::Result<()> {
+        [FILE_NAME, REPORTS_FILE_NAME]
+            .iter()
+            .try_for_each(|name| read(&dir.join(name)).map(drop))
+    }
+
     pub(super) fn contents(&self) -> Saved {
         let mut saved = self.base.clone();
         saved.reports.extend(self.amended.clone());

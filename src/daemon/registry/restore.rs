@@ -28,6 +28,11 @@ pub(crate) struct Restored {
 }
 
 impl Restored {
+    /// Fails if [`load`](Self::load) could not read the files in `dir`.
+    pub(crate) fn check(dir: &Path) -> io::Result<()> {
+        Files::check(dir)
+    }
+
     /// Combines the settings with the contents of `data_dir`. The returned metadata has the tags
     /// and services that the node must start with.
     pub(crate) fn load(

@@ -2,10 +2,9 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::error::Place;
 use super::sources::RawSettings;
 use super::values::invalid;
-use super::{AgentConfig, Settings, SettingsError};
+use super::{AgentConfig, SettingsError};
 use crate::member::is_advertisable;
 use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
 use crate::value::normalize_word;
@@ -78,7 +77,7 @@ pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
 
 /// Resolves the interface names, host names and networks in `http` and `dns`.
 pub(super) fn resolve_listeners(
-    settings: &mut Settings,
+    settings: &mut AgentConfig,
     raw: &RawSettings,
 ) -> Result<(), SettingsError> {
     for (listener, address) in [(HTTP, &mut settings.http), (DNS, &mut settings.dns)] {
@@ -91,70 +90,31 @@ pub(super) fn resolve_listeners(
     Ok(())
 }
 
-/// Sets `bind`. Until it is resolved, a name or network counts as the wildcard in port conflicts.
+impl AgentConfig {
+    /// The gossip listen address. Until it is resolved, a name or network counts as the wildcard.
+    pub(super) fn bind(&self) -> SocketAddr {
+        let port = self.gossip.bind.port().unwrap_or(DEFAULT_GOSSIP_PORT);
+        literal(&self.gossip.bind).unwrap_or((Ipv4Addr::UNSPECIFIED, port).into())
+    }
+}
+
+/// A gossip address that is the same on every host.
+pub(super) fn literal(spec: &AddressSpec) -> Option<SocketAddr> {
+    Some((spec.ip()?, spec.port().unwrap_or(DEFAULT_GOSSIP_PORT)).into())
+}
+
 pub(super) fn set_bind(config: &mut AgentConfig, text: &str) -> Result<(), String> {
-    let spec: AddressSpec = text.parse().map_err(|error| describe(text, &error))?;
-    let ip = spec.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-    config.bind = SocketAddr::new(ip, spec.port().unwrap_or(DEFAULT_GOSSIP_PORT));
-    config.gossip.bind = spec;
+    config.gossip.bind = text.parse().map_err(|error| describe(text, &error))?;
     Ok(())
 }
 
 pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), String> {
     let spec: AddressSpec = text.parse().map_err(|error| describe(text, &error))?;
-    let port = spec.port().unwrap_or(DEFAULT_GOSSIP_PORT);
-    let literal = spec.ip().map(|ip| SocketAddr::new(ip, port));
-    if port == 0 || literal.is_some_and(|address| !is_advertisable(address)) {
+    if spec.port() == Some(0) || literal(&spec).is_some_and(|address| !is_advertisable(address)) {
         return Err(invalid("address", text, "one that other members can reach"));
     }
-    config.advertise = literal;
     config.gossip.advertise = Some(spec);
     Ok(())
-}
-
-/// Reduces `config` to [`Settings`] with resolved addresses. A setting that does not fit is an error.
-pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
-    let agent_only = [
-        (
-            "a webhook secret",
-            !config.target_options.signing.is_empty(),
-        ),
-        (
-            "a service or check definition",
-            config.definitions != Default::default(),
-        ),
-        (
-            "event_retention_size",
-            config.event_retention_size.is_some(),
-        ),
-        ("ephemeral", config.ephemeral.is_some()),
-        ("join_command", config.join_command.is_some()),
-        ("exit_detection", !config.exit_detection),
-        ("http_connections", config.http_connections.is_some()),
-        ("http_reads", config.protects_reads()),
-        ("keep_suspects", config.keep_suspects),
-        ("voter", config.voter),
-    ];
-    if let Some((name, _)) = agent_only.iter().find(|(_, is_set)| *is_set) {
-        let reason = format!("{name} needs the `rumord agent` command; remove it or run that");
-        return Err(SettingsError::at(&Place::Flag("--config".into()), reason));
-    }
-    let resolve = |key: &str, spec: &AddressSpec, port| {
-        let place = Place::Flag(format!("--{key}"));
-        spec.listen_address(port).map_err(|error| {
-            SettingsError::unresolved(&place, &describe(&spec.to_string(), &error))
-        })
-    };
-    let bind = resolve("bind", &config.gossip.bind, DEFAULT_GOSSIP_PORT)?;
-    let advertise = config
-        .gossip
-        .advertise
-        .map(|spec| resolve("advertise", &spec, bind.port()));
-    Ok(Settings {
-        bind,
-        advertise: advertise.transpose()?,
-        ..config.settings
-    })
 }
 
 /// Parses one or more join addresses separated by commas or line breaks.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::sources::RawSettings;
 use super::syntax;
 use crate::daemon::consul_format::{self, Fields, Source};
@@ -37,7 +37,7 @@ pub(super) fn read(path: &Path, text: &str, raw: &mut RawSettings) -> Result<(),
         parse_json(path, text)?
     } else {
         Fields::parse_hcl(text).map_err(|error| {
-            SettingsError::at(&Place::Line(path.into(), error.line), error.problem)
+            SettingsError::at(&Location::Line(path.into(), error.line), error.problem)
         })?
     };
     add_definitions(path, &mut file, raw)?;
@@ -65,7 +65,7 @@ fn add_definitions(
     raw: &mut RawSettings,
 ) -> Result<(), SettingsError> {
     let invalid = |problem: String| SettingsError::file(path.into(), &problem);
-    let place = || Place::Line(path.into(), 1);
+    let place = || Location::Line(path.into(), 1);
     for fields in file.one_and_many("service", "services").map_err(invalid)? {
         let definition = consul_format::service(fields, Source::File).map_err(invalid)?;
         raw.add_service(definition, place())?;

@@ -1,20 +1,11 @@
 //! Comparison of two configurations, for reloading.
 
+use super::AgentConfig;
 use super::keys::{self, Key};
-use super::{AgentConfig, Settings};
 use crate::daemon::handlers::Target;
 
-impl Settings {
-    /// The names of the settings whose values differ in `other`, in table order. Configuration
-    /// file paths, JSON handlers and webhooks are not compared.
-    #[must_use]
-    pub fn differing(&self, other: &Settings) -> Vec<&'static str> {
-        AgentConfig::from(self.clone()).differing(&other.clone().into())
-    }
-}
-
 impl AgentConfig {
-    /// See [`Settings::differing`].
+    /// The names of the settings whose values differ in `other`, in table order.
     pub(crate) fn differing(&self, other: &AgentConfig) -> Vec<&'static str> {
         keys::all()
             .filter(|key| !is_same(key, self, other))
@@ -48,7 +39,11 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
 }
 
 fn serf_handlers(config: &AgentConfig) -> impl Iterator<Item = &Target> {
-    config.targets.iter().filter(|target| target.is_serf())
+    config
+        .recipients
+        .iter()
+        .map(|it| &it.target)
+        .filter(|target| target.is_serf())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
 
@@ -20,7 +20,7 @@ pub(super) fn read(env: impl Fn(&str) -> Option<OsString>) -> Result<RawSettings
 }
 
 fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), SettingsError> {
-    let place = Place::Variable(key.variable());
+    let place = Location::Variable(key.variable());
     let text = text
         .into_string()
         .map_err(|text| SettingsError::at(&place, format!("{text:?} is not valid UTF-8")))?;

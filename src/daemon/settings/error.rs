@@ -16,7 +16,7 @@ const BAD_CONFIGURATION: u8 = 78;
 
 /// The source of a value, ordered by increasing precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// In a file, at a line counted from 1.
     Line(PathBuf, usize),
     /// In an environment variable.
@@ -35,11 +35,11 @@ pub struct SettingsError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Origin {
-    Value(Place),
+    Value(Location),
     /// A value that is valid by itself but conflicts with another.
-    Conflict(Place),
+    Conflict(Location),
     /// An interface, network or host name that has no address at present.
-    Unresolved(Place),
+    Unresolved(Location),
     WholeFile(PathBuf),
     /// A file that cannot be read for a reason that may pass.
     Unavailable(PathBuf),
@@ -48,16 +48,16 @@ enum Origin {
 
 impl SettingsError {
     /// An invalid value for `key`.
-    pub(super) fn value(place: &Place, key: &Key, reason: &str) -> Self {
+    pub(super) fn value(place: &Location, key: &Key, reason: &str) -> Self {
         match place {
             // The flag or variable already identifies the setting.
-            Place::Flag(_) | Place::Variable(_) => Self::at(place, reason.into()),
-            Place::Line(..) => Self::at(place, format!("{}: {reason}", key.file_key())),
+            Location::Flag(_) | Location::Variable(_) => Self::at(place, reason.into()),
+            Location::Line(..) => Self::at(place, format!("{}: {reason}", key.file_key())),
         }
     }
 
     /// An error at `place`.
-    pub(super) fn at(place: &Place, problem: String) -> Self {
+    pub(super) fn at(place: &Location, problem: String) -> Self {
         Self::new(Origin::Value(place.clone()), &problem)
     }
 
@@ -85,7 +85,7 @@ impl SettingsError {
     }
 
     /// A valid address that does not resolve.
-    pub(super) fn unresolved(place: &Place, problem: &str) -> Self {
+    pub(super) fn unresolved(place: &Location, problem: &str) -> Self {
         Self::new(Origin::Unresolved(place.clone()), problem)
     }
 
@@ -111,17 +111,17 @@ impl SettingsError {
     pub fn exit_code(&self) -> u8 {
         match self.origin {
             Origin::Unresolved(_) => FAILED,
-            Origin::Value(Place::Flag(_)) => USAGE,
+            Origin::Value(Location::Flag(_)) => USAGE,
             _ => BAD_CONFIGURATION,
         }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Flag(name) | Place::Variable(name) => f.write_str(name),
-            Place::Line(path, line) => write!(f, "{}:{line}", path.display()),
+            Location::Flag(name) | Location::Variable(name) => f.write_str(name),
+            Location::Line(path, line) => write!(f, "{}:{line}", path.display()),
         }
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
 use super::{Phase, Profile, consul, services, suggest, syntax, targets, validate};
@@ -165,7 +165,7 @@ pub(super) fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
 
 pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<&'a str, SettingsError> {
     std::str::from_utf8(bytes).map_err(|error| {
-        let place = Place::Line(path.into(), line_of(bytes, error.valid_up_to()));
+        let place = Location::Line(path.into(), line_of(bytes, error.valid_up_to()));
         SettingsError::at(
             &place,
             "invalid encoding; save the file as UTF-8".to_owned(),
@@ -222,7 +222,7 @@ impl File<'_> {
                     kind: name.get_ref(),
                     place: |span| self.place(span),
                 };
-                source.read(value, &mut raw.targets)?;
+                source.read(value, &mut raw.recipients)?;
                 continue;
             }
             if services::describes(name.get_ref(), value) {
@@ -276,8 +276,8 @@ impl File<'_> {
         SettingsError::at(&self.place(span), problem)
     }
 
-    fn place(&self, span: Range<usize>) -> Place {
-        Place::Line(self.path.into(), line_of(self.text.as_bytes(), span.start))
+    fn place(&self, span: Range<usize>) -> Location {
+        Location::Line(self.path.into(), line_of(self.text.as_bytes(), span.start))
     }
 
     /// Converts a TOML value to the equivalent flag values.

@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueHint};
 
 use super::Profile;
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
 
@@ -28,7 +28,7 @@ impl Flags {
             for text in self.0.get(key.name).into_iter().flatten() {
                 let value = Value {
                     text: text.clone(),
-                    place: Place::Flag(key.flag()),
+                    place: Location::Flag(key.flag()),
                 };
                 raw.add(key, value)?;
             }

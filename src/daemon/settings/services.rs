@@ -7,7 +7,7 @@ use toml::Spanned;
 use toml::de::{DeArray, DeValue};
 
 use super::AgentConfig;
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::sources::RawSettings;
 use crate::daemon::checks::CheckSpec;
 use crate::daemon::registry::{Definition, Definitions, ServiceSpec};
@@ -45,7 +45,7 @@ fn items<'a, 'i>(value: &'a Spanned<DeValue<'i>>) -> std::slice::Iter<'a, Spanne
 pub(super) fn read(
     name: &str,
     value: &Spanned<DeValue<'_>>,
-    place: impl Fn(Range<usize>) -> Place,
+    place: impl Fn(Range<usize>) -> Location,
     raw: &mut RawSettings,
 ) -> Result<(), SettingsError> {
     let at = |(span, problem)| SettingsError::at(&place(span), format!("{name}: {problem}"));
@@ -119,7 +119,7 @@ impl RawSettings {
     pub(super) fn add_service(
         &mut self,
         definition: Definition,
-        place: Place,
+        place: Location,
     ) -> Result<(), SettingsError> {
         add(&mut self.definitions, definition)
             .map_err(|problem| SettingsError::at(&place, problem))?;

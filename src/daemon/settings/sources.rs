@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
-use super::targets::Targets;
 use super::{AgentConfig, Profile};
+use crate::daemon::handlers::Recipient;
 use crate::daemon::registry::Definitions;
 
 /// One value as it was written.
 #[derive(Clone, Debug)]
 pub(super) struct Value {
     pub text: String,
-    pub place: Place,
+    pub place: Location,
 }
 
 impl Value {
@@ -28,10 +28,10 @@ impl Value {
 pub(super) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
     /// The `[[handler]]` and `[[webhook]]` tables.
-    pub(super) targets: Targets,
+    pub(super) recipients: Vec<Recipient>,
     /// Service and check definitions, which only files can contain.
     pub(super) definitions: Definitions,
-    pub(super) last_definition: Option<Place>,
+    pub(super) last_definition: Option<Location>,
     pub(super) warnings: Vec<String>,
     /// The invalid files that were left out, with their errors.
     pub(super) skipped: BTreeMap<PathBuf, String>,
@@ -92,8 +92,7 @@ impl RawSettings {
     /// Like [`Self::apply`], leaving out the key named `skipped`.
     pub fn apply_except(&self, skipped: Option<&str>) -> Result<AgentConfig, SettingsError> {
         let mut settings = AgentConfig::preset(Profile::Lan);
-        settings.targets.clone_from(&self.targets.list);
-        settings.target_options.clone_from(&self.targets.options);
+        settings.recipients.clone_from(&self.recipients);
         for key in keys::all().filter(|key| Some(key.name) != skipped) {
             for Value { text, place } in self.all(key.name) {
                 (key.set)(&mut settings, text)

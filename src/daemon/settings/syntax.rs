@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::de::IgnoredAny;
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use crate::daemon::consul_format::Fields;
 
 /// Reports a comment, if that is the first error of `text` as JSON.
@@ -16,7 +16,7 @@ pub(super) fn json_comment(path: &Path, text: &str) -> Option<SettingsError> {
     let is_comment = ["//", "/*", "#"].iter().any(|it| rest.starts_with(it));
     (error.is_syntax() && is_comment).then(|| {
         let problem = "invalid JSON: comments are not allowed; remove this one";
-        SettingsError::at(&Place::Line(path.into(), error.line()), problem.into())
+        SettingsError::at(&Location::Line(path.into(), error.line()), problem.into())
     })
 }
 

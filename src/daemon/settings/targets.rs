@@ -6,15 +6,14 @@ use std::time::Duration;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::values::{Text, invalid};
 use super::{parse_member_name, split_tag, suggest};
 use crate::connector::url::Url;
 use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SERF_NAME_PREFIX,
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, Recipient, SERF_NAME_PREFIX,
     SIGNATURE_HEADERS, SerfFilter, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
-    TargetOptions,
 };
 use crate::member::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
@@ -63,20 +62,6 @@ pub(super) const EXAMPLE: &str = "
 # names = [\"deploy\"]
 ";
 
-/// The handlers and webhooks read so far.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Targets {
-    pub(super) list: Vec<Target>,
-    pub(super) options: TargetOptions,
-}
-
-/// The keys of a table that have no field in its [`Target`].
-#[derive(Default)]
-struct Extras {
-    keys: Option<SigningKeys>,
-    is_ordered: bool,
-}
-
 /// Whether tables called `name` describe targets.
 pub(super) fn describes(name: &str) -> bool {
     [HANDLER, WEBHOOK].contains(&name)
@@ -88,19 +73,18 @@ pub(super) struct Source<'a, F> {
     pub(super) place: F,
 }
 
-impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
+impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
     /// Reads every `[[handler]]` or `[[webhook]]`, and adds it to `all`.
     pub(super) fn read(
         &self,
         value: &Spanned<DeValue<'_>>,
-        all: &mut Targets,
+        all: &mut Vec<Recipient>,
     ) -> Result<(), SettingsError> {
         let kind = self.kind;
         let wrong = |span| {
             let problem = format!("{kind} must be a list of tables; begin each with [[{kind}]]");
             SettingsError::at(&(self.place)(span), problem)
         };
-        let targets = &mut all.list;
         let tables = match value.get_ref() {
             DeValue::Array(tables) => tables.iter().collect(),
             _ => vec![value],
@@ -109,22 +93,18 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             let DeValue::Table(fields) = table.get_ref() else {
                 return Err(wrong(table.span()));
             };
-            let (target, Extras { keys, is_ordered }) = self.target(table.span(), fields)?;
-            let TargetOptions { signing, ordered } = &mut all.options;
-            signing.extend(keys.map(|keys| (target.name.clone(), keys)));
-            ordered.extend(is_ordered.then(|| target.name.clone()));
-            add(targets, target)
+            add(all, self.recipient(table.span(), fields)?)
                 .map_err(|problem| SettingsError::at(&(self.place)(table.span()), problem))?;
         }
         Ok(())
     }
 
-    fn target(
+    fn recipient(
         &self,
         span: std::ops::Range<usize>,
         fields: &DeTable<'_>,
-    ) -> Result<(Target, Extras), SettingsError> {
-        let mut target = Target {
+    ) -> Result<Recipient, SettingsError> {
+        let target = Target {
             name: String::new(),
             action: match self.kind {
                 WEBHOOK => Action::Webhook {
@@ -139,16 +119,17 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             timeout: TIMEOUT_DEFAULT,
             attempts: ATTEMPTS_DEFAULT,
         };
-        let mut extras = Extras::default();
+        let mut recipient = Recipient::from(target);
         // The format decides which kinds are valid, so it is read first.
         let mut fields: Vec<_> = fields.iter().collect();
         fields.sort_by_key(|(key, _)| key.get_ref() != "format");
         for (key, value) in fields {
-            set(&mut target, &mut extras, key.get_ref(), value.get_ref()).map_err(|problem| {
+            set(&mut recipient, key.get_ref(), value.get_ref()).map_err(|problem| {
                 let text = format!("{} of a {}: {problem}", key.get_ref(), self.kind);
                 SettingsError::at(&(self.place)(value.span()), text)
             })?;
         }
+        let target = &recipient.target;
         let missing = match &target.action {
             _ if target.name.is_empty() => Some("name = \"NAME\""),
             Action::Program { command } if command.is_empty() => {
@@ -162,13 +143,14 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
                 let problem = format!("this {} needs {example}", self.kind);
                 Err(SettingsError::at(&(self.place)(span), problem))
             }
-            None => Ok((target, extras)),
+            None => Ok(recipient),
         }
     }
 }
 
-fn add(targets: &mut Vec<Target>, target: Target) -> Result<(), String> {
-    if targets.iter().any(|other| other.name == target.name) {
+fn add(targets: &mut Vec<Recipient>, recipient: Recipient) -> Result<(), String> {
+    let target = &recipient.target;
+    if targets.iter().any(|other| other.target.name == target.name) {
         return Err(format!(
             "two targets are called {:?}; rename one",
             target.name
@@ -179,12 +161,12 @@ fn add(targets: &mut Vec<Target>, target: Target) -> Result<(), String> {
             "more than {TARGETS_MAX} handlers and webhooks; combine or remove some"
         ));
     }
-    targets.push(target);
+    targets.push(recipient);
     Ok(())
 }
 
 /// Adds a handler given in Serf's syntax, `[FILTER,...=]COMMAND`.
-pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result<(), String> {
+pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Result<(), String> {
     let (filters, script) = text.split_once('=').unwrap_or(("", text));
     if script.trim().is_empty() || script.contains('\0') {
         return Err("invalid handler; expected [FILTER=]COMMAND".into());
@@ -206,10 +188,10 @@ pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result
         timeout: TIMEOUT_MAX,
         attempts: SERF_ATTEMPTS,
     };
-    if targets.contains(&target) {
+    if targets.iter().any(|it| it.target == target) {
         return Ok(());
     }
-    add(targets, target)
+    add(targets, target.into())
 }
 
 /// Converts Serf filters to event kinds. No filter means all events.
@@ -223,8 +205,11 @@ fn serf_kinds<'a>(filters: impl Iterator<Item = &'a str>) -> Result<Vec<String>,
 }
 
 fn set(
-    target: &mut Target,
-    Extras { keys, is_ordered }: &mut Extras,
+    Recipient {
+        target,
+        keys,
+        is_ordered,
+    }: &mut Recipient,
     key: &str,
     value: &DeValue<'_>,
 ) -> Result<(), String> {
@@ -471,11 +456,11 @@ fn check_not_set(headers: &BTreeMap<String, String>, reserved: &[&str]) -> Resul
 mod tests {
     use std::path::Path;
 
-    use super::super::{Settings, assemble, file};
+    use super::super::{Settings, check_text_as};
     use super::*;
 
     fn parsed(text: &str) -> Result<Settings, SettingsError> {
-        assemble(&file::parse(Path::new("x.toml"), text)?)
+        check_text_as(Path::new("x.toml"), text)
     }
 
     #[test]

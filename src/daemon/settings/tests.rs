@@ -28,7 +28,7 @@ fn loaded(args: &[&str], variables: &[(&str, &str)]) -> Settings {
 }
 
 fn parsed(text: &str) -> Result<Settings, SettingsError> {
-    assemble(&file::parse(Path::new("x.toml"), text)?)
+    check_text_as(Path::new("x.toml"), text)
 }
 
 fn file_problem(text: &str) -> String {
@@ -38,7 +38,7 @@ fn file_problem(text: &str) -> String {
 #[test]
 fn the_default_file_holds_the_defaults() {
     let settings = parsed(&default_file()).expect("the default file is right");
-    assert_eq!(settings, Settings::preset(Profile::Lan));
+    assert_eq!(settings, Settings::of(AgentConfig::preset(Profile::Lan)));
 }
 
 /// The default is read from the settings and stored through the key, so both agree on the form.
@@ -93,7 +93,10 @@ fn a_flag_replaces_a_whole_list() {
 #[test]
 fn an_empty_variable_counts_as_absent() {
     let settings = loaded(&[], &[("RUMORD_BIND", ""), ("RUMORD_TAG", "")]);
-    assert_eq!(settings.bind, Settings::preset(Profile::Lan).bind);
+    assert_eq!(
+        settings.bind,
+        Settings::of(AgentConfig::preset(Profile::Lan)).bind
+    );
     assert!(settings.tags.is_empty());
 }
 
@@ -456,7 +459,10 @@ fn ambiguous_and_invalid_values_are_rejected() {
 #[test]
 fn the_default_file_lets_the_profile_take_effect() {
     let text = default_file().replace("# profile = \"lan\"", "profile = \"wan\"");
-    assert_eq!(parsed(&text), Ok(Settings::preset(Profile::Wan)));
+    assert_eq!(
+        parsed(&text),
+        Ok(Settings::of(AgentConfig::preset(Profile::Wan)))
+    );
     assert!(warnings_for(&text).is_empty());
 }
 

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use crate::protocol::ConfigError;
 
-use super::error::{Place, SettingsError};
+use super::error::{Location, SettingsError};
 use super::security::HTTPS;
 use super::sources::{RawSettings, Value};
-use super::{AgentConfig, HttpWrites, Settings, keys};
+use super::{AgentConfig, HttpWrites, keys};
 
 /// Validates the merged settings. An error points at the value that caused the conflict.
 pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
@@ -21,7 +21,7 @@ pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), Setti
     writes(settings, raw)
 }
 
-fn protocol(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+fn protocol(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let Err(error) = settings.protocol.check() else {
         return Ok(());
     };
@@ -39,7 +39,7 @@ fn protocol(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError>
             let reason = format!("with the value {:?}, {problem}", value.text);
             SettingsError::value(&value.place, key, &reason)
         }
-        None => SettingsError::at(&Place::Flag(error.key.into()), problem),
+        None => SettingsError::at(&Location::Flag(error.key.into()), problem),
     })
 }
 
@@ -70,7 +70,7 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
         "voter requires a build with the Cargo feature locks"
     } else if settings.data_dir.is_none() {
         "voter requires data_dir, where it stores its votes and log"
-    } else if settings.key_file.is_none() && !settings.bind.ip().is_loopback() {
+    } else if settings.key_file.is_none() && !settings.bind().ip().is_loopback() {
         "voter requires key_file unless bind is a loopback address; see `rumord keygen`"
     } else {
         return Ok(());
@@ -79,8 +79,8 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 }
 
 /// Gossip, HTTP and DNS all listen on TCP, so they need different ports.
-fn ports(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
-    let (bind, http, dns) = (Some(settings.bind), settings.http, settings.dns);
+fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+    let (bind, http, dns) = (Some(settings.bind()), settings.http, settings.dns);
     for (names, pair) in [
         (["bind", "http"], bind.zip(http)),
         (["bind", "dns"], bind.zip(dns)),
@@ -114,7 +114,7 @@ fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 }
 
 /// Writes on a non-loopback address require authentication.
-fn writes(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     match settings.http {
         Some(http)
             if settings.http_writes == HttpWrites::On
@@ -133,7 +133,7 @@ fn writes(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
 }
 
 /// Some TLS settings require others.
-fn security(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+fn security(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let Some((name, required)) = settings.http_security.missing_dependency() else {
         return Ok(());
     };
@@ -142,7 +142,7 @@ fn security(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError>
 }
 
 /// Client commands share `RUMORD_HTTP` with the agent, and would use TLS for an HTTPS URL.
-fn scheme(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+fn scheme(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let url = raw
         .last("http")
         .filter(|url| url.text.to_ascii_lowercase().starts_with(HTTPS));
@@ -163,5 +163,5 @@ fn blame(raw: &RawSettings, names: [&'static str; 2], problem: String) -> Settin
         .filter_map(|name| raw.last(name))
         .map(|Value { place, .. }| place);
     let culprit = places.max().cloned();
-    SettingsError::at(&culprit.unwrap_or(Place::Flag(names[0].into())), problem)
+    SettingsError::at(&culprit.unwrap_or(Location::Flag(names[0].into())), problem)
 }

@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use super::error::Place;
+use super::error::Location;
 use super::keys::{self, Key};
 use super::sources::{RawSettings, Value};
 use super::{AgentConfig, Profile, tag_list_warning};
 use crate::daemon::credentials::file::misplaced_secret;
-use crate::daemon::handlers::Action;
+use crate::daemon::handlers::{Action, Recipient};
 use crate::daemon::subprocess;
 
 /// Warnings that depend only on the values, not on this host.
@@ -53,7 +53,7 @@ fn cancelled_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) ->
     let (names, places): (Vec<_>, Vec<_>) = distinctive()
         .filter(|key| (key.default)(config) == key.default_text(other))
         .filter_map(|key| Some((key.name, &raw.last(key.name)?.place)))
-        .filter(|(_, place)| matches!(place, Place::Line(..)))
+        .filter(|(_, place)| matches!(place, Location::Line(..)))
         .unzip();
     let place = places.first()?;
     (other == Profile::Lan || names.len() == distinctive().count()).then(|| {
@@ -86,20 +86,22 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
             key.name
         ))
     });
-    let programs = raw.targets.list.iter().filter_map(|target| {
-        let Action::Program { command } = &target.action else {
-            return None;
-        };
-        let (name, program) = (&target.name, command.first()?);
-        (!is_runnable(program))
-            .then(|| format!("handler {name:?}: program {program:?} is missing or not executable"))
-    });
-    let secrets = raw
-        .targets
-        .options
-        .signing
+    let programs = raw
+        .recipients
         .iter()
-        .filter_map(|(name, keys)| Some(format!("webhook {name:?}: {}", keys.load().err()?)));
+        .filter_map(|Recipient { target, .. }| {
+            let Action::Program { command } = &target.action else {
+                return None;
+            };
+            let (name, program) = (&target.name, command.first()?);
+            (!is_runnable(program)).then(|| {
+                format!("handler {name:?}: program {program:?} is missing or not executable")
+            })
+        });
+    let secrets = raw.recipients.iter().filter_map(|it| {
+        let error = it.keys.as_ref()?.load().err()?;
+        Some(format!("webhook {:?}: {error}", it.target.name))
+    });
     let seeds = raw.last("join_command").and_then(|Value { text, place }| {
         let program = first_program(text).filter(|program| !is_runnable(program))?;
         Some(format!(

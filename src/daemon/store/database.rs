@@ -11,6 +11,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use super::call_rows;
+use super::error::WriteError;
 use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
 use super::{StoreError, event_rows, stamps};
@@ -22,7 +23,7 @@ pub(super) const FILE: &str = "rumord.db";
 /// The first bytes of every SQLite database.
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// SQLite application id: "rumd" in ASCII.
-const APPLICATION_ID: u32 = 0x7275_6d64;
+pub(super) const APPLICATION_ID: u32 = 0x7275_6d64;
 /// The schema version that this release writes.
 const SCHEMA: u32 = 2;
 /// How long to wait for a lock held by another program, such as `sqlite3`.
@@ -163,7 +164,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     Ok(None)
 }
 
-fn check_schema(path: &Path, found: u32) -> Result<(), StoreError> {
+pub(super) fn check_schema(path: &Path, found: u32) -> Result<(), StoreError> {
     if found > SCHEMA {
         return Err(StoreError::Newer {
             path: path.into(),
@@ -292,7 +293,7 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
 }
 
 /// Creates an empty database atomically: a crash never leaves a partial file at `path`.
-pub(super) fn create(path: &Path, identity: &Identity) -> rusqlite::Result<Connection> {
+pub(super) fn create(path: &Path, identity: &Identity) -> Result<Connection, WriteError> {
     let staged = stage(path)?;
     let mut connection = connect(&staged)?;
     connection.pragma_update(None, "application_id", APPLICATION_ID)?;
@@ -303,7 +304,7 @@ pub(super) fn create(path: &Path, identity: &Identity) -> rusqlite::Result<Conne
 
 /// Copies an open database to a temporary file beside `path`, ready for [`install`]. This works
 /// even after the connection's own files have been deleted.
-pub(super) fn stage_copy(connection: &Connection, path: &Path) -> rusqlite::Result<PathBuf> {
+pub(super) fn stage_copy(connection: &Connection, path: &Path) -> Result<PathBuf, WriteError> {
     let staged = stage(path)?;
     connection.execute(
         "vacuum into cast(?1 as text)",
@@ -313,7 +314,7 @@ pub(super) fn stage_copy(connection: &Connection, path: &Path) -> rusqlite::Resu
 }
 
 /// Creates an empty, private temporary file beside `path`.
-fn stage(path: &Path) -> rusqlite::Result<PathBuf> {
+fn stage(path: &Path) -> Result<PathBuf, WriteError> {
     let staged = with_suffix(path, ".new");
     for file in files::all(&staged) {
         // Normally absent. A file that cannot be removed causes an error below.
@@ -324,19 +325,18 @@ fn stage(path: &Path) -> rusqlite::Result<PathBuf> {
         .truncate(true)
         .write(true)
         .mode(PRIVATE)
-        .open(&staged)
-        .map_err(io_failure)?;
+        .open(&staged)?;
     Ok(staged)
 }
 
 /// Renames the complete database `staged` to `path` and opens it.
-pub(super) fn install(staged: &Path, path: &Path) -> rusqlite::Result<Connection> {
+pub(super) fn install(staged: &Path, path: &Path) -> Result<Connection, WriteError> {
     let connection = connect(staged)?;
     connection.pragma_update(None, "journal_mode", "wal")?;
     connection.close().map_err(|(_, error)| error)?;
-    files::move_stale_wal(path).map_err(io_failure)?;
-    rename_durably(staged, path).map_err(io_failure)?;
-    connect(path)
+    files::move_stale_wal(path)?;
+    rename_durably(staged, path)?;
+    Ok(connect(path)?)
 }
 
 /// Returns whether an error indicates corruption, as opposed to an I/O failure.
@@ -362,9 +362,4 @@ pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
 fn damage(reason: &str) -> rusqlite::Error {
     let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_CORRUPT);
     rusqlite::Error::SqliteFailure(code, Some(reason.into()))
-}
-
-pub(super) fn io_failure(error: io::Error) -> rusqlite::Error {
-    let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_CANTOPEN);
-    rusqlite::Error::SqliteFailure(code, Some(error.to_string()))
 }

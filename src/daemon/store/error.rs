@@ -1,4 +1,4 @@
-//! Errors from opening the store.
+//! Errors from opening and writing the store.
 
 use std::io;
 use std::path::PathBuf;
@@ -98,6 +98,26 @@ pub enum StoreError {
         /// How many days it is ahead, rounded down.
         ahead_days: u64,
     },
+}
+
+/// The reason why the database could not be created or written.
+#[derive(Debug, Error)]
+pub(super) enum WriteError {
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Lock(#[from] StoreError),
+    #[error("no node runs on the store")]
+    Detached,
+    #[error(
+        "the database file was replaced while in use; restart the agent to open the new file, or \
+         move that file away"
+    )]
+    Replaced,
+    #[error("the data directory is missing or inaccessible; recreate it")]
+    NoDirectory,
 }
 
 /// Joins the lines of an SQLite error, which may quote a statement or damaged file contents.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::StoreError;
 
-const LOCK_FILE: &str = "lock";
+pub(super) const LOCK_FILE: &str = "lock";
 /// How long to wait for the lock. If an agent is killed while forking a handler, the child holds
 /// the lock until it calls `exec`.
 const TIMEOUT: Duration = Duration::from_secs(1);

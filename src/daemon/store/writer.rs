@@ -20,6 +20,7 @@ use rusqlite::{Connection, TransactionBehavior};
 
 use super::batch::{Batch, BatchContext, Incoming, KeyCount, Task, TaskResult, Waiting, Work};
 use super::calls;
+use super::error::WriteError;
 use super::event_rows;
 use super::files::OpenFiles;
 use super::inbox::{Inbox, Request, Shared};
@@ -145,7 +146,7 @@ impl Writer {
             }
             if Instant::now() >= self.retry_at {
                 // Failures are recorded and retried.
-                let _ = self.attempt(Self::save);
+                let _ = self.attempt(|writer| Ok(writer.save()?));
             }
             self.shared.settle_ring(false);
         }
@@ -158,7 +159,7 @@ impl Writer {
             && kept.events.head() > self.written.event
         {
             // A failure is logged.
-            let _ = self.attempt(|writer| writer.save_events(&kept));
+            let _ = self.attempt(|writer| Ok(writer.save_events(&kept)?));
         }
     }
 
@@ -179,7 +180,7 @@ impl Writer {
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
                 // An error means that nobody waits any more.
-                let _ = done.send(self.attempt(|it| it.save_identity(renumbering.as_deref())));
+                let _ = done.send(self.attempt(|it| Ok(it.save_identity(renumbering.as_deref())?)));
             }
             Some(Request::Read(read)) => self.read(read),
             Some(Request::Close { done }) => {
@@ -252,13 +253,13 @@ impl Writer {
         &mut self,
         tasks: Vec<Task>,
         arrivals: Vec<Incoming>,
-    ) -> rusqlite::Result<Vec<TaskResult>> {
+    ) -> Result<Vec<TaskResult>, WriteError> {
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {
-            return Err(rusqlite::Error::InvalidQuery);
+            return Err(WriteError::Detached);
         };
         // Only this thread makes reservations.
         let Some(reservation) = kept.events.reserve() else {
-            return Err(rusqlite::Error::InvalidQuery);
+            return Err(WriteError::Detached);
         };
         let began = Instant::now();
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Metrics, measure_convergence, upkeep};
-use crate::node::{Builder, Node, Observer, Prepared, StartError};
+use crate::node::{Builder, Node, NodeConfig, Observer, StartError};
 use crate::protocol::Event;
 
 /// Updates the metrics, then calls the host program's observer.
@@ -35,11 +35,11 @@ impl Metrics {
     /// Starts a node that updates these metrics until it stops.
     pub(in crate::daemon) async fn start_node(
         self: &Arc<Self>,
-        mut prepared: Prepared,
+        mut prepared: NodeConfig,
     ) -> Result<Node, StartError> {
-        prepared.options.observer = Arc::new(Metered {
+        prepared.observer = Arc::new(Metered {
             metrics: Arc::clone(self),
-            next: prepared.options.observer,
+            next: prepared.observer,
         });
         let node = prepared.start().await?;
         let (converged, metrics) = (node.converged(), Arc::clone(self));

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::compat::Options;
 use super::handle::Node;
-use super::start::{EXIT_DETECTION_DEFAULT, GossipAddresses, Prepared, random};
+use super::start::random;
 use crate::member::tags::needs_escaping;
 use crate::member::{
     Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, ServiceInstance, ServiceSet,
@@ -14,7 +15,7 @@ use crate::member::{
 use crate::node::error::StartError;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
-use crate::node::options::{Observer, Options};
+use crate::node::options::{NodeConfig, Observer};
 use crate::protocol::Config;
 use crate::wire::SealingMode;
 
@@ -30,12 +31,9 @@ pub struct Builder {
     services: Vec<(String, u16, Tags)>,
     instances: Vec<ServiceInstance>,
     keys: Vec<Key>,
-    addresses: GossipAddresses,
-    exit_detection: bool,
-    dedicated_thread: bool,
     identity: Option<(Generation, NodeId)>,
-    /// The remaining settings. The fields above override theirs at spawn.
-    options: Options,
+    /// The settings that need no further work.
+    options: NodeConfig,
 }
 
 impl Builder {
@@ -48,10 +46,7 @@ impl Builder {
             instances: Vec::new(),
             keys: Vec::new(),
             identity: None,
-            exit_detection: EXIT_DETECTION_DEFAULT,
-            dedicated_thread: false,
-            addresses: GossipAddresses::literal(options.bind, options.advertise),
-            options,
+            options: options.into(),
         }
     }
 
@@ -80,7 +75,7 @@ impl Builder {
     /// Like [`bind`](Self::bind), but also accepts an interface, network or host name.
     /// [`AddressSpec::any`] listens on both IPv4 and IPv6, as agents do.
     pub fn bind_spec(mut self, address: AddressSpec) -> Self {
-        self.addresses.bind = address;
+        self.options.addresses.bind = address;
         self
     }
 
@@ -94,7 +89,7 @@ impl Builder {
     /// Like [`advertise`](Self::advertise), but accepts a host name, or an interface or network
     /// whose address is then followed. The port defaults to the bound port.
     pub fn advertise_spec(mut self, address: AddressSpec) -> Self {
-        self.addresses.advertise = Some(address);
+        self.options.addresses.advertise = Some(address);
         self
     }
 
@@ -188,7 +183,7 @@ impl Builder {
     /// Sets whether process exits are detected through idle TCP connections to four other members.
     /// It is on by default, so a node that stops without leaving becomes suspect everywhere at once.
     pub fn exit_detection(mut self, enabled: bool) -> Self {
-        self.exit_detection = enabled;
+        self.options.exit_detection = enabled;
         self
     }
 
@@ -199,7 +194,7 @@ impl Builder {
     /// overloaded, so it is not declared dead. The same goes for a program that hangs for good:
     /// report that with [`Node::set_health`], or exit. The thread ends when the node stops.
     pub fn dedicated_thread(mut self, enabled: bool) -> Self {
-        self.dedicated_thread = enabled;
+        self.options.dedicated_thread = enabled;
         self
     }
 
@@ -226,18 +221,7 @@ impl Builder {
         self.prepare()?.start().await
     }
 
-    pub(crate) fn prepare(self) -> Result<Prepared, StartError> {
-        Ok(Prepared {
-            addresses: self.addresses.clone(),
-            exit_detection: self.exit_detection,
-            dedicated_thread: self.dedicated_thread,
-            maintenance: None,
-            expects_seeds: false,
-            options: self.into_options()?,
-        })
-    }
-
-    fn into_options(mut self) -> Result<Options, StartError> {
+    pub(crate) fn prepare(mut self) -> Result<NodeConfig, StartError> {
         let (whose, full_name) = match self.name {
             Some(name) => ("member", name),
             None => ("host's", host_name()),
@@ -268,7 +252,7 @@ impl Builder {
             Some(life) => life,
             None => (this_second(), NodeId(random()?)),
         };
-        Ok(Options {
+        Ok(NodeConfig {
             name,
             services,
             keyring,
@@ -418,10 +402,13 @@ mod tests {
 
     #[test]
     fn defaults_are_loopback_and_a_fresh_identity() {
-        let options = Node::builder().into_options().expect("the host has a name");
-        assert_eq!(Node::builder().addresses.bind.to_string(), "127.0.0.1:0");
+        let options = Node::builder().prepare().expect("the host has a name");
+        assert_eq!(
+            Node::builder().options.addresses.bind.to_string(),
+            "127.0.0.1:0"
+        );
         assert!(options.generation.0 > 1_700_000_000);
-        let other = Node::builder().into_options().expect("again");
+        let other = Node::builder().prepare().expect("again");
         assert_ne!(options.node_id, other.node_id);
     }
 }

@@ -38,9 +38,9 @@ impl Node {
 mod tests {
     use super::*;
     use crate::member::{Generation, NodeId, Status, Tags};
-    use crate::node::api::start::start;
+    use crate::node::api::compat::Options;
+    use crate::node::api::compat::start;
     use crate::node::driver::results::Expected;
-    use crate::node::options::Options;
     use crate::node::snapshot::Snapshot;
     use crate::protocol::MetadataChange;
 

@@ -8,7 +8,6 @@ use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
 use super::thread;
-use crate::member::Lease;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::clock::Clock;
@@ -20,11 +19,11 @@ use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::store::{self, Restored, StoredAges};
-use crate::node::net::address::{AddressSpec, Host};
+use crate::node::net::address::Host;
 use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
 use crate::node::net::sockets::Sockets;
-use crate::node::options::Options;
+use crate::node::options::{GossipAddresses, NodeConfig};
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{
     self, Bootstrap, Command, Effects, Identity, Input, MetadataChange, NodeError, Outbox,
@@ -32,58 +31,10 @@ use crate::protocol::{
 use crate::time::Instant;
 use crate::wire::{ClusterTag, Sealer};
 
-/// Whether nodes watch each other for process exits unless configured otherwise.
-pub(super) const EXIT_DETECTION_DEFAULT: bool = true;
 /// Capacity of the channel from the handles.
 const REQUESTS_MAX: usize = 64;
 
-/// The bind and advertise settings, including the forms that [`Options`] cannot express.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct GossipAddresses {
-    pub(crate) bind: AddressSpec,
-    pub(crate) advertise: Option<AddressSpec>,
-}
-
-impl GossipAddresses {
-    pub(crate) fn literal(bind: SocketAddr, advertise: Option<SocketAddr>) -> Self {
-        GossipAddresses {
-            bind: bind.into(),
-            advertise: advertise.map(Into::into),
-        }
-    }
-}
-
-/// Binds the sockets and starts a node on the current tokio runtime. Most programs use
-/// [`Node::builder`] instead.
-///
-/// # Errors
-/// A socket cannot be bound or an option is invalid.
-pub async fn start(options: Options) -> Result<Node, StartError> {
-    let prepared = Prepared {
-        addresses: GossipAddresses::literal(options.bind, options.advertise),
-        exit_detection: EXIT_DETECTION_DEFAULT,
-        dedicated_thread: false,
-        maintenance: None,
-        expects_seeds: false,
-        options,
-    };
-    prepared.start().await
-}
-
-/// All settings of a node, including those that [`Options`] has no field for.
-pub(crate) struct Prepared {
-    /// These replace the addresses in `options`.
-    pub(crate) addresses: GossipAddresses,
-    pub(crate) exit_detection: bool,
-    pub(crate) dedicated_thread: bool,
-    /// A maintenance window that is in force before the first gossip.
-    pub(crate) maintenance: Option<Lease>,
-    /// Whether join addresses will be set later, so that an empty list starts no cluster.
-    pub(crate) expects_seeds: bool,
-    pub(crate) options: Options,
-}
-
-impl Prepared {
+impl NodeConfig {
     pub(crate) async fn start(self) -> Result<Node, StartError> {
         // Sockets, tasks and the handle's timeouts would panic without a runtime.
         tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
@@ -98,11 +49,10 @@ impl Prepared {
 
 /// Binds the sockets on the current runtime, and returns the handle and the driver's event loop.
 async fn assemble(
-    prepared: Prepared,
+    options: NodeConfig,
 ) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
-    let options = prepared.options;
     resolve::check(&options.join)?;
-    let (sockets, advertised) = listen(prepared.addresses, &options.join).await?;
+    let (sockets, advertised) = listen(options.addresses.clone(), &options.join).await?;
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
     let clock = Clock::start()?;
@@ -110,16 +60,16 @@ async fn assemble(
     let restored = options.store.load();
     let rng_seed = random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let bootstrap = if options.join.is_empty() && !prepared.expects_seeds {
+    let bootstrap = if options.join.is_empty() && !options.expects_seeds {
         Bootstrap::Alone
     } else {
         Bootstrap::Join
     };
     let mut core = core(identity, &options, bootstrap, &restored, rng_seed, &clock)?;
-    if prepared.exit_detection {
+    if options.exit_detection {
         core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
     }
-    if let Some(lease) = prepared.maintenance {
+    if let Some(lease) = options.maintenance.clone() {
         let change = &MetadataChange::BeginMaintenance(lease);
         core.handle(clock.now(), Input::Describe { change }, &mut Outbox::new());
     }
@@ -169,7 +119,7 @@ async fn assemble(
     Ok((node, Driver::new(parts, options).run(request_queue)))
 }
 
-fn identity(options: &Options, address: SocketAddr) -> Identity {
+fn identity(options: &NodeConfig, address: SocketAddr) -> Identity {
     Identity {
         name: options.name.clone(),
         cluster: options.cluster.clone(),
@@ -207,8 +157,31 @@ async fn listen(
     }
 }
 
+#[cfg(feature = "daemon")]
+impl GossipAddresses {
+    /// Fails if a node could not start on these addresses once those in use that `will_be_free`
+    /// accepts are closed. Blocks if a name has to be looked up.
+    pub(crate) fn check(
+        &self,
+        join: &[String],
+        will_be_free: impl Fn(SocketAddr, &std::io::Error) -> bool,
+    ) -> Result<(), StartError> {
+        let listening = match Sockets::bind(&self.bind) {
+            Err(StartError::Bind { address, source }) if will_be_free(address, &source) => {
+                let is_dual_stack = self.bind.host == Host::Any;
+                crate::node::net::sockets::Listening {
+                    address,
+                    is_dual_stack,
+                }
+            }
+            bound => bound?.listening,
+        };
+        Advertised::check(self.advertise.clone(), listening, &resolve::literals(join))
+    }
+}
+
 /// Sets up encryption, and warns if an unencrypted port is exposed to the network.
-fn encryption(options: &Options, bound: SocketAddr) -> Encryption {
+fn encryption(options: &NodeConfig, bound: SocketAddr) -> Encryption {
     let encryption = Encryption::new(&options.cluster, options.keyring.clone(), options.sealing);
     if !encryption.has_keys() && !bound.ip().is_loopback() {
         tracing::warn!(
@@ -223,7 +196,7 @@ fn encryption(options: &Options, bound: SocketAddr) -> Encryption {
 /// Creates the core and restores the stored state.
 fn core(
     identity: Identity,
-    options: &Options,
+    options: &NodeConfig,
     bootstrap: Bootstrap,
     restored: &Restored,
     rng_seed: u64,

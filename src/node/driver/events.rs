@@ -16,7 +16,7 @@ use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
 use crate::node::events::update::MemberUpdate;
-use crate::node::options::Options;
+use crate::node::options::NodeConfig;
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{Event, EventKind, EventStall, MemberEvent, Node, StreamId};
@@ -67,7 +67,7 @@ pub(in crate::node) struct EventPipeline {
 impl EventPipeline {
     /// Restores the log and has the store follow it. The pipeline keeps `services` current.
     pub(in crate::node) fn new(
-        options: &Options,
+        options: &NodeConfig,
         restored: Restored,
         publisher: &Publisher,
         services: ServiceCache,

@@ -20,7 +20,7 @@ use crate::node::crypto::encryption::Encryption;
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
-use crate::node::options::Options;
+use crate::node::options::NodeConfig;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
 use crate::node::snapshot::{
@@ -83,7 +83,7 @@ impl Publisher {
     /// Publishes the first snapshot.
     pub(in crate::node) fn new(
         core: &Node,
-        options: &Options,
+        options: &NodeConfig,
         bound: SocketAddr,
         clock: &Clock,
         encryption: &Encryption,

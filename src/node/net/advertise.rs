@@ -85,13 +85,11 @@ enum Policy {
 }
 
 impl Advertised {
-    /// Chooses the first address and logs the reason. Blocks if `spec` is a host name.
-    pub(in crate::node) fn choose(
+    fn select(
         spec: Option<AddressSpec>,
         listening: Listening,
-        mut targets: Vec<SocketAddr>,
-    ) -> Result<Self, StartError> {
-        targets.truncate(CANDIDATES_MAX);
+        targets: &[SocketAddr],
+    ) -> Result<(SocketAddr, Reason, Policy), StartError> {
         let bound = listening.address;
         let port = spec
             .as_ref()
@@ -107,12 +105,33 @@ impl Advertised {
                 (address, Reason::Configured, policy)
             }
             None if bound.ip().is_unspecified() => {
-                let (ip, reason) = detect(listening, &targets)?;
+                let (ip, reason) = detect(listening, targets)?;
                 (SocketAddr::new(ip, port), reason, Policy::Detect)
             }
             None => (bound, Reason::Bound, Policy::Fixed),
         };
         address.set_port(port);
+        Ok((address, reason, policy))
+    }
+
+    /// Fails if [`choose`](Self::choose) would.
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn check(
+        spec: Option<AddressSpec>,
+        listening: Listening,
+        targets: &[SocketAddr],
+    ) -> Result<(), StartError> {
+        Self::select(spec, listening, targets).map(drop)
+    }
+
+    /// Chooses the first address and logs the reason. Blocks if `spec` is a host name.
+    pub(in crate::node) fn choose(
+        spec: Option<AddressSpec>,
+        listening: Listening,
+        mut targets: Vec<SocketAddr>,
+    ) -> Result<Self, StartError> {
+        targets.truncate(CANDIDATES_MAX);
+        let (address, reason, policy) = Self::select(spec, listening, &targets)?;
         tracing::info!(%address, reason = reason.to_string(), "advertising the gossip address");
         warn_if_unreachable(address, listening);
         Ok(Advertised {

@@ -171,6 +171,70 @@ fn a_restart_that_would_fail_is_refused() {
     assert_refused(&agent, "cannot write to the data directory");
     fs::remove_file(&link).unwrap();
     assert_refused(&agent, "is not an executable file");
+    symlink("/bin/false", &link).unwrap();
+    assert_refused(&agent, "does not run here");
+}
+
+#[test]
+fn restart_and_reload_find_the_settings_that_would_prevent_a_start() {
+    let cluster = Cluster::new(&[]).persistent();
+    let (dir, peer) = (&cluster.dir, cluster.launch(1, &[]));
+    let ip = support::own_address().ip();
+    let valid = [
+        ("bind", format!("{ip}:7480")),
+        ("http", format!("{ip}:7481")),
+        ("data_dir", dir.path("n1")),
+    ];
+    let configure = |key: &str, value: &str| {
+        let others = valid.iter().filter(|it| it.0 != key);
+        let others = String::from_iter(others.map(|(key, value)| format!("{key} = '{value}'\n")));
+        dir.write("n1.toml", &format!("{others}{key} = '{value}'"))
+    };
+    let config = configure("cluster", "default");
+    let mut command = support::binary::command();
+    command.args([
+        "agent",
+        "--name",
+        "n1",
+        "--config",
+        &config,
+        "--join",
+        &peer.gossip,
+    ]);
+    let _agent = support::Process::spawn_logged("n1", command.stdout(std::process::Stdio::null()));
+    let client = support::http::Client::new(&valid[1].1);
+    let ask = |path| client.post(path, "{}").unwrap();
+    poll("a stored event", || {
+        client
+            .post("/v1/events", r#"{"name": "a"}"#)
+            .filter(|it| it.status == 201)
+    });
+    for (key, value, cause) in [
+        ("bind", &*peer.gossip, "in use"),
+        ("bind", "203.0.113.1:7480", "203.0.113.1"),
+        ("advertise", "203.0.113.0/24", "203.0.113.0"),
+        ("http", &peer.http, "cannot serve HTTP"),
+        ("dns", &peer.gossip, "cannot serve DNS"),
+        ("data_dir", &dir.path("n2"), "another rumord process"),
+        ("data_dir", &dir.path("n1.toml/data"), "cannot create"),
+        ("cluster", "other", "set --cluster default"),
+    ] {
+        configure(key, value);
+        for (answer, status) in [(ask("/v1/restart"), 409), (ask("/v1/reload"), 200)] {
+            assert!(
+                answer.status == status && answer.body.contains(cause),
+                "{key}: {answer:?}"
+            );
+        }
+    }
+    let checked = support::binary::run(&["config", "check", &config], &[]);
+    assert!(String::from_utf8_lossy(&checked.stderr).contains("set --cluster default"));
+
+    configure("dns", &format!("{ip}:8600"));
+    assert_eq!(ask("/v1/restart").status, 202);
+    poll("the next start", || {
+        std::net::TcpStream::connect((ip, 8600)).ok()
+    });
 }
 
 #[test]

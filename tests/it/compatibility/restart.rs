@@ -88,3 +88,21 @@ fn a_run_of_an_older_release_outdates_the_state_from_a_restart() {
         assert_eq!(services, serde_json::json!({}));
     }
 }
+
+#[test]
+fn a_rollback_is_refused_while_the_settings_need_this_version() {
+    for released in Release::ALL.into_iter().filter_map(Release::program) {
+        let cluster = Cluster::new(&[]).persistent();
+        let (link, config) = (
+            cluster.dir.path("link"),
+            cluster.dir.write("n1.toml", "ephemeral = '1h'"),
+        );
+        std::os::unix::fs::symlink(binary::path(), &link).unwrap();
+        let agent = cluster.launch_program(&link, 0, &["--config", &config]);
+        std::fs::remove_file(&link).unwrap();
+        std::os::unix::fs::symlink(released, &link).unwrap();
+        assert!(failed(&agent.command(&["restart"]), 1).contains("config check"));
+        cluster.dir.write("n1.toml", "# valid");
+        assert_eq!(agent.post("/v1/restart", "{}").unwrap().status, 202);
+    }
+}

@@ -18,7 +18,7 @@ const PLACES_MAX: usize = 4096;
 /// How long an overdue waiter can return to its place. It delays nobody meanwhile.
 const OVERDUE_RETENTION: Duration = Duration::from_secs(10);
 
-struct Place {
+struct QueueEntry {
     holder: String,
     /// Each request in progress holds a clone.
     requests: Arc<()>,
@@ -26,7 +26,7 @@ struct Place {
     due: Instant,
 }
 
-impl Place {
+impl QueueEntry {
     fn is_kept(&self, now: Instant, tolerance: Duration) -> bool {
         Arc::strong_count(&self.requests) > 1 || now < self.due + tolerance
     }
@@ -48,7 +48,7 @@ impl Drop for Presence<'_> {
 }
 
 #[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<String, Vec<Place>>>);
+pub(super) struct Queues(Mutex<BTreeMap<String, Vec<QueueEntry>>>);
 
 impl Queues {
     /// Appends `holder` unless it has a place.
@@ -70,7 +70,7 @@ impl Queues {
         if let Some(place) = places.find(|place| place.holder == holder) {
             return Ok(presence(&place.requests));
         }
-        let is_full = |queues: &BTreeMap<String, Vec<Place>>| {
+        let is_full = |queues: &BTreeMap<String, Vec<QueueEntry>>| {
             queues.values().map(Vec::len).sum::<usize>() >= PLACES_MAX
         };
         if is_full(&queues) {
@@ -80,7 +80,7 @@ impl Queues {
             }
         }
         let requests = Arc::default();
-        queues.entry(name.into()).or_default().push(Place {
+        queues.entry(name.into()).or_default().push(QueueEntry {
             holder: holder.into(),
             requests: Arc::clone(&requests),
             due: Instant::now(),
@@ -121,7 +121,7 @@ impl Queues {
     }
 }
 
-fn remove_overdue(queues: &mut BTreeMap<String, Vec<Place>>, tolerance: Duration) {
+fn remove_overdue(queues: &mut BTreeMap<String, Vec<QueueEntry>>, tolerance: Duration) {
     let now = Instant::now();
     queues.retain(|_, queue| {
         queue.retain(|place| place.is_kept(now, tolerance));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::{Report, read_files};
 use crate::daemon::files::is_special;
 use crate::daemon::keyring::key_file::{outdated, read_keys};
-use crate::daemon::settings::Settings;
+use crate::daemon::settings::AgentConfig;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};
 
@@ -22,7 +22,7 @@ pub(super) struct KeyFile {
 
 impl KeyFile {
     /// Records the state at startup, when the file's first key is the primary key.
-    pub(super) fn of(settings: &Settings, node: &Node) -> Self {
+    pub(super) fn of(settings: &AgentConfig, node: &Node) -> Self {
         KeyFile {
             path: settings.key_file.clone(),
             first: node.snapshot().node.sealing.primary,

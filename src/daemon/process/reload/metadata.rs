@@ -4,7 +4,7 @@
 //! API are preserved. The exception is that deregistered services and checks return.
 
 use crate::daemon::registry::Registry;
-use crate::daemon::settings::{AgentConfig, Settings};
+use crate::daemon::settings::AgentConfig;
 use crate::member::Tags;
 use crate::node::Node;
 
@@ -12,8 +12,8 @@ use crate::node::Node;
 pub(super) async fn apply_tags(
     node: &Node,
     registry: &Registry,
-    settings: &mut Settings,
-    read: &Settings,
+    settings: &mut AgentConfig,
+    read: &AgentConfig,
 ) -> Result<(), String> {
     let outcome = node
         .update_tags(|tags| *tags = merged(tags, &settings.tags, &read.tags))

@@ -31,7 +31,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,
-        set: |settings, text| put(&mut settings.config, text),
+        set: |settings, text| Text::read(text).map(|path| settings.paths.push(path)),
     },
     Key {
         name: "name",
@@ -126,7 +126,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::List("event_handlers"),
         example: "user:deploy=/usr/local/bin/deploy",
         default: |_| None,
-        set: |settings, text| targets::add_event_handler(&mut settings.targets, text),
+        set: |settings, text| targets::add_event_handler(&mut settings.recipients, text),
     },
     Key {
         name: "leave_timeout",

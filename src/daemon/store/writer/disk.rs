@@ -1,13 +1,14 @@
 //! Recovery from write errors and from damaged or deleted files, and the final flush.
 
+use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
-use std::{fmt, io};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use super::super::batch::KeyCount;
+use super::super::error::WriteError;
 use super::super::files::{self, FileState, OpenFiles};
 use super::super::retention::Pruner;
 use super::super::{database, lock, rows};
@@ -22,7 +23,7 @@ impl Writer {
     /// Runs `work` on an open database and records its success or failure.
     pub(super) fn attempt(
         &mut self,
-        work: impl FnOnce(&mut Self) -> rusqlite::Result<()>,
+        work: impl FnOnce(&mut Self) -> Result<(), WriteError>,
     ) -> Result<(), String> {
         match self.ensure_open().and_then(|()| work(self)) {
             Ok(()) => {
@@ -40,24 +41,21 @@ impl Writer {
     /// Runs a query. Success does not clear a write failure, because a full disk is still readable.
     pub(super) fn read(&mut self, read: impl FnOnce(&Connection) -> rusqlite::Result<()>) {
         let opened = self.ensure_open();
-        if let Err(error) = opened.and_then(|()| self.connection.as_ref().map_or(Ok(()), read)) {
+        if let Err(error) =
+            opened.and_then(|()| Ok(self.connection.as_ref().map_or(Ok(()), read)?))
+        {
             self.failed(&error, &error.to_string());
         }
     }
 
-    fn ensure_open(&mut self) -> rusqlite::Result<()> {
+    fn ensure_open(&mut self) -> Result<(), WriteError> {
         let Medium::File(path) = &self.medium else {
             return Ok(());
         };
         match (&self.connection, self.open_files.state(path)) {
             (Some(_), FileState::Intact) => {}
             (Some(_), FileState::Deleted) => self.restore_deleted(&path.clone())?,
-            (Some(_), FileState::Replaced) => {
-                return Err(failure(
-                    "the database file was replaced while in use; restart the agent to open the \
-                     new file, or move that file away",
-                ));
-            }
+            (Some(_), FileState::Replaced) => return Err(WriteError::Replaced),
             (None, _) if path.exists() => self.set_connection(database::connect(path)?),
             (None, _) => self.reset_to(database::create(path, &self.identity)?),
         }
@@ -65,16 +63,14 @@ impl Writer {
     }
 
     /// Writes a deleted database back from the open connection, which can still read all of it.
-    fn restore_deleted(&mut self, path: &Path) -> rusqlite::Result<()> {
+    fn restore_deleted(&mut self, path: &Path) -> Result<(), WriteError> {
         let (Some(connection), Some(dir)) = (&self.connection, path.parent()) else {
             return Ok(());
         };
         if !dir.exists() {
-            return Err(failure(
-                "the data directory is missing or inaccessible; recreate it",
-            ));
+            return Err(WriteError::NoDirectory);
         }
-        if let Some(lock) = lock::relock_if_deleted(dir).map_err(failure)? {
+        if let Some(lock) = lock::relock_if_deleted(dir)? {
             self.replacement_lock = Some(lock);
         }
         let staged = database::stage_copy(connection, path)?;
@@ -102,7 +98,7 @@ impl Writer {
         self.doubt = None;
     }
 
-    fn failed(&mut self, error: &rusqlite::Error, reason: &str) {
+    fn failed(&mut self, error: &WriteError, reason: &str) {
         if self.failing == 0 {
             tracing::error!(
                 medium = %self.medium, reason,
@@ -120,7 +116,7 @@ impl Writer {
         let Medium::File(path) = &self.medium else {
             return;
         };
-        if database::is_damage(error) {
+        if matches!(error, WriteError::Sqlite(error) if database::is_damage(error)) {
             self.connection = None;
             self.rebuild();
         } else if self.open_files.state(path) == FileState::Intact {
@@ -174,17 +170,13 @@ impl Writer {
             };
             let transaction = connection.transaction()?;
             rows::note_time(&transaction, SystemTime::now(), next)?;
-            transaction.commit()
+            Ok(transaction.commit()?)
         });
         if let (Ok(()), Some(connection)) = (outcome, self.connection.take()) {
             // Closing checkpoints the WAL. If that fails, the next start recovers it.
             let _ = connection.close();
         }
     }
-}
-
-fn failure(reason: impl fmt::Display) -> rusqlite::Error {
-    database::io_failure(io::Error::other(reason.to_string()))
 }
 
 impl Medium {

@@ -1,0 +1,141 @@
+//! The steps of a start that can fail. [`check`] runs them for a start that has yet to happen.
+
+pub(crate) mod check;
+mod error;
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::io::Errno;
+use tokio::net::TcpListener;
+
+pub use self::error::RunError;
+use super::credentials::Credentials;
+use super::dns;
+use super::http::Writes;
+use super::keyring::{self, RingFile};
+use super::registry::{self, DataDir, Restored};
+use super::settings::AgentConfig;
+use super::store::{SqliteStore, StoreError};
+use crate::member::{Generation, Keyring, Metadata, NodeId};
+use crate::node::StartError;
+
+/// The length of the accept queue. All watchers may connect at once after a restart.
+const HTTP_BACKLOG: i32 = 4096;
+
+pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
+    let Some(address) = settings.http else {
+        return Ok(Writes::Off);
+    };
+    let decided = Writes::decide(settings.http_writes, address, &settings.http_security);
+    decided.ok_or(RunError::OpenWrites(address))
+}
+
+pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials>, RunError> {
+    let credentials = Credentials::load(&settings.http_security)?;
+    Ok(Arc::new(
+        credentials.protecting_reads(settings.protects_reads()),
+    ))
+}
+
+pub(super) async fn bind_http(
+    address: Option<SocketAddr>,
+) -> Result<Option<(TcpListener, SocketAddr)>, RunError> {
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    let refuse = |source| RunError::HttpBind { address, source };
+    let listener = match TcpListener::bind(address).await {
+        // `[::]` means every address, also on a kernel without IPv6.
+        Err(error)
+            if address.ip().is_unspecified()
+                && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
+        {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        result => result,
+    };
+    let listener = listener.map_err(refuse)?;
+    socket2::SockRef::from(&listener)
+        .listen(HTTP_BACKLOG)
+        .map_err(refuse)?;
+    let bound = listener.local_addr().map_err(refuse)?;
+    Ok(Some((listener, bound)))
+}
+
+pub(super) async fn bind_dns(
+    address: Option<SocketAddr>,
+) -> Result<Option<dns::Sockets>, RunError> {
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    let bound = dns::Sockets::bind(address).await;
+    bound
+        .map(Some)
+        .map_err(|source| RunError::DnsBind { address, source })
+}
+
+fn valid_definitions(settings: &AgentConfig) -> Result<registry::Definitions, StartError> {
+    let definitions = settings.all_definitions().map_err(StartError::Instances)?;
+    definitions
+        .validate(&settings.tags)
+        .map_err(|error| StartError::Instances(error.to_string()))?;
+    Ok(definitions)
+}
+
+/// Combines the configured and the saved tags and services.
+pub(super) fn restore_services(
+    settings: &AgentConfig,
+    store: &SqliteStore,
+) -> Result<(Restored, Metadata), RunError> {
+    let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
+        path,
+        previous: store.previous_generation,
+        generation: store.generation(),
+    });
+    let definitions = valid_definitions(settings)?;
+    let dir = data_dir.map_or(Path::new(""), |dir| dir.path);
+    Restored::load(&settings.tags, &definitions, data_dir)
+        .map_err(|error| unusable_services(dir, &error))
+}
+
+fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
+    RunError::Store(StoreError::File {
+        path: dir.join(registry::FILE_NAME),
+        reason: error.to_string(),
+    })
+}
+
+pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
+    let kept = settings.data_dir.as_deref().map(RingFile::of);
+    Ok(keyring::load(settings.key_file.as_deref(), kept.as_ref())?)
+}
+
+/// The store in the data directory. Without one it is in memory, the generation comes from the
+/// clock, and the node id is random.
+pub(super) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, RunError> {
+    let (cluster, now) = (&settings.cluster, unix_seconds());
+    let random =
+        getrandom::u64().map_err(|error| RunError::System(io::Error::other(error.to_string())))?;
+    let store = match &settings.data_dir {
+        Some(dir) => SqliteStore::open(dir, cluster, now, || random)?,
+        None => SqliteStore::in_memory(cluster, Generation(now), NodeId(random))?,
+    };
+    store.set_retention(
+        settings.protocol.event_retention,
+        settings.event_retention_size,
+    );
+    store.evict_stored_entries();
+    if let Some(dir) = &settings.data_dir {
+        store.keep_keyring(RingFile::of(dir));
+    }
+    Ok(Arc::new(store))
+}
+
+fn unix_seconds() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.unwrap_or_default().as_secs()
+}

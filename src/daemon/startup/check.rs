@@ -1,0 +1,97 @@
+//! Finds what would prevent a start, for `restart`, `reload` and `config check`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::{
+    RunError, bind_dns, bind_http, decide_writes, load_credentials, load_keys, unix_seconds,
+    unusable_services, valid_definitions,
+};
+use crate::daemon::registry::Restored;
+use crate::daemon::settings::{AgentConfig, Loader};
+use crate::daemon::store::SqliteStore;
+
+/// The longest wait for the file system and name lookups.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The problems in the settings, and in the files and stored data that they name.
+pub(crate) fn problems(config: &AgentConfig) -> impl Iterator<Item = RunError> {
+    let steps: [fn(&AgentConfig) -> _; 5] = [
+        |config| decide_writes(config).map(drop),
+        |config| load_credentials(config).map(drop),
+        check_stored_data,
+        |config| Ok(valid_definitions(config).map(drop)?),
+        |config| load_keys(config).map(drop),
+    ];
+    steps.into_iter().filter_map(|step| step(config).err())
+}
+
+fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
+    let Some(dir) = &config.data_dir else {
+        return Ok(());
+    };
+    SqliteStore::check_contents(dir, &config.cluster, unix_seconds())?;
+    Restored::check(dir).map_err(|error| unusable_services(dir, &error))
+}
+
+/// A running agent, whose directory and ports its next start can use.
+#[derive(Clone)]
+pub(in crate::daemon) struct Running {
+    pub(in crate::daemon) reread: Loader,
+    pub(in crate::daemon) data_dir: Option<PathBuf>,
+    pub(in crate::daemon) listeners: [Option<SocketAddr>; 3],
+}
+
+impl Running {
+    /// The settings of the next start, or the reason why it would fail.
+    pub(in crate::daemon) async fn next_start(&self) -> Result<AgentConfig, String> {
+        let running = self.clone();
+        let checked = tokio::task::spawn_blocking(move || {
+            let config = (running.reread)().map_err(|error| error.to_string())?;
+            running.check(&config).map_err(|error| error.to_string())?;
+            Ok(config)
+        });
+        match tokio::time::timeout(TIMEOUT, checked).await {
+            Ok(result) => result.map_err(|error| error.to_string())?,
+            Err(_) => Err("a file system or name server is not responding; check them".into()),
+        }
+    }
+
+    fn check(&self, config: &AgentConfig) -> Result<(), RunError> {
+        if let Some(dir) = &config.data_dir {
+            let real = |dir: &Path| dir.canonicalize().ok();
+            SqliteStore::check_access(dir, real(dir) == self.data_dir.as_deref().and_then(real))?;
+        }
+        problems(config).next().map_or(Ok(()), Err)?;
+        // The sockets stay open together, so that they can conflict with each other.
+        let _http = self.unless_own(Handle::current().block_on(bind_http(config.http)))?;
+        let _dns = self.unless_own(Handle::current().block_on(bind_dns(config.dns)))?;
+        Ok(config
+            .gossip
+            .check(&config.join, |address, error| self.holds(address, error))?)
+    }
+
+    fn unless_own<T>(&self, bound: Result<Option<T>, RunError>) -> Result<Option<T>, RunError> {
+        match bound {
+            Err(RunError::HttpBind { address, source } | RunError::DnsBind { address, source })
+                if self.holds(address, &source) =>
+            {
+                Ok(None)
+            }
+            bound => bound,
+        }
+    }
+
+    /// Whether this agent's own sockets explain the `error` of binding `address`.
+    fn holds(&self, address: SocketAddr, error: &io::Error) -> bool {
+        let overlaps = |own: &SocketAddr| {
+            let is_wildcard = own.ip().is_unspecified() || address.ip().is_unspecified();
+            own.port() == address.port() && (is_wildcard || own.ip() == address.ip())
+        };
+        error.kind() == io::ErrorKind::AddrInUse && self.listeners.iter().flatten().any(overlaps)
+    }
+}

@@ -1,0 +1,83 @@
+//! Predicts whether the store would open, without changing the data directory.
+
+use std::fs::{File, TryLockError};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use rusqlite::{Connection, OpenFlags};
+use rustix::fs::{Access, access};
+
+use super::database::{self, APPLICATION_ID, check_schema};
+use super::files::with_suffix;
+use super::generation::next_generation;
+use super::lock::LOCK_FILE;
+use super::{SqliteStore, StoreError, check_cluster, event_rows, rows};
+use crate::node::Restored;
+
+impl SqliteStore {
+    /// Fails if this process could not write to `dir`. Its lock must be free, unless `is_own`.
+    pub(in crate::daemon) fn check_access(dir: &Path, is_own: bool) -> Result<(), StoreError> {
+        let dir = dir.to_owned();
+        let (lock, database) = (dir.join(LOCK_FILE), dir.join(database::FILE));
+        // A missing directory is created in its nearest ancestor.
+        let nearest = dir.ancestors().find(|it| it.symlink_metadata().is_ok());
+        let nearest = nearest.unwrap_or(Path::new(".")).join(".");
+        let files = [&lock, &database].into_iter().filter(|it| it.exists());
+        if let Err(error) = files
+            .chain([&nearest])
+            .try_for_each(|it| access(it, Access::WRITE_OK))
+        {
+            return Err(StoreError::Directory {
+                dir,
+                source: error.into(),
+            });
+        }
+        match File::open(lock).map(|file| file.try_lock()) {
+            Ok(Err(TryLockError::WouldBlock)) if !is_own => Err(StoreError::InUse { dir }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if [`open`](Self::open) would refuse the database in `dir` for its contents. One that is
+    /// missing or damaged would be replaced.
+    pub(in crate::daemon) fn check_contents(
+        dir: &Path,
+        cluster: &str,
+        now_unix_seconds: u64,
+    ) -> Result<(), StoreError> {
+        let path = dir.join(database::FILE);
+        let Ok(connection) = connect(&path) else {
+            return Ok(());
+        };
+        let pragma = |name| connection.pragma_query_value(None, name, |row| row.get::<_, u32>(0));
+        if pragma("page_count").is_ok_and(|pages| pages > 0)
+            && pragma("application_id").is_ok_and(|id| id != APPLICATION_ID)
+        {
+            return Err(StoreError::Foreign { path });
+        }
+        check_schema(&path, pragma("user_version").unwrap_or(0))?;
+        let Ok((identity, _, seen)) = rows::read_node(&connection) else {
+            return Ok(());
+        };
+        if identity.cluster != cluster {
+            let restored = Restored {
+                members: rows::read_members(&connection, seen).unwrap_or_default(),
+                user_events: event_rows::read_log(&connection).unwrap_or_default().1,
+                ..Restored::default()
+            };
+            check_cluster(restored, &identity.cluster, cluster, &path)?;
+        }
+        next_generation(identity.generation, now_unix_seconds, &path).map(drop)
+    }
+}
+
+/// Only SQLite may open the file, because closing any other descriptor would release the locks of a
+/// store in this process.
+fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    // A reader would otherwise create the WAL of a database that is not in use.
+    let immutable = u8::from(!with_suffix(path, "-wal").exists());
+    let path = percent_encode(path.as_os_str().as_bytes(), NON_ALPHANUMERIC);
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+    Connection::open_with_flags(format!("file:{path}?immutable={immutable}"), flags)
+}
