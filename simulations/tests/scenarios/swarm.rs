@@ -49,6 +49,11 @@ fn schedules_that_once_failed_pass() {
     }
 }
 
+#[test]
+fn a_silent_node_without_members_joins_through_a_joiner() {
+    assert_passes(&Plan::draw(272_104_313).keeping(&[3, 7].into()));
+}
+
 /// The origin is down for 90 s, and the other members have lost their data directories.
 #[test]
 fn a_gap_covers_events_that_no_alive_member_has() {

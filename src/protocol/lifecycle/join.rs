@@ -99,9 +99,10 @@ impl Lifecycle {
     }
 
     /// Joins through a listed member whose own join this silent node refuses. It may have moved, and
-    /// be the only one that could admit this node.
+    /// be the only one that could admit this node. A node that lists nobody takes any joiner.
     pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
-        if cx.table.is_active(joiner.name.hash())
+        let member = joiner.name.hash();
+        if (cx.table.is_active(member) || (cx.table.active().is_empty() && member != cx.local.hash))
             && cx.check_record(joiner).is_ok()
             && let Some(metadata) = joiner.current_metadata()
         {
