@@ -313,7 +313,10 @@ fn all_have(
             _ => is_retained,
         };
         let lost = process.store.has_lost(event);
-        let justified = may_be_lost || process.store.unobtainable.contains(event);
+        // A member cannot tell that it has the event under the number that replaced this one.
+        let has_renumbered = || world.identities(*event).any(|it| process.store.has(&it));
+        let justified =
+            may_be_lost || (lost && has_renumbered()) || process.store.unobtainable.contains(event);
         let covered = process.store.has(event) || (lost && justified);
         if obliged && accepts(process) && accepts(holder) && !covered {
             let verb = if lost { "gave up on" } else { "lacks" };

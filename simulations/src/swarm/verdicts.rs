@@ -167,7 +167,12 @@ impl Verdict<'_> {
     fn is_alone(&self) -> bool {
         self.event.evidence.as_ref().is_some_and(|evidence| {
             let own = evidence.rule == "own" && evidence.witnesses == 0;
-            own || evidence.rule == "isolated"
+            // The staleness limit forces a verdict, whatever was witnessed before the isolation.
+            let is_forced = evidence.rule == "own"
+                && evidence.report.as_ref().is_some_and(|it| {
+                    it.reachable == 0 && it.began > self.config.dead_retention / 2
+                });
+            own || is_forced || evidence.rule == "isolated"
         })
     }
 
