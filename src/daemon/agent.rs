@@ -59,8 +59,7 @@ pub(crate) async fn run_configured(
 ) -> Result<Ending, RunError> {
     let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
     let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
-    settings.log_warnings();
-    warn_about_plaintext_tokens(&settings);
+    log_warnings(&settings);
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
     let writes = startup::decide_writes(&settings)?;
@@ -71,7 +70,6 @@ pub(crate) async fn run_configured(
     let listener = startup::bind_http(settings.http).await?;
     let names = startup::bind_dns(settings.dns).await?;
     let (telemetry, metrics) = start_telemetry(&store)?;
-    store.tell(Recipient::targets(&settings.recipients));
     let window = restored.window.as_ref();
     let node = start_node(&settings, &store, metadata, window, keyring, telemetry).await?;
     node.log_changed_keys().await;
@@ -205,8 +203,11 @@ impl Server {
     }
 }
 
-/// Warns if bearer tokens could be intercepted on the network.
-fn warn_about_plaintext_tokens(settings: &AgentConfig) {
+/// Logs the warnings about the settings, and one if tokens could be intercepted on the network.
+fn log_warnings(settings: &AgentConfig) {
+    for warning in &settings.warnings {
+        tracing::warn!("{warning}");
+    }
     let security = &settings.http_security;
     if let Some(address) = settings.http.filter(|address| !address.ip().is_loopback())
         && security.tokens.is_some()
@@ -281,6 +282,7 @@ async fn start_node(
         }),
         expects_seeds: settings.join_command.is_some(),
     };
+    store.tell(Recipient::targets(&settings.recipients));
     config.start().await
 }
 

@@ -64,8 +64,7 @@ const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
 /// All settings of an agent. [`Settings`] documents the released ones.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AgentConfig {
-    /// The configuration files and directories that were read.
-    pub(crate) paths: Vec<PathBuf>,
+    config: Option<PathBuf>,
     pub(crate) name: NodeName,
     pub(crate) cluster: String,
     pub(crate) join: Vec<String>,
@@ -125,7 +124,7 @@ impl AgentConfig {
     /// The defaults under `profile`; the name is a placeholder.
     fn preset(profile: Profile) -> Self {
         AgentConfig {
-            paths: Vec::new(),
+            config: None,
             name: NodeName::from_bytes(b"unnamed").expect("a constant that is a valid name"),
             cluster: "default".into(),
             gossip: GossipAddresses {
@@ -233,12 +232,6 @@ impl AgentConfig {
         }
         self.skipped.clone_from(&reloaded.skipped);
         Ok(())
-    }
-
-    pub(crate) fn log_warnings(&self) {
-        for warning in &self.warnings {
-            tracing::warn!("{warning}");
-        }
     }
 }
 

@@ -54,6 +54,12 @@ fn a_silent_node_without_members_joins_through_a_joiner() {
     assert_passes(&Plan::draw(272_104_313).keeping(&[3, 7].into()));
 }
 
+#[test]
+fn a_forced_verdict_and_a_gap_for_a_renumbered_event_are_no_faults() {
+    assert_passes(&Plan::draw(272_104_965).keeping(&[11, 12].into()));
+    assert_passes(&Plan::draw(272_108_417).keeping(&[2, 3, 6, 8, 9].into()));
+}
+
 /// The origin is down for 90 s, and the other members have lost their data directories.
 #[test]
 fn a_gap_covers_events_that_no_alive_member_has() {

@@ -27,7 +27,9 @@ pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> 
         };
         let flags = Flags::default();
         let alone = AgentConfig::check(paths, &flags, |_| None);
-        let config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
+        let mut config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
+        // Stored data says nothing about a cluster name that a flag may supply.
+        config.data_dir.take_if(|_| config.cluster == "default");
         with_failed_steps(&config, config.warnings.clone())
     };
     // These copies exist only while the service runs. Their sources have been checked instead.

@@ -1,21 +1,25 @@
 //! Checks the program that a restart would execute, which an upgrade or rollback may have replaced.
 
-use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
+use std::{env, io};
 
 use rustix::fs::{Access, access};
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
 
-use crate::daemon::settings::check_file;
 use crate::daemon::subprocess::{self, Child};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// Every release opens its data directory after it has accepted its settings and credentials, and
+/// before it changes anything. This one cannot exist, so a start with it is a dry run.
+const NO_DIRECTORY: &str = "/dev/null/dry-run";
 
-/// Checks that it runs, and knows this process's flags and the settings in `paths`.
-pub(super) async fn check(mut paths: Vec<PathBuf>) -> Result<(), String> {
-    let mut arguments = env::args_os();
-    let program = arguments.next().unwrap_or_default();
+/// Checks that it runs, and accepts this process's flags, environment and files.
+pub(super) async fn check() -> Result<(), String> {
+    let program = env::args_os().next().unwrap_or_default();
     let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
     let name = program.display().to_string();
     if !subprocess::resolves(&program, is_executable) {
@@ -23,41 +27,39 @@ pub(super) async fn check(mut paths: Vec<PathBuf>) -> Result<(), String> {
             "{name} is not an executable file; restore it, or stop the agent and start it yourself"
         ));
     }
-    if !succeeds(&name, arguments.chain(["--help".into()]).collect()).await {
-        return Err(format!(
-            "{name} does not run here, or does not accept the agent's flags; replace it"
-        ));
+    let output = async { tokio::time::timeout(TIMEOUT, dry_run(&name)).await? };
+    let output = output.await.unwrap_or_else(|error| error.to_string());
+    if output.contains(NO_DIRECTORY) {
+        return Ok(());
     }
-    // A file that needs flags or other files would fail for that reason.
-    let complete = tokio::task::spawn_blocking(move || {
-        paths.retain(|path| check_file(path).is_ok());
-        paths
-    });
-    for path in complete.await.unwrap_or_default() {
-        if !succeeds(
-            &name,
-            vec!["config".into(), "check".into(), path.clone().into()],
-        )
-        .await
-        {
-            let path = path.display();
-            return Err(format!(
-                "{name} does not accept {path}; `{name} config check {path}` shows why"
-            ));
-        }
-    }
-    Ok(())
+    let cause = output.lines().last().unwrap_or("no message");
+    Err(format!(
+        "{name} does not run here with these settings ({cause}); replace it or change them"
+    ))
 }
 
-async fn succeeds(program: &str, arguments: Vec<std::ffi::OsString>) -> bool {
+/// Returns what the program prints on stderr.
+async fn dry_run(program: &str) -> io::Result<String> {
     let spawned = Child::spawn(&[program.to_owned()], |command| {
-        command.args(arguments).stdin(Stdio::null());
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(())
+        let (writer, reader) = pipe::pipe()?;
+        let mut arguments = env::args_os().skip(1);
+        while let Some(argument) = arguments.next() {
+            if argument == "--data-dir" {
+                arguments.next();
+            } else if !argument.as_encoded_bytes().starts_with(b"--data-dir=") {
+                command.arg(argument);
+            }
+        }
+        command.args(["--data-dir", NO_DIRECTORY]);
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        command.stderr(writer.into_blocking_fd()?);
+        Ok(reader)
     });
-    let Ok((mut child, ())) = spawned else {
-        return false;
-    };
-    let status = tokio::time::timeout(TIMEOUT, child.wait()).await;
-    matches!(status, Ok(Ok(status)) if status.success())
+    let ((mut child, reader), mut output) = (spawned.map_err(io::Error::other)?, String::new());
+    reader
+        .take(OUTPUT_BYTES_MAX)
+        .read_to_string(&mut output)
+        .await?;
+    child.wait().await?;
+    Ok(output)
 }

@@ -11,6 +11,9 @@ use crate::daemon::startup::check::Running;
 use crate::member::Generation;
 use crate::node::{Node, Readiness};
 
+const NO_DATA_DIR: &str =
+    "an announced restart needs a data directory; start the agent with --data-dir";
+
 /// The agent's side of `POST /v1/restart`.
 pub(super) struct Restarter {
     requests: mpsc::Receiver<RestartReply>,
@@ -51,17 +54,15 @@ impl Restarter {
 
     /// Checks that the agent would return with its services.
     async fn check(&self, node: &Node) -> Result<(), String> {
-        let Some(handover) = &self.handover else {
-            return Err(
-                "an announced restart needs a data directory; start the agent with \
-                        --data-dir"
-                    .into(),
-            );
+        let handover = self.handover.as_ref().ok_or(NO_DATA_DIR)?;
+        let checked = async {
+            let next = self.running.next_start().await?;
+            program::check().await.map(|()| next)
         };
-        let checked = async { program::check(self.running.next_start().await?.paths).await };
-        checked
+        let next = checked
             .await
             .map_err(|error| format!("the agent would not start again: {error}"))?;
+        next.data_dir.ok_or(NO_DATA_DIR)?;
         let written = handover.write(&self.registry, generation(node), None).await;
         handover.discard().await;
         written.map_err(|error| {

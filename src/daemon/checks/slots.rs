@@ -67,7 +67,7 @@ pub(crate) enum History {
     Silent,
 }
 
-/// CheckSlots and the quota that they count against. Dropping this frees both.
+/// Slots and the quota that they count against. Dropping this frees both.
 type Held<'a> = [Option<SemaphorePermit<'a>>; 2];
 
 impl CheckSlots {

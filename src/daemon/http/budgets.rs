@@ -22,7 +22,7 @@ pub(crate) type Permit = OwnedSemaphorePermit;
 
 /// The metric label and the message for a request that a limit has no room for.
 #[derive(Clone, Copy)]
-pub(crate) struct Shortage(pub(crate) Refusal, pub(crate) &'static str);
+pub(crate) struct Shortage(pub(super) Refusal, pub(super) &'static str);
 
 pub(super) const NO_RESPONSE_MEMORY: Shortage = Shortage(
     Refusal::Memory,

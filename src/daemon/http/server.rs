@@ -52,8 +52,8 @@ pub(crate) async fn run(
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let evictions = app.metrics.counter(Refusal::Slow);
-    let slots = ConnectionSlots::new(listener.connections_max, listener.grace, evictions.clone());
+    let metrics = Arc::clone(&app.metrics);
+    let slots = ConnectionSlots::new(listener.connections_max, listener.grace, metrics);
     let server = Arc::new(Server {
         exchanges: Exchanges::new(router, Arc::clone(&app.budgets)),
         app,

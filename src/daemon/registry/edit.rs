@@ -57,11 +57,13 @@ impl Edit {
         if !digests.is_empty() && state.digest(id).is_some_and(|it| digests.contains(&it)) {
             return Ok((next, Expected::Any));
         }
-        match expected {
-            Expected::OneOf(versions) if versions.is_empty() => {
-                Err(RegisterError::Rejected(DescribeError::Stale).into())
-            }
-            _ => Ok((next, expected.clone())),
-        }
+        let exists = state.instances.contains_key(&id.to_ascii_lowercase());
+        let error = match expected {
+            Expected::OneOf(versions) if versions.is_empty() => DescribeError::Stale,
+            Expected::Absent if exists => DescribeError::Exists,
+            Expected::Present if !exists && state.has_all_instances => DescribeError::Missing,
+            _ => return Ok((next, expected.clone())),
+        };
+        Err(RegisterError::Rejected(error).into())
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct Registry {
 
 /// The options of [`Registry::register`].
 pub(crate) struct Registration {
-    /// `None` keeps a persistent instance persistent, and is otherwise transient.
+    /// `None` keeps that of a persistent or unchanged instance, and is otherwise transient.
     pub(crate) origin: Option<Origin>,
     /// Keeps the instance's existing checks that the definition omits.
     pub(crate) keep_checks: bool,
@@ -117,10 +117,13 @@ impl Registry {
             let old = state
                 .instances
                 .get(&definition.instance.id.to_ascii_lowercase());
-            let kept = old
-                .map(|it| it.origin)
-                .filter(|&it| it == Origin::Persistent);
-            let origin = options.origin.or(kept).unwrap_or(Origin::Transient);
+            let kept = old.filter(|it| {
+                let is_unchanged = options.keep_checks && *it.instance == definition.instance;
+                it.origin == Origin::Persistent || is_unchanged
+            });
+            let origin = options
+                .origin
+                .unwrap_or(kept.map_or(Origin::Transient, |it| it.origin));
             state.register(&definition, origin, options.keep_checks)
         });
         self.add(bytes, Edit { subject, ..edit }).await

@@ -86,6 +86,12 @@ impl Owner {
                 let needs_disk = self.saver.is_some()
                     && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
                 if let Some(saver) = self.saver.as_mut().filter(|_| is_addition && needs_disk) {
+                    // Only the node can compare versions of its metadata.
+                    if matches!(expected, Expected::OneOf(_))
+                        && let Err(error) = (self.publish)(Vec::new(), expected).await
+                    {
+                        return reply.send(Err(error.into()), None);
+                    }
                     return saver.add(edit, reply);
                 }
                 let result = self.apply(&edit, next, expected).await;

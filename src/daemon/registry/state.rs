@@ -48,6 +48,8 @@ pub(super) struct State {
     unpublished: BTreeSet<Option<String>>,
     /// Keeps a digest from confirming a guess at a check's credentials.
     digest_key: RandomState,
+    /// False if an embedding program can also register instances on the node directly.
+    pub(super) has_all_instances: bool,
 }
 
 #[derive(Clone)]
@@ -90,6 +92,7 @@ impl State {
     pub(super) fn new(configured_tags: Tags) -> Self {
         State {
             configured_tags,
+            has_all_instances: true,
             ..State::default()
         }
     }

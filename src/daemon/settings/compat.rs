@@ -100,9 +100,9 @@ impl Settings {
     }
 
     /// The part of `config` that this type has fields for.
-    pub(super) fn of(mut config: AgentConfig) -> Self {
+    pub(super) fn of(config: AgentConfig) -> Self {
         Settings {
-            config: config.paths.pop(),
+            config: config.config.clone(),
             bind: config.bind(),
             advertise: config.gossip.advertise.as_ref().and_then(literal),
             targets: Recipient::targets(&config.recipients),
@@ -131,7 +131,7 @@ impl Settings {
 impl From<Settings> for AgentConfig {
     fn from(settings: Settings) -> Self {
         AgentConfig {
-            paths: Vec::from_iter(settings.config),
+            config: settings.config,
             gossip: GossipAddresses::literal(settings.bind, settings.advertise),
             recipients: settings.targets.into_iter().map(Into::into).collect(),
             name: settings.name,

@@ -88,10 +88,34 @@ impl Running {
 
     /// Whether this agent's own sockets explain the `error` of binding `address`.
     fn holds(&self, address: SocketAddr, error: &io::Error) -> bool {
-        let overlaps = |own: &SocketAddr| {
-            let is_wildcard = own.ip().is_unspecified() || address.ip().is_unspecified();
-            own.port() == address.port() && (is_wildcard || own.ip() == address.ip())
-        };
-        error.kind() == io::ErrorKind::AddrInUse && self.listeners.iter().flatten().any(overlaps)
+        let listeners = self.listeners.iter().flatten();
+        let own = Vec::from_iter(listeners.filter(|it| it.port() == address.port()));
+        let is_covered = own
+            .iter()
+            .any(|it| it.ip().is_unspecified() || it.ip() == address.ip());
+        let is_widened = address.ip().is_unspecified() && !own.is_empty();
+        error.kind() == io::ErrorKind::AddrInUse
+            && (is_covered || (is_widened && count_listeners(address) <= own.len()))
     }
+}
+
+/// The number of addresses with a TCP listener on the port and in the family of `address`, where
+/// the system tells.
+fn count_listeners(address: SocketAddr) -> usize {
+    const LISTENING: &str = "0A";
+    let table = if address.is_ipv4() {
+        "/proc/net/tcp"
+    } else {
+        "/proc/net/tcp6"
+    };
+    let (table, port) = (
+        std::fs::read_to_string(table),
+        format!(":{:04X}", address.port()),
+    );
+    let is_listener = |row: &&str| matches!(Vec::from_iter(row.split_whitespace())[..], [_, local, _, LISTENING, ..] if local.ends_with(&port));
+    table
+        .unwrap_or_default()
+        .lines()
+        .filter(is_listener)
+        .count()
 }

@@ -209,11 +209,13 @@ fn restart_and_reload_find_the_settings_that_would_prevent_a_start() {
             .post("/v1/events", r#"{"name": "a"}"#)
             .filter(|it| it.status == 201)
     });
+    let _other = std::net::TcpListener::bind((support::own_address().ip(), 7481)).unwrap();
     for (key, value, cause) in [
         ("bind", &*peer.gossip, "in use"),
         ("bind", "203.0.113.1:7480", "203.0.113.1"),
         ("advertise", "203.0.113.0/24", "203.0.113.0"),
         ("http", &peer.http, "cannot serve HTTP"),
+        ("http", "0.0.0.0:7481", "cannot serve HTTP"),
         ("dns", &peer.gossip, "cannot serve DNS"),
         ("data_dir", &dir.path("n2"), "another rumord process"),
         ("data_dir", &dir.path("n1.toml/data"), "cannot create"),

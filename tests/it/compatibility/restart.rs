@@ -101,7 +101,7 @@ fn a_rollback_is_refused_while_the_settings_need_this_version() {
         let agent = cluster.launch_program(&link, 0, &["--config", &config]);
         std::fs::remove_file(&link).unwrap();
         std::os::unix::fs::symlink(released, &link).unwrap();
-        assert!(failed(&agent.command(&["restart"]), 1).contains("config check"));
+        assert!(failed(&agent.command(&["restart"]), 1).contains("unknown key"));
         cluster.dir.write("n1.toml", "# valid");
         assert_eq!(agent.post("/v1/restart", "{}").unwrap().status, 202);
     }

@@ -25,8 +25,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crate::daemon",
         "build choice descriptors digest files mutex subprocess json credentials telemetry \
-         keyring checks handlers store services consul_format dns settings seeds locks election \
-         http process embedded agent",
+         keyring checks handlers store registry catalog consul_format dns settings seeds locks \
+         election http startup process embedded agent",
     ),
     (
         "crate::daemon::locks",
@@ -35,8 +35,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon::http",
-        "problem permits held work pattern render response_cache extract openapi table page state \
-         blocking access agent server middleware route routes status compat locks fuzz router serve",
+        "problem budgets held work pattern render response_cache extract openapi table page state \
+         caller blocking access agent server middleware route routes status compat locks fuzz \
+         router serve",
     ),
 ];
 

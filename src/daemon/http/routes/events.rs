@@ -23,6 +23,7 @@ use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::render::SMALL_BYTES;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::Lane;
 use crate::daemon::store::Unreadable;
@@ -38,6 +39,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// The cost of preparing an entry for encoding, in steps of the meter.
 const STEPS_PER_ENTRY: usize = 64;
+/// The typical size of an encoded entry without its payload.
+const ENTRY_BYTES: usize = 512;
 
 /// The header with which an SSE client resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -74,12 +77,21 @@ pub(crate) async fn list(
     drop(headers);
     let limit = limit.min(LIMIT_MAX) as usize;
     let held = wait_for_page(&caller, after.unwrap_or(0), limit, &filter, wait).await?;
+    let fresh = [(header::CACHE_CONTROL, "no-store")];
+    let sizes = held
+        .page()
+        .entries
+        .iter()
+        .map(|it| ENTRY_BYTES + it.what.payload_bytes());
+    // Encoding a few entries costs less than handing them to another thread.
+    if sizes.sum::<usize>() <= SMALL_BYTES {
+        return Ok((fresh, Json(api::Events::new(held.page()))).into_response());
+    }
     let response = caller.app.renderer.json(Lane::Plain, move |output| {
         let page = held.page();
         output.meter.spend(page.entries.len() * STEPS_PER_ENTRY)?;
         output.json(&api::Events::new(page))
     });
-    let fresh = [(header::CACHE_CONTROL, "no-store")];
     Ok((fresh, Box::pin(response).await?).into_response())
 }
 

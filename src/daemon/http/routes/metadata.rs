@@ -36,7 +36,12 @@ pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Re
 
 fn own_metadata(app: &App) -> Option<Arc<Metadata>> {
     let snapshot = app.node.snapshot();
-    snapshot.member(snapshot.local.as_str())?.metadata.clone()
+    snapshot
+        .members
+        .iter()
+        .find(|member| member.local)?
+        .metadata
+        .clone()
 }
 
 fn respond(tags: &UserTags<'_>) -> Result<Response, Problem> {

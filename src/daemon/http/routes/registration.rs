@@ -320,6 +320,10 @@ impl ServiceBody {
         id: String,
         current: Option<&ServiceInstance>,
     ) -> Result<Definition, Problem> {
+        let spelling = self.id.as_ref().or(self.name.as_ref());
+        let id = current
+            .filter(|it| spelling == Some(&it.id))
+            .map_or(id, |it| it.id.clone());
         if let Some(other) = self.id.filter(|other| !other.eq_ignore_ascii_case(&id)) {
             return Err(bad_request(format!(
                 "the body has the id {other:?} but the path has {id:?}; use one ID"

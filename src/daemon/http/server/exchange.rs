@@ -34,7 +34,7 @@ const NO_REQUEST_MEMORY: Shortage = Shortage(
     "the memory for requests with large headers or bodies is in use; retry later or send less",
 );
 /// The costs of a head and of a body that are not charged, so that small requests always run.
-const FREE_HEAD_BYTES: usize = 6 * 1024;
+const FREE_HEAD_BYTES: usize = 12 * 1024;
 const FREE_BODY_BYTES: usize = 16 * 1024;
 /// Each byte is charged several times, for the copies that parsing makes.
 const COPIES: usize = 3;

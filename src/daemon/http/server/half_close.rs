@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
@@ -21,6 +21,8 @@ pub(super) struct HalfClose<S> {
     state: Arc<ConnectionState>,
     has_ended: bool,
     is_flushed: bool,
+    /// Wakes the read from which the end is withheld.
+    reader: Option<Waker>,
 }
 
 impl<S> HalfClose<S> {
@@ -30,6 +32,7 @@ impl<S> HalfClose<S> {
             state,
             has_ended: false,
             is_flushed: true,
+            reader: None,
         }
     }
 
@@ -55,10 +58,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
             self.has_ended = true;
             self.state.hang_up();
         }
-        match self.is_finished() {
-            true => Poll::Ready(Ok(())),
-            false => Poll::Pending,
+        if self.is_finished() {
+            return Poll::Ready(Ok(()));
         }
+        self.reader = Some(context.waker().clone());
+        Poll::Pending
     }
 }
 
@@ -86,9 +90,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        if !std::mem::replace(&mut self.is_flushed, true) && self.is_finished() {
-            // Nothing else wakes the pending read.
-            context.waker().wake_by_ref();
+        self.is_flushed = true;
+        if self.is_finished()
+            && let Some(reader) = self.reader.take()
+        {
+            reader.wake();
         }
         Poll::Ready(Ok(()))
     }

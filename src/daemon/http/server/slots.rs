@@ -15,9 +15,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use metrics::Counter;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
+
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::Refusal;
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
@@ -34,7 +36,7 @@ pub(crate) struct ConnectionSlots {
     grace: Duration,
     free: Arc<Semaphore>,
     held: Mutex<Occupancy>,
-    evictions: Counter,
+    metrics: Arc<Metrics>,
 }
 
 #[derive(Default)]
@@ -97,13 +99,13 @@ enum Room {
 
 impl ConnectionSlots {
     /// Creates `total` slots. Connections become evictable after waiting for `grace`.
-    pub(crate) fn new(total: usize, grace: Duration, evictions: Counter) -> Arc<Self> {
+    pub(crate) fn new(total: usize, grace: Duration, metrics: Arc<Metrics>) -> Arc<Self> {
         Arc::new(ConnectionSlots {
             total,
             grace,
             free: Arc::new(Semaphore::new(total)),
             held: Mutex::default(),
-            evictions,
+            metrics,
         })
     }
 
@@ -252,7 +254,7 @@ impl Occupancy {
 
     fn close(&mut self, state: &ConnectionState) {
         self.unregister(state);
-        state.slots.evictions.increment(1);
+        state.slots.metrics.counter(Refusal::Slow).increment(1);
         state.eviction.notify_one();
     }
 }
@@ -363,7 +365,7 @@ mod tests {
     }
 
     fn slots(total: usize) -> Arc<ConnectionSlots> {
-        ConnectionSlots::new(total, Duration::ZERO, Counter::noop())
+        ConnectionSlots::new(total, Duration::ZERO, Arc::default())
     }
 
     /// Acquires a slot that must be free.
@@ -426,7 +428,7 @@ mod tests {
     #[tokio::test]
     async fn the_grace_period_delays_eviction() {
         let grace = Duration::from_secs(3600);
-        let slots = ConnectionSlots::new(1, grace, Counter::noop());
+        let slots = ConnectionSlots::new(1, grace, Arc::default());
         let slot = take(&slots, LOCAL).await;
         assert!(matches!(slots.make_room(LOCAL), Room::Later(left) if left <= grace));
         assert!(!slot.state.is_gone());

@@ -76,10 +76,17 @@ async fn blocked_and_idle_connections_outlast_the_timeout() {
 #[tokio::test]
 async fn a_client_that_closes_its_sending_side_gets_its_response() {
     let api = Api::serve(snapshot()).await;
+    let large = format!(r#"{{"large": "{}"}}"#, "x".repeat(50_000));
+    let json = ["Content-Type: application/json"];
+    assert_eq!(
+        api.send("PUT", "/v1/self/tags", &json, &large).await.status,
+        200
+    );
+    let index = api.get("/v1/members").await.json()["index"].take();
     let put = "PUT /v1/self/tags HTTP/1.1\r\nContent-Type: application/json\r\n";
     for (request, status, end) in [
         (
-            "GET /v1/members?index=42&wait=10m HTTP/1.1\r\n\r\n",
+            &*format!("GET /v1/members?index={index}&wait=10m HTTP/1.1\r\n\r\n"),
             200,
             "}",
         ),
@@ -125,6 +132,7 @@ async fn a_closed_stream_frees_its_place_however_many_connections_are_open() {
     let mut idle = Vec::new();
     for _ in 0..210 {
         idle.push(open("/livez").await);
+        drop(open("/v1/events").await);
         let mut stream = open("/v1/events").await;
         stream.shutdown().await.expect("closed");
         drained(stream).await;

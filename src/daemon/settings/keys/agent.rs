@@ -31,7 +31,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,
-        set: |settings, text| Text::read(text).map(|path| settings.paths.push(path)),
+        set: |settings, text| put(&mut settings.config, text),
     },
     Key {
         name: "name",

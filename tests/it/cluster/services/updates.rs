@@ -89,3 +89,24 @@ fn sending_back_the_body_of_a_get_changes_nothing() {
     let expected = json!(["z", "urlprefix-/a strip=/a", "empty=", "v=3"]);
     assert_eq!(get(&agent, "/v1/agent/service/web")["Tags"], expected);
 }
+
+#[test]
+fn a_configured_instance_keeps_its_spelling_and_origin_when_it_is_sent_back() {
+    let agent = Agent::start("n1", &["--service", "WEB=80"]);
+    let before = etag(&agent, WEB);
+    assert_eq!(put_if(&agent, WEB, &before, &get(&agent, WEB)), 200);
+    assert_eq!(etag(&agent, WEB), before);
+}
+
+#[test]
+fn a_failed_precondition_does_not_reach_the_disk() {
+    let cluster = Cluster::new(&[]).persistent();
+    let agent = cluster.launch(0, &[]);
+    std::fs::create_dir(cluster.dir.path("n1/services.json.new")).unwrap();
+    for etag in ["*", "\"1-1\"", "\"1\""] {
+        assert_eq!(
+            put_if(&agent, &format!("{WEB}?persist"), etag, &json!({"port": 1})),
+            412
+        );
+    }
+}

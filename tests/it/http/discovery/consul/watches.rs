@@ -213,7 +213,7 @@ fn open_connections_keep_no_copy_of_their_last_response() {
 fn queries_with_large_heads_have_a_lower_limit() {
     let agent = Agent::start("n1", &[]);
     // The budget holds just over 512 of these.
-    let name = "w".repeat(10_000);
+    let name = "w".repeat(12_000);
     let index = Query::send(&agent, &name, 0).returns(0);
     let queries = Vec::from_iter((0..530).map(|_| Query::send(&agent, &name, index)));
     let refused = poll("a refusal", || queries.iter().find(|it| !it.is_blocked()));
