@@ -114,7 +114,7 @@ fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn(
 fn a_watcher_takes_a_few_kilobytes() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
-    assert!(kib_per_watcher(&agent, 4096, || connect(&agent)) < 36);
+    assert!(kib_per_watcher(&agent, 4096, || connect(&agent)) < 24);
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn tls_adds_only_its_own_state_to_a_watcher() {
         let tls = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());
         StreamOwned::new(tls.unwrap(), connect(&agent))
     };
-    assert!(kib_per_watcher(&agent, 1024, connect) < 46);
+    assert!(kib_per_watcher(&agent, 1024, connect) < 34);
 }

@@ -229,7 +229,7 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_connections",
         value_name: "COUNT",
         heading: HTTP,
-        help: "Maximum open HTTP connections, from 32 to 9216. Each takes about 32 KiB. Defaults \
+        help: "Maximum open HTTP connections, from 32 to 9216. Each takes 16 to 32 KiB. Defaults \
                to 5184, or 2304 with TLS",
         kind: Kind::Number,
         example: "1024",
