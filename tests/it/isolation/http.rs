@@ -305,8 +305,11 @@ fn an_amplified_response_is_streamed() {
     let _turn = cpu::heavy();
     let [owner, reader] = pair();
     register_amplifier(&owner, &reader);
-    let beyond_the_limit = MEMORY_KIB_MAX * 1024 + 1;
-    assert_unharmed(&reader, || read_amplified_checks(&reader, beyond_the_limit));
+    // An unoptimized build renders only about twice as much in the processor time of one response.
+    let kib = 128 * 1024;
+    assert_unharmed(&reader, || read_amplified_checks(&reader, kib * 1024 + 1));
+    let peak = reader.peak_kib();
+    assert!(peak < kib, "{peak} KiB");
 }
 
 #[test]
