@@ -14,8 +14,9 @@ use crate::daemon::telemetry::counters::Refusal;
 
 /// The processor time of one job.
 const SLICE: Duration = Duration::from_secs(2);
-/// Maximum concurrent jobs without a pattern. With several, a short one can pass a long one.
-const PLAIN_JOBS_MAX: usize = 8;
+/// Maximum concurrent jobs without a pattern. With two, a short one can pass a long one. More
+/// would take processor time from probes on a small host.
+const PLAIN_JOBS_MAX: usize = 2;
 pub(super) const NO_TURN: Shortage = Shortage(
     Refusal::Cpu,
     "the agent is busy with expensive reads; retry later or narrow the request",

@@ -175,8 +175,10 @@ pub(super) fn watch_with_filters(owner: &Agent, reader: &Agent) {
     if let Some((_, after)) = watcher.json() {
         assert_eq!(after[0]["Service"]["Port"], port);
     }
-    for (mut watcher, _) in watchers {
-        assert!(watcher.is_blocked() || watcher.head().is_none());
+    for (watcher, before) in watchers.into_iter().filter(|it| !it.0.is_blocked()) {
+        if let Some((head, after)) = watcher.json() {
+            panic!("an unrelated watch ended: {head:?}\nbefore: {before}\nafter: {after}");
+        }
     }
 }
 
