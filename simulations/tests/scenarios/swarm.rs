@@ -188,3 +188,8 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
     assert!(trouble.is_some_and(|trouble| trouble.contains("only-the-owner-refutes")));
     assert!(trace.contains(" violation only-the-owner-refutes"));
 }
+
+#[test]
+fn a_renumbered_event_in_transit_is_not_handed_back_to_its_origin() {
+    assert_passes(&Plan::draw(272_202_593).keeping(&[11].into()));
+}

@@ -178,14 +178,9 @@ impl UserEvents {
             cx.close_exchange(exchange);
             return self.on_event_pull_failed(cx, exchange, member);
         }
-        // Events that arrived out of order had nothing to be compared with, and come again.
-        if let Some(generation) = ages.renumbered
-            && self
-                .sequencer
-                .first_buffered(Series::new(member, generation))
-                .is_some()
-        {
-            self.sequencer.clear_pending(member);
+        if let Some(generation) = ages.renumbered {
+            self.sequencer
+                .note_renumbering(Series::new(member, generation));
         }
         self.take_ages(cx, ages);
     }

@@ -214,8 +214,7 @@ impl UserEvents {
         };
         self.gaps.note_skip(series.origin);
         self.stalls.note_progress(series.origin);
-        // This member logged its own events when it sent them.
-        if is_loss && series.origin != cx.local.hash {
+        if is_loss {
             let (first, last) = skipped.gap.into_inner();
             let counted = cx.stats.events.get(EventCount::Missed);
             cx.stats.events.add(

@@ -66,6 +66,9 @@ struct Progress {
     /// Events up to here are durable or were skipped.
     stored: u64,
     buffered: BTreeMap<u64, Arc<UserEvent>>,
+    /// Whether the origin has renumbered the last events. Copies with the old numbers may still be
+    /// in transit, so nothing is buffered.
+    is_renumbered: bool,
     ages: Ages,
 }
 
@@ -128,7 +131,7 @@ impl Sequencer {
         let bytes = event.payload.len();
         let full =
             self.buffered >= BUFFERED_MAX || self.buffered_bytes + bytes > BUFFERED_BYTES_MAX;
-        if full || distance > WINDOW {
+        if full || distance > WINDOW || self.track(series).is_renumbered {
             return Offered::Refused;
         }
         self.expect(series, sequence);
@@ -177,6 +180,17 @@ impl Sequencer {
             progress.stored = progress.stored.min(upto);
             progress.ages.truncate(upto);
             self.revision += 1;
+        }
+    }
+
+    /// Records that the origin of `series` has renumbered its last events. Buffered events had
+    /// nothing to be compared with, so they are dropped. Those that are still valid come again.
+    pub fn note_renumbering(&mut self, series: Series) {
+        if let Some(progress) = self.series.get_mut(&series) {
+            progress.is_renumbered = true;
+            if !progress.buffered.is_empty() {
+                self.clear_pending(series.origin);
+            }
         }
     }
 

@@ -59,6 +59,15 @@ fn an_overtaken_event_is_a_gap_unless_version_1_peers_are_listed() {
 }
 
 #[test]
+fn a_lost_event_of_a_discarded_local_run_is_a_gap() {
+    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    let discarded = Series::new(cx.local.hash, Generation(0));
+    state.skip(&mut cx, discarded, 2);
+    let first = discarded.event(1);
+    assert_eq!(cx.take_events(), [Event::UserMissed { first, last: 2 }]);
+}
+
+#[test]
 fn delivery_and_fetching_pause_while_the_store_is_behind() {
     let (mut state, mut cx) = receiver(WireRange::CURRENT);
     state.attach_store(&[]);

@@ -27,6 +27,16 @@ fn early_events_wait_for_their_predecessors() {
 }
 
 #[test]
+fn a_late_copy_of_a_renumbered_event_is_not_buffered_again() {
+    let mut it = Sequencer::new();
+    assert_eq!(offer(&mut it, 1, 3), Ok(vec![]));
+    it.note_renumbering(series(1));
+    assert_eq!(offer(&mut it, 1, 3), Err(Offered::Refused));
+    assert_eq!(offer(&mut it, 1, 1), Ok(vec![1]));
+    assert_eq!(offer(&mut it, 1, 2), Ok(vec![2]));
+}
+
+#[test]
 fn events_beyond_the_window_are_refused() {
     let mut it = Sequencer::new();
     assert_eq!(offer(&mut it, 1, u64::MAX), Err(Offered::Refused));
