@@ -108,14 +108,11 @@ fn count_listeners(address: SocketAddr) -> usize {
     } else {
         "/proc/net/tcp6"
     };
-    let (table, port) = (
-        std::fs::read_to_string(table),
-        format!(":{:04X}", address.port()),
-    );
-    let is_listener = |row: &&str| matches!(Vec::from_iter(row.split_whitespace())[..], [_, local, _, LISTENING, ..] if local.ends_with(&port));
-    table
-        .unwrap_or_default()
-        .lines()
-        .filter(is_listener)
-        .count()
+    let table = std::fs::read_to_string(table).unwrap_or_default();
+    let port = format!(":{:04X}", address.port());
+    let is_listener = |row: &&str| {
+        let columns = Vec::from_iter(row.split_whitespace());
+        matches!(columns[..], [_, local, _, LISTENING, ..] if local.ends_with(&port))
+    };
+    table.lines().filter(is_listener).count()
 }

@@ -44,7 +44,7 @@ fn apply(loads: &[&(dyn Fn() + Sync)], observe: impl Fn()) {
 #[test]
 #[ignore = "slow"]
 fn slow_a_minute_of_all_loads_disturbs_nothing() {
-    let _turn = cpu::heavy();
+    let _turn = cpu::exclusive();
     lookups::with_silent_resolver(|| {
         let dir = Dir::new();
         let (keys, data) = (key_file(&dir, "keys", &[&keygen()]), dir.path("data"));

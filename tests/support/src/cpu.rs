@@ -51,6 +51,14 @@ pub fn heavy() -> Slot<'static> {
     HEAVY.acquire()
 }
 
+/// Waits until no heavy test is running. For a test that fills the processors by itself: with a
+/// second one, its agents wait for a processor long enough to be suspected.
+pub fn exclusive() -> [Slot<'static>; 2] {
+    static NEXT: Slots = Slots::new(1);
+    let _next = NEXT.acquire();
+    [heavy(), heavy()]
+}
+
 /// Lowers the priority of the calling thread. For tests that only compute and have no deadline.
 pub fn background() {
     // On Linux this affects one thread. It fails only if the priority is lower already.
