@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
-use ureq::tls::TlsConfig;
+use rustls::ClientConfig;
 
 use super::{EXIT_CONFIG, EXIT_USAGE, Failure};
 use crate::daemon::credentials::secret::Secret;
@@ -65,7 +65,7 @@ impl Auth {
     ///
     /// # Errors
     /// A file is unusable, or only one of the certificate and its key is set.
-    pub(super) fn tls(&self) -> Result<TlsConfig, Failure> {
+    pub(super) fn tls(&self) -> Result<ClientConfig, Failure> {
         let ca = flag_or_variable(&self.ca_file, CA_VARIABLE);
         let certificate = flag_or_variable(&self.client_cert, CERT_VARIABLE);
         let key = flag_or_variable(&self.client_key, KEY_VARIABLE);

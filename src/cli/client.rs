@@ -1,15 +1,17 @@
 //! A blocking client of the agent's HTTP API.
 
+mod tls;
+
 use std::io::{BufRead, BufReader};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{HeaderValue, Method, Response};
-use ureq::tls::TlsConfig;
 use ureq::{Agent, Body};
 use zeroize::Zeroizing;
 
@@ -206,13 +208,8 @@ impl Client {
         Self::with_tls(base, None)
     }
 
-    fn with_tls(base: String, tls: Option<TlsConfig>) -> Self {
-        let config = tls
-            .into_iter()
-            .fold(Agent::config_builder(), |config, tls| {
-                config.tls_config(tls)
-            });
-        let config = config
+    fn with_tls(base: String, tls: Option<ClientConfig>) -> Self {
+        let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             // Ignore proxy variables: they are meant for internet traffic.
@@ -222,7 +219,10 @@ impl Client {
             .build();
         Client {
             base,
-            agent: config.into(),
+            agent: match tls {
+                Some(tls) => tls::agent(config, tls),
+                None => config.into(),
+            },
             token: None,
             patience: Patience::None,
         }
@@ -417,12 +417,8 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let base = &self.base;
         if let Some(reason) = tls_error(error) {
-            let remedy = if reason.contains("CaUsedAsEndEntity") {
-                "the agent's certificate is marked as a CA; reissue it with basicConstraints=CA:FALSE"
-            } else {
-                "use --ca-file to trust the agent's CA, and --client-cert if it requires a client \
-                 certificate"
-            };
+            let remedy = "use --ca-file to trust the agent's CA, and --client-cert if it requires a \
+                          client certificate";
             let message = format!("TLS connection to {base} failed ({reason}); {remedy}");
             return Failure::new(EXIT_UNREACHABLE, message);
         }
@@ -485,16 +481,13 @@ impl Answer {
 
 /// The cause of `error`, if it is a TLS or certificate failure.
 fn tls_error(error: &ureq::Error) -> Option<String> {
-    match error {
-        ureq::Error::Rustls(error) => Some(error.to_string()),
-        ureq::Error::Tls(reason) => Some((*reason).to_owned()),
-        // After the handshake, TLS errors are wrapped in I/O errors.
-        ureq::Error::Io(error) => error
-            .get_ref()
-            .and_then(|inner| inner.downcast_ref::<rustls::Error>())
-            .map(ToString::to_string),
-        _ => None,
-    }
+    let ureq::Error::Io(error) = error else {
+        return None;
+    };
+    Some(match error.get_ref()?.downcast_ref()? {
+        rustls::Error::General(problem) => problem.clone(),
+        other => other.to_string(),
+    })
 }
 
 /// The API path of a member. An empty name would address the whole member list instead.

@@ -2,6 +2,8 @@
 //!
 //! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
+#[cfg(feature = "daemon")]
+mod client_verifier;
 pub(crate) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;

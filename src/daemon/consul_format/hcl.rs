@@ -1,31 +1,21 @@
 //! Converts a file in HCL to the JSON that means the same to Consul.
 //!
-//! Consul reads HCL 1, and the parser reads HCL 2, which is stricter: its blocks have neither
-//! commas nor quoted keys, its objects have neither blocks nor repeated keys, and its strings are
-//! templates. The file is therefore first rewritten as one HCL 2 object.
+//! Consul reads HCL 1. The available parsers read HCL 2, in which line breaks are significant, keys
+//! cannot repeat and strings are templates.
 
-use std::sync::LazyLock;
-
-use hcl_edit::Span;
-use hcl_edit::expr::Expression;
-use hcl_edit::parser::parse_expr;
-use regex::Regex;
 use serde_json::{Map, Value};
+use winnow::ascii::{line_ending, multispace1};
+use winnow::combinator::{alt, cut_err, delimited, eof, fail, opt, preceded, repeat, terminated};
+use winnow::error::ContextError;
+use winnow::token::{take, take_till, take_until, take_while};
+use winnow::{ModalResult, Parser};
 
-/// The syntax tree is a hundred times the size of its text.
+/// The JSON takes many times the memory of its text.
 const BYTES_MAX: usize = 1 << 20;
-/// The parser compares each key of an object with all others.
-const KEYS_MAX: usize = 16_384;
+/// Maximum nesting of blocks and lists, which bounds the recursion.
+const DEPTH_MAX: usize = 64;
 
-/// The parts of a file that are rewritten, and the comments, which may seem to contain some.
-static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r#"(?x)
-          \#.* | //.* | /\* (?s:.*?) (?: \*/ | \z )
-        | (?<key> [\w.-]+ | " (?: [^"\\\n] | \\. )* " ) [\ \t]* (?: = | (?<block> \{ ) )
-        | " (?: [^"\\\n] | \\. )* "?
-        | << -? (?<heredoc> \w+ )"#;
-    Regex::new(pattern).expect("the pattern is valid")
-});
+type Parsed<T> = ModalResult<T, ContextError<&'static str>>;
 
 /// A problem and its line, counted from 1.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,120 +24,164 @@ pub(crate) struct HclError {
     pub(crate) problem: String,
 }
 
-impl HclError {
-    /// A problem at the end of `before`.
-    fn after(before: &str, problem: impl Into<String>) -> Self {
-        HclError {
-            line: before.split('\n').count(),
-            problem: problem.into(),
-        }
-    }
-}
-
 pub(super) fn parse(text: &str) -> Result<Map<String, Value>, HclError> {
     if text.len() > BYTES_MAX {
-        return Err(HclError::after(
-            "",
-            "an HCL file has at most 1 MiB; split it",
-        ));
+        let problem = "an HCL file has at most 1 MiB; split it".into();
+        return Err(HclError { line: 1, problem });
     }
-    let source = as_object(text.trim_start_matches('\u{feff}'))?;
-    let expression = parse_expr(&source).map_err(|error| HclError {
-        line: error.location().line().min(text.lines().count()),
-        problem: format!("invalid HCL: {}", error.message()),
-    })?;
-    let not_literal = |expression: &Expression| {
-        let start = expression.span().unwrap_or_default().start;
-        HclError::after(
-            source.get(..start).unwrap_or_default(),
-            "invalid HCL: expected KEY = VALUE, with text in double quotes",
-        )
-    };
-    match to_json(&expression).map_err(not_literal)? {
-        Value::Object(fields) => Ok(fields),
-        _ => Err(not_literal(&expression)),
-    }
-}
-
-/// Turns `KEY {` and `KEY =` into `"NUMBER:KEY" = {` and `"NUMBER:KEY" =`, and escapes the markers
-/// of templates. Everything stays on its line.
-fn as_object(mut rest: &str) -> Result<String, HclError> {
-    let escape = |text: &str| text.replace("${", "$${").replace("%{", "%%{");
-    let (mut object, mut keys) = ("{".to_owned(), 0);
-    while let Some(token) = TOKEN.captures(rest) {
-        let mut span = token.get(0).map_or(0..rest.len(), |whole| whole.range());
-        if let Some(marker) = token.name("heredoc") {
-            let lines = rest[span.end..].split_inclusive('\n');
-            let body = lines.take_while(|line| line.trim() != marker.as_str());
-            span.end += body.map(str::len).sum::<usize>();
+    let text = text.trim_start_matches('\u{feff}');
+    let mut file = terminated(|input: &mut &str| fields(input, 0), eof);
+    file.parse(text).map_err(|error| {
+        let usual = &"expected KEY = VALUE, with text in double quotes";
+        let problem = error.inner().context().next().unwrap_or(usual);
+        let line = text[..error.offset()].split('\n').count();
+        HclError {
+            line: line.min(text.lines().count()),
+            problem: format!("invalid HCL: {problem}"),
         }
-        object += &rest[..span.start];
-        if let Some(key) = token.name("key") {
-            keys += 1;
-            if keys > KEYS_MAX {
-                let problem = format!("an HCL file has at most {KEYS_MAX} keys; split it");
-                return Err(HclError::after(&object, problem));
-            }
-            let before = object.trim_end_matches([' ', '\t']);
-            let is_separated = before.ends_with(['{', ',', '\n', '/']);
-            let comma = if is_separated { "" } else { "," };
-            let key = escape(key.as_str());
-            let unquoted = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
-            let brace = token.name("block").map_or("", |brace| brace.as_str());
-            object += &format!("{comma}\"{keys}:{}\" ={brace}", unquoted.unwrap_or(&key));
-        } else {
-            object += &escape(&rest[span.clone()]);
-        }
-        rest = &rest[span.end..];
-    }
-    Ok(object + rest + "\n}")
-}
-
-/// Fails with the first part that is not a literal.
-fn to_json(expression: &Expression) -> Result<Value, &Expression> {
-    Ok(match expression {
-        Expression::Null(_) => Value::Null,
-        Expression::Bool(flag) => Value::Bool(*flag.value()),
-        Expression::Number(number) => match number.as_i64() {
-            Some(integer) => integer.into(),
-            None => number.as_f64().into(),
-        },
-        Expression::String(text) => text.as_str().into(),
-        Expression::HeredocTemplate(heredoc) => {
-            let parts = heredoc.template.iter();
-            let text: Option<String> = parts
-                .map(|part| Some(part.as_literal()?.as_str()))
-                .collect();
-            text.ok_or(expression)?.into()
-        }
-        Expression::Array(items) => {
-            Value::Array(items.iter().map(to_json).collect::<Result<_, _>>()?)
-        }
-        Expression::Object(items) => {
-            let mut fields = Map::new();
-            for (key, value) in items {
-                let key = key.as_expr().and_then(|key| key.as_str()?.split_once(':'));
-                let (_, key) = key.ok_or(value.expr())?;
-                let field = fields.entry(key).or_insert(Value::Null);
-                assign(field, to_json(value.expr())?);
-            }
-            Value::Object(fields)
-        }
-        _ => return Err(expression),
     })
 }
 
-/// Objects with the same key form a list. Any other value replaces an earlier one.
+fn fields(input: &mut &str, depth: usize) -> Parsed<Map<String, Value>> {
+    let mut fields = Map::new();
+    while let Some(key) = delimited(gap, opt(key), gap).parse_next(input)? {
+        assign(
+            fields.entry(key).or_insert(Value::Null),
+            assigned(input, depth)?,
+        );
+        (gap, opt(',')).parse_next(input)?;
+    }
+    Ok(fields)
+}
+
+/// The part after a key: `= VALUE`, or a block. Each label of a block is a further level.
+fn assigned(input: &mut &str, depth: usize) -> Parsed<Value> {
+    if opt(('=', gap)).parse_next(input)?.is_some() {
+        return value(input, depth);
+    }
+    let labels: Vec<_> = repeat(0..=DEPTH_MAX, terminated(key, gap)).parse_next(input)?;
+    if !input.starts_with('{') {
+        return fail(input);
+    }
+    let block = value(input, depth + labels.len())?;
+    Ok(labels
+        .into_iter()
+        .rfold(block, |inner, label| Value::from_iter([(label, inner)])))
+}
+
+fn value(input: &mut &str, depth: usize) -> Parsed<Value> {
+    if depth > DEPTH_MAX {
+        return fail
+            .context("blocks and lists are nested too deeply")
+            .parse_next(input);
+    }
+    let block = terminated(|input: &mut &str| fields(input, depth + 1), '}');
+    alt((
+        preceded('{', cut_err(block)).map(Value::Object),
+        preceded('[', cut_err(|input: &mut &str| list(input, depth + 1))),
+        alt((string, heredoc)).map(Value::String),
+        word.verify_map(literal),
+    ))
+    .parse_next(input)
+}
+
+fn list(input: &mut &str, depth: usize) -> Parsed<Value> {
+    let mut items = Vec::new();
+    while preceded(gap, opt(']')).parse_next(input)?.is_none() {
+        items.push(value(input, depth)?);
+        (gap, opt(',')).parse_next(input)?;
+    }
+    Ok(Value::Array(items))
+}
+
+fn literal(word: &str) -> Option<Value> {
+    let (digits, radix) = word.strip_prefix("0x").map_or((word, 10), |hex| (hex, 16));
+    let integer = i64::from_str_radix(digits, radix).map(Value::from);
+    integer.or_else(|_| word.parse()).ok()
+}
+
+fn key(input: &mut &str) -> Parsed<String> {
+    alt((string, word.map(str::to_owned))).parse_next(input)
+}
+
+fn word<'a>(input: &mut &'a str) -> Parsed<&'a str> {
+    take_while(1.., (char::is_alphanumeric, '_', '-', '.')).parse_next(input)
+}
+
+/// A quoted string. `${...}` is plain text, in which quotes need no escape.
+fn string(input: &mut &str) -> Parsed<String> {
+    let template = ("${", take_till(0.., ['}', '$', '\\', '\n']), '}').take();
+    let plain = alt((take_till(1.., ['"', '$', '\\', '\n']), template, "$"));
+    let part = alt((
+        plain.map(str::to_owned),
+        preceded('\\', escaped).map(String::from),
+    ));
+    let text = repeat(0.., part).fold(String::new, |text, part| text + &part);
+    let end = cut_err('"').context("a string has an invalid escape or no closing quote");
+    delimited('"', text, end).parse_next(input)
+}
+
+fn escaped(input: &mut &str) -> Parsed<char> {
+    let code = |digits: usize, radix| {
+        take(digits).verify_map(move |it| char::from_u32(u32::from_str_radix(it, radix).ok()?))
+    };
+    let named = |name: &str| {
+        "\x07\x08\x0c\n\r\t\x0b\\\"/"
+            .chars()
+            .nth("abfnrtv\\\"/".find(name)?)
+    };
+    alt((
+        take(1_usize).verify_map(named),
+        preceded('x', code(2, 16)),
+        preceded('u', code(4, 16)),
+        preceded('U', code(8, 16)),
+        code(3, 8),
+    ))
+    .parse_next(input)
+}
+
+/// The lines from `<<END` to `END`. After `<<-END` they lose the indentation of that last line.
+fn heredoc(input: &mut &str) -> Parsed<String> {
+    let (dash, marker) = delimited("<<", (opt('-'), word), line_ending).parse_next(input)?;
+    let mut lines: Vec<&str> = Vec::new();
+    loop {
+        let line = take_till(0.., '\n')
+            .parse_next(input)?
+            .trim_end_matches('\r');
+        if line.trim() == marker {
+            let indentation = dash
+                .and(line.trim_end().strip_suffix(marker))
+                .unwrap_or_default();
+            let lines = lines
+                .iter()
+                .map(|it| it.strip_prefix(indentation).unwrap_or(it));
+            return Ok(lines.flat_map(|line| [line, "\n"]).collect());
+        }
+        cut_err('\n')
+            .context("a heredoc has no end")
+            .parse_next(input)?;
+        lines.push(line);
+    }
+}
+
+/// Skips spaces, line breaks and comments.
+fn gap(input: &mut &str) -> Parsed<()> {
+    let line = preceded(alt(("#", "//")), take_till(0.., '\n'));
+    let block = delimited("/*", take_until(0.., "*/"), "*/");
+    repeat(0.., alt((multispace1, line, block))).parse_next(input)
+}
+
+/// Lists and objects with the same key form one list. Any other value replaces an earlier one.
 fn assign(field: &mut Value, value: Value) {
-    let is_objects = |value: &Value| value.is_object() || value[0].is_object();
+    let accumulates = |value: &Value| value.is_object() || value.is_array();
     let list = |value| match value {
         Value::Array(items) => items,
         other => vec![other],
     };
-    *field = if is_objects(field) && is_objects(&value) {
-        let mut objects = list(field.take());
-        objects.extend(list(value));
-        Value::Array(objects)
+    *field = if accumulates(field) && accumulates(&value) {
+        let mut items = list(field.take());
+        items.extend(list(value));
+        Value::Array(items)
     } else {
         value
     };
@@ -169,6 +203,7 @@ mod tests {
         let expected = json!({"a": {"b": [{"c": 1, "d.e": true}, {}]}});
         for text in [
             "a {\n b {\n c = 1\n d.e = true\n }\n b {}\n}",
+            "a # b = 1\n{ b =\n{ c\n= 0x1\n, \"d\\x2ee\" = /* } */ true } b\n{} }",
             "a = { b { c = 1, \"d.e\" = true, }, b = {} }",
             "\u{feff}\"a\" {\r\n b = [{ c=1 d.e=true }] # b {\r\n /* \" */ b {} // x = \"\r\n}\r\n",
         ] {
@@ -199,7 +234,7 @@ mod tests {
             ),
             ("a {\n b: 1\n}", "2: invalid HCL: expected KEY = VALUE"),
             ("a {\n b = 1\n", "2: invalid HCL"),
-            ("a = 1\nb \"label\" {}", "2: invalid HCL"),
+            ("a = 1\nb \"label\" = 1", "2: invalid HCL"),
         ] {
             assert!(error(text).starts_with(start), "{text}: {}", error(text));
         }
@@ -207,11 +242,10 @@ mod tests {
 
     #[test]
     fn size_and_nesting_are_bounded() {
-        for open in ["[", "{ a ", "(", "!"] {
+        for open in ["[", "{ a ", "{ a b "] {
             let text = format!("a = {}", open.repeat(10_000));
             assert!(error(&text).contains("nest"), "{open}: {}", error(&text));
         }
-        assert!(error(&"a = 1\n".repeat(KEYS_MAX + 1)).contains("split it"));
         assert!(error(&" ".repeat(BYTES_MAX + 1)).contains("split it"));
     }
 }

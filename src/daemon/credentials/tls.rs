@@ -6,14 +6,14 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
+use rustls::{ClientConfig, ServerConfig};
 
 use super::CredentialError;
+use super::client_verifier::ClientVerifier;
 use super::file::{Access, read};
 use super::secret::FILE_BYTES_MAX;
 use super::server_files::{HttpSecurity, TlsClientAuth};
+use crate::connector::tls::{self, verifier::TrustStore};
 
 /// The usual location of the system's CA certificates.
 const SYSTEM: &str = "/etc/ssl/certs";
@@ -45,16 +45,11 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
     let builder = match &files.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let roots = Arc::new(authorities(path)?);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-            let verifier = match files.client_auth {
-                TlsClientAuth::Required => verifier,
-                TlsClientAuth::Optional => verifier.allow_unauthenticated(),
-            };
-            let verifier = verifier.build();
-            builder.with_client_cert_verifier(
-                verifier.map_err(|error| unusable(path, &error.to_string()))?,
-            )
+            let is_mandatory = files.client_auth == TlsClientAuth::Required;
+            let verifier = ClientVerifier::new(certificates(path)?, is_mandatory, &provider());
+            builder.with_client_cert_verifier(Arc::new(
+                verifier.map_err(|error| unusable(path, &error))?,
+            ))
         }
     };
     let mut config = builder
@@ -68,20 +63,19 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
 ///
 /// # Errors
 /// Fails if a file is unusable or no CA certificates are available.
-pub(crate) fn client(files: ClientFiles<'_>) -> Result<TlsConfig, CredentialError> {
+pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialError> {
     let roots = match files.ca {
         Some(path) => certificates(path)?,
         None => of_system()?,
     };
-    let own = files.own.map(|(certificate, key)| own(certificate, key));
-    let roots = roots
-        .iter()
-        .map(|root| Certificate::from_der(root).to_owned());
-    let config = TlsConfig::builder()
-        .root_certs(RootCerts::Specific(Arc::new(roots.collect())))
-        .client_cert(own.transpose()?)
-        .unversioned_rustls_crypto_provider(provider());
-    Ok(config.build())
+    let builder = tls::client(Arc::new(TrustStore::new(roots)))
+        .map_err(|error| unusable(files.ca.unwrap_or(Path::new(SYSTEM)), &error.to_string()))?;
+    let Some((certificate, key)) = files.own else {
+        return Ok(builder.with_no_client_auth());
+    };
+    builder
+        .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
+        .map_err(|error| mismatch(key, certificate, &error))
 }
 
 /// Loads the system's CA certificates, or those in `SSL_CERT_FILE`.
@@ -93,37 +87,6 @@ fn of_system() -> Result<Vec<CertificateDer<'static>>, CredentialError> {
         return Err(CredentialError::new(Path::new(SYSTEM), problem));
     }
     Ok(found)
-}
-
-/// Loads a client certificate and checks that the key matches it.
-fn own(certificate: &Path, key: &Path) -> Result<ClientCert, CredentialError> {
-    let chain = certificates(certificate)?;
-    let private = private_key(key)?;
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(certificate, &error.to_string()))?;
-    builder
-        .with_root_certificates(RootCertStore::empty())
-        .with_client_auth_cert(chain.clone(), private)
-        .map_err(|error| mismatch(key, certificate, &error))?;
-    // ureq needs the key in its own type.
-    let private =
-        PrivateKey::from_pem(&read(key, Access::Any, FILE_BYTES_MAX)?).map_err(|_| no_key(key))?;
-    let chain: Vec<_> = chain
-        .iter()
-        .map(|one| Certificate::from_der(one).to_owned())
-        .collect();
-    Ok(ClientCert::new_with_certs(&chain, private))
-}
-
-fn authorities(path: &Path) -> Result<RootCertStore, CredentialError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots
-            .add(certificate)
-            .map_err(|error| unusable(path, &error.to_string()))?;
-    }
-    Ok(roots)
 }
 
 /// The certificates of a PEM file, at least one.

@@ -99,7 +99,8 @@ fn a_follower_trusts_a_certificate_as_openssl_makes_it() {
     assert_eq!(follow(&agent, &trusting), Ok(()));
 
     let url = format!("https://{}", agent.http);
-    let refused = binary::run(&["members", "--http", &url, "--ca-file", &certificate], &[]);
-    let error = String::from_utf8_lossy(&refused.stderr);
-    assert!(error.contains("CA:FALSE"), "{error}");
+    tools::clean(&binary::run(
+        &["members", "--http", &url, "--ca-file", &certificate],
+        &[],
+    ));
 }

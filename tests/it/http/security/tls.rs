@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::tools::clean;
+use support::tools::{self, clean};
 use support::{Agent, Dir, Starting, poll};
 
 use super::files::{Authority, EVENT, failed, program, refused};
@@ -98,6 +98,44 @@ fn mismatched_tls_files_are_named() {
         78,
     );
     assert!(said.contains("does not match"), "{said}");
+}
+
+#[test]
+fn a_listed_client_certificate_admits_only_itself() {
+    if !tools::has("openssl", "openssl") {
+        return;
+    }
+    let dir = Dir::new();
+    let script = r#"cd "$0" && make() {
+            name=$1 && shift
+            openssl req -x509 -config /dev/null -nodes -newkey ed25519 -subj /CN=$name -out $name \
+                -keyout $name.key -addext basicConstraints=CA:FALSE \
+                -addext subjectAltName=IP:127.0.0.1 "$@"
+        } && make listed && make forged -CA listed -CAkey listed.key"#;
+    clean(&tools::run("sh", &["-c", script, &dir.path("")], ""));
+    let (listed, key) = (dir.path("listed"), dir.path("listed.key"));
+    let flags = [
+        "--tls-cert",
+        &listed,
+        "--tls-key",
+        &key,
+        "--tls-client-ca",
+        &listed,
+    ];
+    let agent = Agent::start("n1", &at(&[], "127.0.0.1:0", &flags));
+    for (name, code) in [("listed", 0), ("forged", 69)] {
+        let (own, key) = (dir.path(name), dir.path(&format!("{name}.key")));
+        let flags = [
+            "--ca-file",
+            &listed,
+            "--client-cert",
+            &own,
+            "--client-key",
+            &key,
+        ];
+        let output = program(&at(&["members"], &url(&agent), &flags), &[]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
 }
 
 /// The files for an agent with mutual TLS.

@@ -172,3 +172,24 @@ fn a_rejected_certificate_has_its_cause_named() {
         assert!(output.contains(cause), "{output}");
     }
 }
+
+#[test]
+fn only_a_ca_vouches_for_other_certificates() {
+    if !tools::has("openssl", "openssl") {
+        return;
+    }
+    let [by_ca, by_server] = ["TRUE", "FALSE"].map(|is_ca| {
+        let issuer = format!("/CN={is_ca} -config /dev/null -addext basicConstraints=CA:{is_ca}");
+        let script = issued("").replace("/CN=ca", &issuer);
+        Server::start(&script.replace("DNS:shop", "IP:$IP"), "")
+    });
+    let dir = Dir::new();
+    let both = [&by_ca, &by_server].map(|it| fs::read_to_string(it.dir.path("ca")).unwrap());
+    let trust = format!("SSL_CERT_FILE={}", dir.write("trusted", &both.concat()));
+    with_both_by(&["env", &trust], |api| {
+        for (server, status) in [(&by_ca, "passing"), (&by_server, "critical")] {
+            api.register(status, &json!({"HTTP": server.url, "Interval": "1s"}));
+            api.wait_for(status, status);
+        }
+    });
+}

@@ -1,0 +1,97 @@
+//! Verifies the certificates of clients. A listed certificate that is no CA admits only itself.
+
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+
+use crate::connector::tls::verifier::may_issue;
+
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    listed: Vec<CertificateDer<'static>>,
+    /// Treats every listed certificate as an issuer.
+    by_any: Arc<dyn ClientCertVerifier>,
+    /// `None` if no CA is listed.
+    by_authorities: Option<Arc<dyn ClientCertVerifier>>,
+    is_mandatory: bool,
+}
+
+impl ClientVerifier {
+    pub(super) fn new(
+        listed: Vec<CertificateDer<'static>>,
+        is_mandatory: bool,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, String> {
+        let trusting = |is_issuer: fn(&CertificateDer<'_>) -> bool| {
+            let mut roots = RootCertStore::empty();
+            for certificate in listed.iter().filter(|it| is_issuer(it)) {
+                roots
+                    .add(certificate.clone())
+                    .map_err(|error| error.to_string())?;
+            }
+            let builder =
+                WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+            builder.build().map_err(|error| error.to_string())
+        };
+        Ok(ClientVerifier {
+            by_any: trusting(|_| true)?,
+            by_authorities: trusting(may_issue).ok(),
+            listed,
+            is_mandatory,
+        })
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn verify_client_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verifier = match &self.by_authorities {
+            _ if self.listed.contains(der) => &self.by_any,
+            Some(verifier) => verifier,
+            None => return Err(CertificateError::UnknownIssuer.into()),
+        };
+        verifier.verify_client_cert(der, intermediates, now)
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.by_any.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.by_any.verify_tls12_signature(message, der, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.by_any.verify_tls13_signature(message, der, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.by_any.supported_verify_schemes()
+    }
+}
