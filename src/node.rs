@@ -46,6 +46,8 @@ pub use driver::results::{
 };
 pub use error::{AddressError, Fault, StartError, Stopped};
 pub use events::backlog::{BACKLOG_BYTES_MAX, BACKLOG_EVENTS_MAX, Backlog, Place};
+#[cfg(feature = "daemon")]
+pub(crate) use events::cursor::base as index_base;
 pub use events::first_second::FirstSecond;
 pub use events::health::HealthEvent;
 pub use events::log::{

@@ -97,6 +97,8 @@ spec:
             - --join=rumord-nodes.$(POD_NAMESPACE).svc
             - --http=$(HOST_IP)
             - --data-dir=/var/lib/rumord
+            # Keeps the member's services in discovery during a rollout.
+            - --restart-on-sigterm=on
             - --key-file=/etc/rumord-keys/keys
           env:
             # Referenced as $(NAME) in args.

@@ -41,6 +41,8 @@ metadata:
   name: rumord-http
   labels: {app.kubernetes.io/name: rumord}
 spec:
+  # Indexes and event ids are valid only on the agent that gave them out.
+  sessionAffinity: ClientIP
   selector: {app.kubernetes.io/name: rumord}
   ports:
     - name: http
@@ -105,6 +107,8 @@ spec:
             # Listens on IPv4 and IPv6.
             - --http=[::]:7481
             - --data-dir=/var/lib/rumord
+            # Keeps the member's services in discovery during a rollout.
+            - --restart-on-sigterm=on
             - --key-file=/etc/rumord-keys/keys
           env:
             # Referenced as $(NAME) in args.

@@ -82,6 +82,9 @@ pub(crate) struct AgentInfo<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) reload: Option<Reload>,
+    /// One message per service or check in the configuration that is unusable. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) skipped_definitions: Vec<String>,
 }
 
 /// The result of reloading the configuration.

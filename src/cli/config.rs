@@ -7,14 +7,14 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{default_file, serf};
+use crate::daemon::settings::{Import, Product, default_file};
 
-use super::output::{escape, print_stderr};
+use super::output::{count, escape, print_stderr};
 use super::{Failure, print};
 
 /// Subcommands of `rumord config`.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(super) enum Command {
     /// Validate configuration files
     ///
     /// Exits with code 78 and prints the file and line of the first error. Likely mistakes, and
@@ -29,12 +29,15 @@ pub enum Command {
     },
     /// Print a configuration file with every setting commented out
     Default,
-    /// Convert a Serf configuration and print it as TOML
+    /// Convert a Serf or Consul configuration and print it as TOML
     ///
-    /// Options that cannot be converted or need attention are listed on stderr. Keys and tokens
-    /// are never printed.
+    /// Options that cannot be converted or need attention are listed on stderr. Gossip keys and
+    /// API tokens are never printed, but the headers of checks are.
     Import {
-        /// Serf's JSON files or directories, merged in order
+        /// The program that the files are for. Detected from their options by default
+        #[arg(long, value_enum, value_name = "PROGRAM")]
+        from: Option<Product>,
+        /// JSON or HCL files, or directories, merged in order
         #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
         paths: Vec<PathBuf>,
     },
@@ -44,18 +47,23 @@ pub enum Command {
 ///
 /// # Errors
 /// Exit code 78 for an invalid file, or 1 if stdout cannot be written.
-pub fn run(command: &Command) -> Result<(), Failure> {
+pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
-            for warning in check::warnings(paths)? {
+            let (warnings, skipped) = check::findings(paths)?;
+            for warning in warnings {
                 print_stderr(&format!("warning: {}", escape(&warning)));
             }
-            paths
-                .iter()
-                .try_for_each(|path| print(&format!("{}: ok\n", path.display())))
+            paths.iter().try_for_each(|path| {
+                let verdict = match skipped.count_in(path) {
+                    0 => "ok".into(),
+                    skipped => format!("usable, with {}", count(skipped, "skipped definition")),
+                };
+                print(&format!("{}: {verdict}\n", path.display()))
+            })
         }
-        Command::Import { paths } => {
-            let import = serf::Import::read(paths)?;
+        Command::Import { paths, from } => {
+            let import = Import::read(paths, *from)?;
             for note in &import.notes {
                 print_stderr(&format!("warning: {}", escape(note)));
             }

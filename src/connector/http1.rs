@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::{Encryption, Endpoint, Error, Stream};
 
 /// Maximum number of headers in a response.
-const HEADERS_MAX: usize = 128;
+const HEADERS_MAX: usize = 1024;
 /// Maximum size of the read buffer, and so of a response's head.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
@@ -36,6 +36,9 @@ impl Connection {
             request: Progress::Unsent,
         });
         let handshake = Builder::new()
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
             .max_headers(HEADERS_MAX)
             .max_buf_size(BUFFER_BYTES_MAX)
             .handshake(stream);

@@ -16,7 +16,7 @@ use percent_encoding::{
 
 use super::Endpoint;
 
-/// Bytes of a `Location` that are percent-encoded for the request, besides those above ASCII.
+/// Bytes that are percent-encoded for the request, besides those above ASCII.
 const UNSENDABLE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 /// Characters that have no part in resolving a reference.
 const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'?');
@@ -42,6 +42,11 @@ impl Url {
         })
     }
 
+    /// Percent-encodes the bytes that a request cannot contain, such as spaces.
+    pub(crate) fn escape(text: &[u8]) -> String {
+        percent_encode(text, UNSENDABLE).to_string()
+    }
+
     /// Resolves the value of a `Location` header against this URL.
     pub(crate) fn join(&self, location: &[u8]) -> Option<Self> {
         // The resolver is strict, so it gets escaped text without a fragment, and its result is
@@ -54,7 +59,7 @@ impl Url {
             escaped.replacen("%3A", ":", colons)
         };
         let base = fluent_uri::Uri::parse(escape(&self.uri.to_string())).ok()?;
-        let reference = escape(&percent_encode(location, UNSENDABLE).to_string());
+        let reference = escape(&Self::escape(location));
         let resolved = UriRef::parse(reference).ok()?.resolve_against(&base).ok()?;
         Self::parse(&percent_decode_str(resolved.as_str()).decode_utf8().ok()?)
     }

@@ -95,7 +95,7 @@ pub(crate) async fn run_configured(
         listeners: [Some(node.snapshot().node.bound), http, dns],
     };
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
-    let (inbox, reloads) = Inbox::new(requests.reloads());
+    let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_reload_socket(&requests, &reloads);
     let subsystems = http::Subsystems {
         registry: registry.clone(),
@@ -106,7 +106,7 @@ pub(crate) async fn run_configured(
         key_file: settings.key_file.clone(),
         connections: settings.http_connections,
     };
-    let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));
+    let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings));
     let server = listener.map(|(listener, _)| Server::start(listener, state, subsystems));
     announce(&node, http, dns);
     supervisor.ready();
@@ -131,6 +131,7 @@ pub(crate) async fn run_configured(
         store,
         supervisor,
         leave_timeout: settings.leave_timeout,
+        restart_on_sigterm: settings.restart_on_sigterm,
     };
     reloading.spawn(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
@@ -225,12 +226,13 @@ fn serve_dns(
     sockets: dns::Sockets,
     state: &State,
     views: Arc<Views>,
-    zone: &dns::Zone,
+    settings: &AgentConfig,
 ) -> JoinSet<()> {
     let node = Arc::clone(&state.node);
     let served = dns::Served {
         table: Arc::new(move || views.latest(|| node.snapshot())),
-        zone: zone.clone(),
+        zone: settings.dns_zone.clone(),
+        policy: settings.dns_policy,
         metrics: Arc::clone(&state.metrics),
     };
     let mut server = JoinSet::new();

@@ -1,16 +1,18 @@
 //! Consul's definitions of services and checks, as found in API requests and in files.
 
 mod fields;
+pub(crate) mod file;
 mod hcl;
+mod tagged;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
 
 pub(crate) use self::fields::Fields;
+pub(crate) use self::tagged::TaggedAddress;
 use crate::daemon::checks::{Check, CheckSpec, InvalidField};
 use crate::daemon::registry::Definition;
 use crate::member::{ServiceInstance, Tags};
@@ -27,7 +29,7 @@ const META_VALUE_BYTES_MAX: usize = 512;
 
 /// Fields of features that rumord lacks. They are accepted only if they are empty.
 const UNSUPPORTED_SERVICE_FIELDS: [&str; 4] = ["Kind", "Proxy", "Connect", "SocketPath"];
-const UNSUPPORTED_CHECK_FIELDS: [&str; 10] = [
+const UNSUPPORTED_CHECK_FIELDS: [&str; 9] = [
     "AliasNode",
     "AliasService",
     "DockerContainerID",
@@ -35,7 +37,6 @@ const UNSUPPORTED_CHECK_FIELDS: [&str; 10] = [
     "H2PingUseTLS",
     "OSService",
     "Script",
-    "Shell",
     "TCPUseTLS",
     "UDP",
 ];
@@ -53,15 +54,20 @@ pub(crate) fn service(mut fields: Fields, source: Source) -> Result<Definition, 
     let mut instance = ServiceInstance::new(&name, fields.take("Port")?.unwrap_or(0));
     instance.id = fields.take("ID")?.unwrap_or(name);
     instance.address = fields.take("Address")?;
-    instance.tags = fields.take("Tags")?.unwrap_or_default();
+    let tags: Vec<Option<String>> = fields.take("Tags")?.unwrap_or_default();
+    instance.tags = tags.into_iter().map(Option::unwrap_or_default).collect();
     instance.meta = meta(&mut fields)?;
     instance.enable_tag_override = fields.flag("EnableTagOverride")?;
     if let Some(mut weights) = fields.object("Weights")? {
+        if source == Source::File {
+            weights.default_to("Passing", 1);
+            weights.default_to("Warning", 1);
+        }
         instance.weight = weights.require("Passing")?;
         instance.warning_weight = weights.take("Warning")?.unwrap_or(0);
         weights.finish()?;
     }
-    tagged_addresses(&mut fields, &instance)?;
+    instance.meta.extend(tagged_addresses(&mut fields)?);
     let checks = fields.one_and_many("Check", "Checks")?.into_iter();
     let checks = checks.map(|fields| check(fields, source));
     let checks = checks.collect::<Result<_, _>>()?;
@@ -95,7 +101,7 @@ fn check(mut fields: Fields, source: Source) -> Result<Check, String> {
 fn check_spec(fields: &mut Fields) -> Result<CheckSpec, String> {
     let command: Option<Vec<String>> = fields.take("Args")?.or(fields.take("ScriptArgs")?);
     let default_timeout = command.as_ref().map(|_| COMMAND_TIMEOUT.to_owned());
-    fields.ignore(&["FailuresBeforeWarning", "OutputMaxSize"]);
+    fields.ignore(&["FailuresBeforeWarning", "OutputMaxSize", "Shell"]);
     Ok(CheckSpec {
         id: fields.take("CheckID")?.or(fields.take("ID")?),
         name: fields.take("Name")?,
@@ -188,20 +194,17 @@ fn meta(fields: &mut Fields) -> Result<Tags, String> {
     Ok(meta)
 }
 
-/// Accepts only tagged addresses that repeat the instance's address. Others would be lost.
-fn tagged_addresses(fields: &mut Fields, instance: &ServiceInstance) -> Result<(), String> {
-    const NAME: &str = "TaggedAddresses";
-    let tagged: BTreeMap<String, Value> = fields.map(NAME)?;
-    for (tag, value) in tagged {
-        let mut entry = fields.nested(&format!("{NAME}.{tag}"), value)?;
-        if entry.take::<String>("Address")? != instance.address
-            || entry.take::<u16>("Port")?.unwrap_or(0) != instance.port
-        {
-            let problem = "an instance has one address; register an instance for each";
-            return Err(fields.error(NAME, problem));
-        }
+fn tagged_addresses(fields: &mut Fields) -> Result<Tags, String> {
+    let mut meta = Tags::new();
+    for (tag, value) in fields.map::<Value>("TaggedAddresses")? {
+        let mut entry = fields.nested(&format!("TaggedAddresses.{}", tag.escape_debug()), value)?;
+        let tagged = TaggedAddress {
+            address: &entry.take::<String>("Address")?.unwrap_or_default(),
+            port: entry.take("Port")?.unwrap_or(0),
+        };
+        meta.extend([tagged.to_meta(&tag)]);
     }
-    Ok(())
+    Ok(meta)
 }
 
 /// Handles the fields that services and checks share, and rejects any that remain.

@@ -13,11 +13,12 @@
 //! PTR queries are answered for the addresses of members and instances.
 //!
 //! A service with no healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response
-//! comes from one snapshot and has a TTL of 0. The server returns SERVFAIL while the node is not
+//! comes from one snapshot. The server returns SERVFAIL while the node is not
 //! ready, and when an answer would be empty only because the node is isolated.
 //!
-//! UDP responses are limited to 512 bytes, or up to 4096 with EDNS. To limit amplification, ANY
-//! queries get a minimal response (RFC 8482), other zones are refused, and responses are ignored.
+//! UDP responses are limited to 512 bytes, or to the client's size with EDNS. To limit
+//! amplification, a public address that is no member's gets at most 4096 bytes, ANY queries get a
+//! minimal response (RFC 8482), other zones are refused, and responses are ignored.
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 
 mod answer;
@@ -25,6 +26,7 @@ mod datagrams;
 mod fuzz;
 mod lookup;
 mod message;
+mod policy;
 mod question;
 mod resolver;
 mod reverse;
@@ -35,5 +37,6 @@ mod zone;
 mod tests;
 
 pub use self::fuzz::answer_untrusted;
+pub(crate) use self::policy::Policy;
 pub(super) use self::server::{Served, Sockets, serve};
 pub use self::zone::{Zone, ZoneError};

@@ -61,6 +61,8 @@ pub use self::fuzz::read_untrusted;
 pub use self::serve::{State, serve};
 #[cfg(feature = "daemon")]
 pub(crate) use self::serve::{Subsystems, follow_catalog, serve_agent};
+#[cfg(feature = "daemon")]
+pub(crate) use self::state::ConfigState;
 pub use self::state::{Membership, Pending, Writes};
 
 /// A build without locks has no routes or parsers for them.

@@ -14,11 +14,12 @@ mod environment;
 mod error;
 mod file;
 mod flags;
+mod import;
 mod keys;
 mod metadata;
+mod optional;
 mod render;
 mod security;
-pub(crate) mod serf;
 mod services;
 mod sources;
 mod suggest;
@@ -28,7 +29,6 @@ mod validate;
 mod values;
 mod warnings;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ use crate::member::{Attribute, NodeName, Service, Tags};
 use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
 
-use super::dns::Zone;
+use super::dns::{Policy, Zone};
 use super::handlers::Recipient;
 use super::registry::Definitions;
 
@@ -49,8 +49,10 @@ pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use compat::{Settings, check_file, check_text, check_text_as};
 pub use error::SettingsError;
 pub use flags::Flags;
+pub(crate) use import::{Import, Product};
 pub use keys::{Key, Kind, all as keys};
 pub(crate) use metadata::{add_tag, tag_list_warning};
+pub(crate) use optional::Skipped;
 pub use render::default_file;
 pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
@@ -71,6 +73,7 @@ pub(crate) struct AgentConfig {
     pub(crate) http: Option<SocketAddr>,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) dns_zone: Zone,
+    pub(crate) dns_policy: Policy,
     pub(crate) http_writes: HttpWrites,
     pub(crate) http_security: HttpSecurity,
     pub(crate) data_dir: Option<PathBuf>,
@@ -90,6 +93,8 @@ pub(crate) struct AgentConfig {
     pub(crate) definitions: Definitions,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
+    /// Whether SIGTERM announces a restart instead of a leave.
+    pub(crate) restart_on_sigterm: bool,
     /// Whether HTTP reads need credentials.
     http_reads: HttpReads,
     /// Maximum open HTTP connections. The default depends on TLS.
@@ -106,8 +111,7 @@ pub(crate) struct AgentConfig {
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
-    /// The invalid files that were left out, with their errors.
-    skipped: BTreeMap<PathBuf, String>,
+    pub(crate) skipped: Skipped,
 }
 
 /// Loads the configuration again from the sources used at startup.
@@ -135,6 +139,7 @@ impl AgentConfig {
             http: Some(SocketAddr::from(([127, 0, 0, 1], DEFAULT_HTTP_PORT))),
             dns: None,
             dns_zone: "rumord.".parse().expect("a constant that is a zone"),
+            dns_policy: Policy::default(),
             http_writes: HttpWrites::Auto,
             http_security: HttpSecurity::default(),
             data_dir: None,
@@ -154,11 +159,12 @@ impl AgentConfig {
             join_command: None,
             definitions: Definitions::default(),
             keep_suspects: false,
+            restart_on_sigterm: false,
             http_reads: HttpReads::Open,
             http_connections: None,
             event_retention_size: None,
             warnings: Vec::new(),
-            skipped: BTreeMap::new(),
+            skipped: Skipped::default(),
         }
     }
 
@@ -221,17 +227,6 @@ impl AgentConfig {
         self.warnings = warnings::suspicious_values(&self, raw);
         self.skipped.clone_from(&raw.skipped);
         Ok(self)
-    }
-
-    /// Takes over the list of skipped files from `reloaded`. Fails if that skips a further one,
-    /// because a typing error must not remove a running service.
-    pub(crate) fn accept_skipped(&mut self, reloaded: &AgentConfig) -> Result<(), String> {
-        let mut skipped = reloaded.skipped.iter();
-        if let Some((_, error)) = skipped.find(|(file, _)| !self.skipped.contains_key(*file)) {
-            return Err(error.clone());
-        }
-        self.skipped.clone_from(&reloaded.skipped);
-        Ok(())
     }
 }
 

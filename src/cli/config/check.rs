@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 use super::unit::Unit;
 use crate::daemon::credentials::file::exposure;
 use crate::daemon::keyring::key_file::foreign_start_problem;
-use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
+use crate::daemon::settings::{AgentConfig, Flags, SettingsError, Skipped, is_location_variable};
 use crate::daemon::start_problems;
 
-/// Validates `paths` and returns the warnings.
+/// Validates `paths` and returns the warnings and the skipped definitions.
 ///
 /// The service's own files get all of its flags and variables. Other files, such as a draft of the
 /// next version, are checked by themselves. If that fails, they get the locations of secrets and
 /// data, from this process or from the service.
-pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> {
+pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), SettingsError> {
     let unit = Unit::installed().unwrap_or_default();
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
-    let mut warnings = if unit.reads(paths) {
-        let config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
-        let problems = unit_problems(&unit, &config, paths);
-        with_failed_steps(&config, [config.warnings.clone(), problems].concat())
+    let config = if unit.reads(paths) {
+        let mut config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
+        config.warnings.extend(unit_problems(&unit, &config, paths));
+        config
     } else {
         let location = |name: &str| {
             is_location_variable(name).then(|| std::env::var_os(name).or_else(|| of_unit(name)))?
@@ -30,11 +30,12 @@ pub(super) fn warnings(paths: &[PathBuf]) -> Result<Vec<String>, SettingsError> 
         let mut config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
         // Stored data says nothing about a cluster name that a flag may supply.
         config.data_dir.take_if(|_| config.cluster == "default");
-        with_failed_steps(&config, config.warnings.clone())
+        config
     };
+    let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
-    Ok(warnings)
+    Ok((warnings, config.skipped))
 }
 
 /// Adds the steps of a start that would fail on this host, except for files that have a warning.

@@ -13,6 +13,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
     all.extend(conditions(facts));
     all.extend(reload(facts));
+    all.extend(skipped_definitions(facts));
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
@@ -84,6 +85,12 @@ fn reload(facts: &Facts) -> Option<Check> {
         let detail = format!("not applied yet: {}", last.needs_restart.join(", "));
         Check::note("reload", detail, "restart the agent")
     })
+}
+
+fn skipped_definitions(facts: &Facts) -> impl Iterator<Item = Check> {
+    let remedy = "correct or remove the definition, and run `rumord reload`";
+    let skipped = facts.own.skipped_definitions.iter();
+    skipped.map(move |detail| Check::fail("definitions", "definitions", detail, remedy))
 }
 
 /// Warns about a key file that would stop the next start.

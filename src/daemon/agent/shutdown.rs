@@ -31,6 +31,7 @@ pub(super) struct Serving {
     pub(super) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
     pub(super) leave_timeout: Duration,
+    pub(super) restart_on_sigterm: bool,
 }
 
 /// The process's next step after the agent has stopped.
@@ -91,10 +92,11 @@ impl Serving {
     async fn end(self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
         let limit = self.leave_timeout + LEAVE_MARGIN;
         let mut outcome = Ok(Ending::Exit);
-        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart));
+        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
+            || (self.restart_on_sigterm && matches!(cause, Cause::Signal(Request::Terminate)));
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
-            Cause::Signal(request @ Request::Restart) => {
+            Cause::Signal(request) if is_restart => {
                 tracing::info!(cause = request.as_str(), "announcing a restart");
                 announce("restart", node.announce_restart(), limit).await;
             }

@@ -90,7 +90,7 @@ impl<'a> Catalog<'a> {
     /// that differ only in case are merged under the first spelling.
     pub(crate) fn services(
         self,
-        keeps: impl Fn(Instance<'a>) -> bool,
+        mut keeps: impl FnMut(Instance<'a>) -> bool,
     ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
         let service = |name| {
             let mut instances = self.instances(name).filter(|one| keeps(*one)).peekable();

@@ -13,6 +13,7 @@ use super::grpc::GrpcCheck;
 use super::http::HttpCheck;
 use crate::connector::Endpoint;
 use crate::connector::tls::Tls;
+use crate::connector::url::Url;
 use crate::value;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
@@ -160,7 +161,14 @@ impl CheckSpec {
     }
 
     /// Validates a definition from a settings file, which may have any size.
-    pub(crate) fn validate_allowing_commands(self) -> Result<Check, InvalidField> {
+    pub(crate) fn validate_allowing_commands(mut self) -> Result<Check, InvalidField> {
+        // The escaped form is the one to save, because earlier releases read only that.
+        if let Some(url) = &mut self.http
+            && (!url.is_ascii() || Url::parse(url).is_none())
+            && !url.contains(char::is_control)
+        {
+            *url = Url::escape(url.as_bytes());
+        }
         self.validate_texts()?;
         let deregister_after = self.deregister_after.as_deref();
         Ok(Check {

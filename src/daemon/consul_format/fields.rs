@@ -4,6 +4,7 @@
 //! `false`, `0`, `""`, `[]` and `{}` all count as absent. Tools that convert HCL write each
 //! object as a list, so an object and a list of objects are interchangeable.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ impl Fields {
         let unread = serde_json::from_slice(bytes);
         Ok(Fields {
             prefix: String::new(),
-            unread: unread.map_err(|error| format!("expected a JSON object ({error})"))?,
+            unread: unread
+                .map_err(|error| format!("invalid JSON ({error}); expected a JSON object"))?,
         })
     }
 
@@ -46,7 +48,7 @@ impl Fields {
     fn remove(&mut self, name: &str) -> Option<Value> {
         let mut found = None;
         self.unread.retain(|key, value| {
-            let matches = key.replace('_', "").eq_ignore_ascii_case(name);
+            let matches = is_named(key, name);
             if matches && !is_empty(value) {
                 found = Some(value.take());
             }
@@ -65,11 +67,39 @@ impl Fields {
             .ok_or_else(|| self.error(name, "must not be missing, empty or zero"))
     }
 
-    /// Reads an object whose keys are data.
-    pub(super) fn map<T: DeserializeOwned + Default>(&mut self, name: &str) -> Result<T, String> {
-        let map = self.object(name)?;
-        let map = map.map_or(Ok(T::default()), |map| T::deserialize(map.unread));
-        map.map_err(|error| self.error(name, error))
+    /// The text of a field, which stays unread.
+    pub(super) fn peek(&self, name: &str) -> Option<&str> {
+        let mut spellings = self.unread.iter().filter(|(key, _)| is_named(key, name));
+        spellings.find_map(|(_, value)| value.as_str().filter(|text| !text.is_empty()))
+    }
+
+    /// Sets a field that is missing or null. An explicit zero stays.
+    pub(super) fn default_to(&mut self, name: &str, default: u16) {
+        if !self
+            .unread
+            .iter()
+            .any(|(key, value)| is_named(key, name) && !value.is_null())
+        {
+            self.unread.insert(name.into(), default.into());
+        }
+    }
+
+    /// Reads an object whose keys are data. As in Go, a null in it is a zero value.
+    pub(super) fn map<T: DeserializeOwned + Default>(
+        &mut self,
+        name: &str,
+    ) -> Result<BTreeMap<String, T>, String> {
+        let entries = self.object(name)?.into_iter().flat_map(|map| map.unread);
+        let read = |(key, value)| {
+            let value = serde_json::from_value::<Option<T>>(value);
+            Ok((
+                key,
+                value
+                    .map_err(|error| self.error(name, error))?
+                    .unwrap_or_default(),
+            ))
+        };
+        entries.map(read).collect()
     }
 
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, String> {
@@ -95,6 +125,7 @@ impl Fields {
     pub(super) fn nested(&self, name: &str, value: Value) -> Result<Fields, String> {
         let parts = match value {
             Value::Array(parts) => parts,
+            Value::Null => Vec::new(),
             other => vec![other],
         };
         let mut unread = Map::new();
@@ -115,7 +146,7 @@ impl Fields {
     }
 
     /// Reads the objects under the singular and the plural name, skipping those that set nothing.
-    pub(crate) fn one_and_many(&mut self, one: &str, many: &str) -> Result<Vec<Fields>, String> {
+    pub(super) fn one_and_many(&mut self, one: &str, many: &str) -> Result<Vec<Fields>, String> {
         let mut objects = Vec::new();
         for name in [one, many] {
             match self.remove(name) {
@@ -140,7 +171,10 @@ impl Fields {
 
     /// Fails if one of `names` is set.
     pub(super) fn refuse(&mut self, names: &[&str]) -> Result<(), String> {
-        match names.iter().find(|name| self.remove(name).is_some()) {
+        match names
+            .iter()
+            .find(|name| self.remove(name).as_ref().is_some_and(has_effect))
+        {
             Some(name) => Err(self.error(name, "rumord does not support this field; remove it")),
             None => Ok(()),
         }
@@ -149,6 +183,10 @@ impl Fields {
     /// The names of the fields that have not been read.
     pub(crate) fn unread(&self) -> impl Iterator<Item = &str> {
         self.unread.keys().map(String::as_str)
+    }
+
+    pub(crate) fn into_unread(self) -> Map<String, Value> {
+        self.unread
     }
 
     /// Fails if a field has not been read.
@@ -160,6 +198,21 @@ impl Fields {
             )),
             None => Ok(()),
         }
+    }
+}
+
+fn is_named(key: &str, name: &str) -> bool {
+    key.replace('_', "").eq_ignore_ascii_case(name)
+}
+
+/// Whether any part of `value` is set. Even an empty `SidecarService` asks for a sidecar.
+fn has_effect(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_effect),
+        Value::Object(fields) => fields.iter().any(|(key, value)| {
+            has_effect(value) || (is_named(key, "SidecarService") && !value.is_null())
+        }),
+        _ => !is_empty(value),
     }
 }
 

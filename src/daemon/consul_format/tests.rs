@@ -43,6 +43,7 @@ fn objects_and_lists_of_objects_are_interchangeable() {
     let check = |header| json!({"http": "http://localhost", "interval": "1s", "header": header});
     let expected = parse(json!({
         "meta": {"a": "1", "b": "2"}, "weights": {"passing": 3}, "checks": [check(json!({"x": ["y"]}))],
+        "tagged_addresses": {"lan": {}},
     }));
     assert!(expected.is_ok(), "{expected:?}");
     let check = check(json!([{"x": ["y"]}]));
@@ -77,8 +78,8 @@ fn errors_start_with_the_path_of_the_field() {
         ("Meta", json!({"meta": {"consul-x": ""}})),
         ("Connect", json!({"connect": {"sidecar_service": {}}})),
         (
-            "TaggedAddresses",
-            json!({"tagged_addresses": {"wan": {"port": 1}}}),
+            "TaggedAddresses.wan.Port",
+            json!({"tagged_addresses": {"wan": {"port": -1}}}),
         ),
         ("Check.Interval", json!({"check": {"tcp": "localhost:1"}})),
         ("Check.htp", json!({"check": {"htp": "http://localhost"}})),

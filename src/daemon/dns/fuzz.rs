@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use super::answer::{Transport, answer};
+use super::policy::Policy;
 use super::zone::Zone;
 use crate::daemon::catalog::{Catalog, Directory};
 use crate::member::{
@@ -39,8 +40,13 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
         return [None, None];
     };
     let catalog = Catalog::new(("default", &local.name), 7, members, directory);
-    [Transport::Udp, Transport::Tcp]
-        .map(|transport| answer(bytes, transport, &zone, Some(catalog), 1).bytes)
+    let policy = Policy {
+        // The ID of the query selects the setting.
+        trim: bytes.first().is_some_and(|id| id % 2 == 1),
+        ..Policy::default()
+    };
+    [Transport::Udp([192, 0, 2, 1].into()), Transport::Tcp]
+        .map(|transport| answer(bytes, transport, (&zone, policy), Some(catalog), 1).bytes)
 }
 
 fn members() -> Option<Vec<MemberView>> {

@@ -5,11 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
+use super::policy::Policy;
 use super::reverse;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
 use crate::daemon::catalog::{Catalog, Host, Instance, routable};
 use crate::daemon::json::full_name;
-use crate::member::Tags;
+use crate::member::{Health, Tags};
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
@@ -108,7 +109,12 @@ enum Location {
 }
 
 /// Looks `name` up in one table.
-pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
+pub(super) fn look_up(
+    (zone, policy): (&Zone, Policy),
+    catalog: Catalog<'_>,
+    name: &DnsName,
+    kind: Rtype,
+) -> Entry {
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
         let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
@@ -124,11 +130,11 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
             .map(|(key, value)| Data::Text(format!("{key}={value}")))
             .collect(),
         Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
-        Target::Service(found) => return look_up_service(zone, name, &found, kind),
-        Target::Port(found) if kind == Rtype::SRV => {
+        Target::Port(_) if kind != Rtype::SRV => Vec::new(),
+        Target::Service(mut found) | Target::Port(mut found) => {
+            found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
             return look_up_service(zone, name, &found, kind);
         }
-        Target::Port(_) => Vec::new(),
     };
     Entry::Found(Found::of(data))
 }
@@ -335,12 +341,13 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
-/// Tags and service names may contain dots, so every split between them is tried.
+/// Tags and service names may contain dots, so every split between them is tried. The shortest name
+/// comes first, so that a service `a.b` cannot take the name of the tag `a` of the service `b`.
 fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     if let Some(found) = by_port(catalog, labels) {
         return Target::Port(found);
     }
-    for begin in 0..labels.len() {
+    for begin in (0..labels.len()).rev() {
         let name = labels[begin..].join(".");
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);

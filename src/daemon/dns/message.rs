@@ -18,8 +18,6 @@ use super::zone::{DnsName, Zone};
 const OPT_BYTES: usize = 11;
 /// The advertised EDNS payload size, which avoids IP fragmentation.
 const PAYLOAD: u16 = 1232;
-/// Membership can change at any time, so responses must not be cached.
-const TTL: Ttl = Ttl::ZERO;
 /// SOA timers: refresh, retry, expire and negative TTL.
 const SOA_SECONDS: [u32; 4] = [3600, 600, 86_400, 0];
 /// The minimal response to an ANY query (RFC 8482).
@@ -36,12 +34,15 @@ pub(super) struct Reply {
     pub(super) data: Vec<Data>,
     /// Whether to add the zone's SOA, as negative responses require.
     pub(super) negative: bool,
+    /// The TTL of `data` and of its additional records.
+    pub(super) ttl: Ttl,
 }
 
 /// An encoded response.
 pub(super) struct Written {
     pub(super) bytes: Vec<u8>,
-    pub(super) is_truncated: bool,
+    /// The number of answers that fitted.
+    pub(super) answers: usize,
 }
 
 /// A header-only error response to a query that could not be parsed.
@@ -85,7 +86,7 @@ pub(super) fn write(
     let mut builder = builder.authority();
     if reply.negative {
         // Omit the SOA if a long name leaves no room for it.
-        let _ = builder.push(record(zone.apex(), authority(zone, serial)?));
+        let _ = builder.push(record(zone.apex(), Ttl::ZERO, authority(zone, serial)?));
     }
     let mut builder = builder.additional();
     // Instances on one member share a target.
@@ -96,7 +97,7 @@ pub(super) fn write(
         .filter(|(name, _)| targets.insert(name.clone()))
     {
         for &ip in ips {
-            if builder.push(record(&name, address(ip))).is_err() {
+            if builder.push(record(&name, reply.ttl, address(ip))).is_err() {
                 break 'targets;
             }
         }
@@ -107,7 +108,7 @@ pub(super) fn write(
     }
     Some(Written {
         bytes: builder.finish().into_target(),
-        is_truncated: written < reply.data.len(),
+        answers: written,
     })
 }
 
@@ -127,7 +128,7 @@ fn push_answers(
 ) -> usize {
     let mut owner = &question.name;
     for (number, data) in reply.data.iter().enumerate() {
-        let pushed = rdata(zone, data).map(|data| builder.push(record(owner, data)));
+        let pushed = rdata(zone, data).map(|data| builder.push(record(owner, reply.ttl, data)));
         if !matches!(pushed, Some(Ok(()))) {
             return number;
         }
@@ -151,8 +152,8 @@ fn push_opt(
     })
 }
 
-fn record(owner: &DnsName, data: Rdata) -> Record<&DnsName, Rdata> {
-    Record::new(owner, Class::IN, TTL, data)
+fn record(owner: &DnsName, ttl: Ttl, data: Rdata) -> Record<&DnsName, Rdata> {
+    Record::new(owner, Class::IN, ttl, data)
 }
 
 fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {

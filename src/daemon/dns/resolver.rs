@@ -9,6 +9,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 
 use super::lookup::{Data, Entry, Found, look_up};
+use super::policy::Policy;
 use super::zone::{DnsName, Zone};
 use crate::daemon::catalog::Catalog;
 
@@ -20,13 +21,14 @@ const LOOKUPS_MAX: usize = 128;
 /// Answers a query. Aliases come first, each naming the owner of what follows it. The other records
 /// are in an order that `seed` determines.
 pub(super) fn resolve(
-    zone: &Zone,
+    (zone, policy): (&Zone, Policy),
     catalog: Catalog<'_>,
     (name, kind): (&DnsName, Rtype),
     seed: u64,
 ) -> Found {
     let mut resolver = Resolver {
         zone,
+        policy,
         catalog,
         rng: Xoshiro256PlusPlus::seed_from_u64(seed),
         chain: Vec::new(),
@@ -52,6 +54,7 @@ pub(super) fn is_negative(zone: &Zone, data: &[Data], kind: Rtype) -> bool {
 
 struct Resolver<'a> {
     zone: &'a Zone,
+    policy: Policy,
     catalog: Catalog<'a>,
     rng: Xoshiro256PlusPlus,
     /// The host names that are being followed.
@@ -63,7 +66,7 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     fn resolve(&mut self, name: &DnsName, kind: Rtype) -> Found {
-        let mut data = match look_up(self.zone, self.catalog, name, kind) {
+        let mut data = match look_up((self.zone, self.policy), self.catalog, name, kind) {
             Entry::Found(Found::Data(data)) => data,
             Entry::Found(other) => return other,
             Entry::Aliases(names) => return Found::of(self.choose_alias(names, kind)),

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, Transport, answer};
 use super::datagrams::Datagrams;
+use super::policy::Policy;
 use super::zone::Zone;
 use crate::daemon::catalog::{Catalog, View};
 use crate::daemon::descriptors;
@@ -42,6 +43,7 @@ pub(in crate::daemon) struct Served {
     pub(in crate::daemon) table: Arc<dyn Fn() -> View + Send + Sync>,
     /// The zone.
     pub(in crate::daemon) zone: Zone,
+    pub(in crate::daemon) policy: Policy,
     pub(in crate::daemon) metrics: Arc<Metrics>,
 }
 
@@ -81,7 +83,8 @@ impl Served {
         let catalog = Catalog::of(&view);
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
-        let Answer { bytes, outcome } = answer(bytes, transport, &self.zone, catalog, seed);
+        let Answer { bytes, outcome } =
+            answer(bytes, transport, (&self.zone, self.policy), catalog, seed);
         self.metrics.counter(outcome).increment(1);
         bytes
     }
@@ -98,7 +101,7 @@ async fn serve_udp(mut datagrams: Datagrams, served: &Served) {
                 continue;
             }
         };
-        let Some(answer) = served.answer(question, Transport::Udp) else {
+        let Some(answer) = served.answer(question, Transport::Udp(client.from.ip())) else {
             continue;
         };
         // If the send buffer is full, drop the response; the client will retry.

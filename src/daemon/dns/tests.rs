@@ -4,6 +4,7 @@ mod aliases;
 mod serving;
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use domain::base::iana::{Class, Opcode, OptRcode, Rcode, Rtype};
@@ -12,12 +13,16 @@ use domain::base::{Message, MessageBuilder, Name, ParsedRecord};
 use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 
 use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, Transport, answer};
+use super::policy::Policy;
 use super::zone::Zone;
 use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
 use crate::daemon::catalog::{Catalog, Views};
 use crate::daemon::telemetry::counters::DnsOutcome;
 use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};
+
+/// A client outside the network of the members.
+const UDP: Transport = Transport::Udp(IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9)));
 
 /// Encodes a query, optionally with an EDNS version and payload size.
 fn question(name: &str, kind: Rtype, edns: Option<(u8, u16)>) -> Vec<u8> {
@@ -101,7 +106,13 @@ fn ask_raw(
 ) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
     let view = Views::default().latest(|| Arc::new(snapshot.clone()));
-    let answer = answer(bytes, transport, &zone, Catalog::of(&view), seed);
+    let answer = answer(
+        bytes,
+        transport,
+        (&zone, Policy::default()),
+        Catalog::of(&view),
+        seed,
+    );
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
     assert!(message.header().qr());
@@ -112,7 +123,7 @@ fn ask_raw(
 /// Sends a UDP query with a large EDNS payload size.
 fn ask(snapshot: &Snapshot, name: &str, kind: Rtype) -> (Response, DnsOutcome) {
     let bytes = question(name, kind, Some((0, 4096)));
-    ask_raw(snapshot, &bytes, Transport::Udp, 1)
+    ask_raw(snapshot, &bytes, UDP, 1)
 }
 
 fn texts(snapshot: &Snapshot, name: &str, kind: Rtype) -> Vec<String> {
@@ -388,7 +399,7 @@ fn queries_outside_the_zone_are_refused() {
         transfer,
         chaos,
     ] {
-        let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+        let (response, outcome) = ask_raw(&snapshot, &bytes, UDP, 1);
         assert_eq!(response.code(), OptRcode::REFUSED);
         assert_eq!(outcome, DnsOutcome::Refused);
         assert_eq!(response.0.as_slice().len(), bytes.len(), "not a byte more");
@@ -423,7 +434,15 @@ fn invalid_messages_are_rejected_or_ignored() {
     };
     let zone: Zone = "rumord".parse().expect("a zone");
     let view = Views::default().latest(|| Arc::new(snapshot.clone()));
-    let answer = |bytes: &[u8]| answer(bytes, Transport::Udp, &zone, Catalog::of(&view), 1);
+    let answer = |bytes: &[u8]| {
+        answer(
+            bytes,
+            UDP,
+            (&zone, Policy::default()),
+            Catalog::of(&view),
+            1,
+        )
+    };
     for silent in [
         Vec::new(),
         good[..11].to_vec(),
@@ -458,7 +477,7 @@ fn invalid_messages_are_rejected_or_ignored() {
     ] {
         let mut bytes = good.clone();
         bytes[2] = (bytes[2] & 0x87) | (opcode.to_int() << 3);
-        let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+        let (response, outcome) = ask_raw(&snapshot, &bytes, UDP, 1);
         assert_eq!(response.code(), OptRcode::NOTIMP);
         assert_eq!(response.0.header().opcode(), opcode);
         assert_eq!(outcome, DnsOutcome::NotImplemented);
@@ -471,14 +490,14 @@ fn edns_is_answered_with_edns_and_a_later_version_with_badvers() {
     let (response, outcome) = ask_raw(
         &snapshot,
         &question("web.service.rumord.", Rtype::A, Some((1, 4096))),
-        Transport::Udp,
+        UDP,
         1,
     );
     assert_eq!(response.code(), OptRcode::BADVERS);
     assert_eq!(response.counts(), [0, 0, 1]);
     assert_eq!(outcome, DnsOutcome::BadVersion);
     let plain = question("web.service.rumord.", Rtype::A, None);
-    let (response, _) = ask_raw(&snapshot, &plain, Transport::Udp, 1);
+    let (response, _) = ask_raw(&snapshot, &plain, UDP, 1);
     assert!(response.0.opt().is_none());
     let (response, _) = ask(&snapshot, "web.service.rumord.", Rtype::A);
     let opt = response.0.opt().expect("one");
@@ -488,7 +507,7 @@ fn edns_is_answered_with_edns_and_a_later_version_with_badvers() {
     let opt = twice[twice.len() - 11..].to_vec();
     twice.extend(opt);
     twice[11] = 2;
-    let (response, _) = ask_raw(&snapshot, &twice, Transport::Udp, 1);
+    let (response, _) = ask_raw(&snapshot, &twice, UDP, 1);
     assert_eq!(response.code(), OptRcode::FORMERR);
 }
 
@@ -526,7 +545,7 @@ fn large_responses_are_truncated_but_never_empty() {
                 (Some((0, u16::MAX)), DATAGRAM_BYTES_MAX),
             ] {
                 let bytes = question("web.service.rumord.", kind, edns);
-                let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+                let (response, outcome) = ask_raw(&snapshot, &bytes, UDP, 1);
                 let [answers, _, additional] = response.counts();
                 let length = response.0.as_slice().len();
                 assert!(
@@ -557,6 +576,25 @@ fn large_responses_are_truncated_but_never_empty() {
     }
 }
 
+#[test]
+fn only_internal_clients_get_more_than_4096_bytes() {
+    let mut snapshot = large_cluster(300);
+    snapshot.members[1].address = Some(([192, 0, 2, 1], 7480).into());
+    let bytes = question("web.service.rumord.", Rtype::A, Some((0, 8192)));
+    for (client, is_internal) in [
+        ("::ffff:127.0.0.1", true),
+        ("172.17.0.2", true),
+        ("fd00::1", true),
+        ("192.0.2.1", true),
+        ("192.0.2.2", false),
+        ("2001:db8::1", false),
+    ] {
+        let transport = Transport::Udp(client.parse().expect("an address"));
+        let (response, _) = ask_raw(&snapshot, &bytes, transport, 1);
+        assert_eq!(response.counts()[0] == 300, is_internal, "{client}");
+    }
+}
+
 /// Asserts that every additional record belongs to an SRV target in the answer.
 fn matches_answers(response: &Response) {
     let targets = response.targets();
@@ -572,7 +610,7 @@ fn records_are_shuffled_before_truncation() {
     let mut seen = BTreeSet::new();
     let mut orders = BTreeSet::new();
     for seed in 0..50 {
-        let (response, _) = ask_raw(&snapshot, &bytes, Transport::Udp, seed);
+        let (response, _) = ask_raw(&snapshot, &bytes, UDP, seed);
         let records = response.records();
         let first = &records[0];
         let first = first.to_record::<A>().expect("readable").expect("an A");

@@ -8,7 +8,7 @@ use axum::extract::FromRef;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
 use super::access::Hosts;
-use super::state::{App, Writes};
+use super::state::{App, ConfigState, Writes};
 use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::locks::Gateway;
@@ -27,8 +27,7 @@ pub(crate) type RestartReply = oneshot::Sender<Result<LeaveReport, String>>;
 #[derive(Clone)]
 pub(crate) struct Reloads {
     pub(crate) requests: mpsc::Sender<oneshot::Sender<api::Reload>>,
-    /// The result of the last reload, whoever asked for it.
-    pub(crate) last: watch::Receiver<Option<api::Reload>>,
+    pub(crate) state: watch::Receiver<ConfigState>,
 }
 
 impl Reloads {

@@ -128,7 +128,7 @@ async fn run(
     let budgets = Budgets::new(listener.blocked_reads_max(), Arc::clone(&state.metrics));
     let process = Process {
         dns: state.dns,
-        last_reload: subsystems.reloads.clone().map(|reloads| reloads.last),
+        config: subsystems.reloads.clone().map(|reloads| reloads.state),
     };
     let app = App::new(
         state.node,

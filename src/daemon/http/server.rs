@@ -3,7 +3,7 @@
 pub(crate) mod connection;
 mod exchange;
 mod half_close;
-mod parse_errors;
+mod heads;
 pub(crate) mod slots;
 
 use std::pin::pin;
@@ -24,7 +24,7 @@ use tokio_rustls::server::TlsStream;
 use self::connection::{Connection, Listener};
 use self::exchange::Exchanges;
 use self::half_close::HalfClose;
-use self::parse_errors::WithErrorBodies;
+use self::heads::RewrittenHeads;
 use self::slots::{ConnectionSlots, ConnectionState, Slot};
 use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
@@ -116,7 +116,7 @@ impl Server {
         stream: impl AsyncRead + AsyncWrite + Unpin,
         state: &Arc<ConnectionState>,
     ) {
-        let stream = WithErrorBodies::new(HalfClose::new(stream, Arc::clone(state)));
+        let stream = RewrittenHeads::new(HalfClose::new(stream, Arc::clone(state)));
         let service = service_fn(|request| self.exchanges.answer(request, state));
         let mut served = pin!(
             http1::Builder::new()

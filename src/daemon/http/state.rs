@@ -280,11 +280,20 @@ pub enum Writes {
     Off,
 }
 
-/// The agent's DNS address and last reload result. An embedded node has the default.
+/// The agent's DNS address and the state of its configuration. An embedded node has the default.
 #[derive(Default)]
 pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,
-    pub(crate) last_reload: Option<watch::Receiver<Option<api::Reload>>>,
+    pub(crate) config: Option<watch::Receiver<ConfigState>>,
+}
+
+/// The outcome of reading the configuration.
+#[derive(Clone, Default)]
+pub(crate) struct ConfigState {
+    /// The result of the last reload, whoever asked for it.
+    pub(crate) last_reload: Option<api::Reload>,
+    /// One message per definition that was left out.
+    pub(crate) skipped: Vec<String>,
 }
 
 /// The state of the read-only routes, which embedded nodes serve too. It is one pointer, because

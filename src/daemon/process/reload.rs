@@ -17,7 +17,7 @@ use super::supervisor::Supervisor;
 use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::{Callers, Recipient};
-use crate::daemon::http::Reloads;
+use crate::daemon::http::{ConfigState, Reloads};
 use crate::daemon::json::timestamp;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds::Sources;
@@ -48,19 +48,19 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 pub(in crate::daemon) struct Inbox {
     hangups: Arc<Notify>,
     requests: mpsc::Receiver<oneshot::Sender<api::Reload>>,
-    last: watch::Sender<Option<api::Reload>>,
+    state: watch::Sender<ConfigState>,
 }
 
 impl Inbox {
-    pub(in crate::daemon) fn new(hangups: Arc<Notify>) -> (Self, Reloads) {
+    pub(in crate::daemon) fn new(hangups: Arc<Notify>, settings: &AgentConfig) -> (Self, Reloads) {
         let (requests, receiver) = mpsc::channel(1);
-        let (sender, last) = watch::channel(None);
+        let (sender, state) = watch::channel(config_state(settings, None));
         let inbox = Inbox {
             hangups,
             requests: receiver,
-            last: sender,
+            state: sender,
         };
-        (inbox, Reloads { requests, last })
+        (inbox, Reloads { requests, state })
     }
 }
 
@@ -109,7 +109,9 @@ impl Reloader {
             let public = without_values(&result);
             self.supervisor.set_problem(public.failure());
             self.supervisor.ready();
-            inbox.last.send_replace(Some(public));
+            inbox
+                .state
+                .send_replace(config_state(&settings, Some(public)));
             if let Some(reply) = reply {
                 // The client may have stopped waiting.
                 let _ = reply.send(result);
@@ -120,7 +122,7 @@ impl Reloader {
     async fn reload(&mut self, settings: &mut AgentConfig, keys: &mut KeyFile) -> api::Reload {
         let mut report = Report::default();
         let read = self.read().await;
-        match read.and_then(|read| settings.accept_skipped(&read).map(|()| read)) {
+        match read.and_then(|read| settings.skipped.accept(&read.skipped).map(|()| read)) {
             Ok(read) => {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
@@ -242,16 +244,27 @@ async fn read_files<T: Send + 'static>(
     }
 }
 
-/// The result as every reader of the API may see it. A message ends before the first text that it
-/// quotes from the configuration, which may be a secret.
+fn config_state(settings: &AgentConfig, last_reload: Option<api::Reload>) -> ConfigState {
+    let skipped = settings.skipped.messages().map(without_value).collect();
+    ConfigState {
+        last_reload,
+        skipped,
+    }
+}
+
+/// The result as every reader of the API may see it.
 fn without_values(result: &api::Reload) -> api::Reload {
-    let shorten = |message: &String| match message.split_once('"') {
-        Some((start, _)) => format!("{start}... (see the log)"),
-        None => message.clone(),
-    };
     api::Reload {
-        errors: result.errors.iter().map(shorten).collect(),
-        warnings: result.warnings.iter().map(shorten).collect(),
+        errors: result.errors.iter().cloned().map(without_value).collect(),
+        warnings: result.warnings.iter().cloned().map(without_value).collect(),
         ..result.clone()
+    }
+}
+
+/// Ends a message before the first text that it quotes from the configuration, which may be a secret.
+fn without_value(message: String) -> String {
+    match message.split_once('"') {
+        Some((start, _)) => format!("{start}... (see the log)"),
+        None => message,
     }
 }

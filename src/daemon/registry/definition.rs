@@ -1,6 +1,6 @@
 //! Service definitions: [`ServiceSpec`] as a user writes it, and [`Definition`] after validation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
@@ -21,6 +21,8 @@ pub(crate) struct Definitions {
     pub(crate) services: Vec<Definition>,
     /// Separately defined checks, each with the ID of its instance or `None` for the node.
     pub(crate) checks: Vec<(Option<String>, Check)>,
+    /// The lower-case IDs of the instances for which a check is defined but unusable.
+    pub(crate) with_skipped_checks: BTreeSet<String>,
 }
 
 /// A `[[service]]` table.
@@ -31,7 +33,11 @@ pub(crate) struct ServiceSpec {
     pub(crate) id: Option<String>,
     pub(crate) address: Option<String>,
     pub(crate) port: u16,
+    /// Allows port 0, which is otherwise taken for a mistake.
+    #[serde(default)]
+    pub(crate) portless: bool,
     pub(crate) weight: Option<u16>,
+    pub(crate) warning_weight: Option<u16>,
     pub(crate) tags: Option<TagsSpec>,
     pub(crate) meta: Option<Tags>,
     #[serde(default, alias = "check")]
@@ -52,24 +58,17 @@ impl ServiceSpec {
         self,
         validate_check: fn(CheckSpec) -> Result<Check, InvalidField>,
     ) -> Result<Definition, String> {
-        if self.port == 0 {
+        if self.port == 0 && !self.portless {
             return Err(format!(
                 "service {:?} has port 0; give the port it listens on",
                 self.name
             ));
         }
-        self.validate_with_any_port(validate_check)
-    }
-
-    /// Like [`validate`](Self::validate), but accepts port 0, as Consul's routes do.
-    pub(crate) fn validate_with_any_port(
-        self,
-        validate_check: fn(CheckSpec) -> Result<Check, InvalidField>,
-    ) -> Result<Definition, String> {
         let mut instance = ServiceInstance {
             id: self.id.unwrap_or_else(|| self.name.clone()),
             address: self.address,
             weight: self.weight.unwrap_or(1),
+            warning_weight: self.warning_weight.unwrap_or(1),
             tags: match self.tags {
                 Some(TagsSpec::List(tags)) => tags,
                 Some(TagsSpec::Pairs(tags)) => tags
@@ -118,7 +117,7 @@ impl Definition {
     }
 
     /// The checks with their IDs, which default to `service:ID`, or `service:ID:N` for several.
-    pub(super) fn identified_checks(&self) -> impl Iterator<Item = (String, &Check)> {
+    pub(crate) fn identified_checks(&self) -> impl Iterator<Item = (String, &Check)> {
         self.checks.iter().zip(1..).map(|(check, number)| {
             let id = check
                 .spec

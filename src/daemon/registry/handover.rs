@@ -209,7 +209,7 @@ mod tests {
     fn configured(port: u16) -> State {
         let definitions = Definitions {
             services: vec![ServiceInstance::new(format!("web{port}"), port).into()],
-            checks: Vec::new(),
+            ..Definitions::default()
         };
         let mut state = State::default();
         state

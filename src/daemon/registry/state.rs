@@ -43,6 +43,8 @@ pub(super) struct State {
     pub(super) tag_overrides: BTreeMap<String, Option<String>>,
     /// The keys of saved instances that are not gossiped, because they do not fit.
     pub(super) withheld: BTreeSet<String>,
+    /// The keys of the instances that are critical while they have no check.
+    with_skipped_checks: BTreeSet<String>,
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,
@@ -256,6 +258,13 @@ impl State {
         old: &Definitions,
         new: &Definitions,
     ) -> Result<(), RegistryError> {
+        let changed = &self.with_skipped_checks ^ &new.with_skipped_checks;
+        let changed = changed
+            .into_iter()
+            .filter(|key| self.instances.contains_key(key));
+        self.unpublished.extend(changed.map(Some));
+        self.with_skipped_checks
+            .clone_from(&new.with_skipped_checks);
         let owners = new.check_owners();
         self.checks.retain(|id, check| {
             let stays = check.origin != Origin::Settings || owners.get(id) == Some(&check.service);
@@ -392,6 +401,11 @@ impl State {
             if let Some(instance) = instances.get_mut(key) {
                 let name = format!("Service '{}' check", instance.name);
                 instance.checks.push(check.describe(id, name, output));
+            }
+        }
+        for key in &self.with_skipped_checks {
+            if let Some(instance) = instances.get_mut(key).filter(|it| it.checks.is_empty()) {
+                instance.checks.push(skipped_check(&instance.id));
             }
         }
         (instances.into_values().collect(), node_checks)
@@ -539,6 +553,18 @@ fn maintenance_check(id: String, scope: &str, reason: &str) -> member::Check {
     }
 }
 
+/// Stands in for the checks of an instance, if all of them are unusable.
+fn skipped_check(instance: &str) -> member::Check {
+    member::Check {
+        id: format!("_skipped_checks:{instance}"),
+        name: "Skipped checks".into(),
+        kind: "skipped".into(),
+        notes: "no check of this instance is usable; run `rumord doctor` on its host".into(),
+        status: Health::Critical,
+        output: String::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -549,7 +575,7 @@ mod tests {
             .map(|&(name, port)| ServiceInstance::new(name, port).into());
         Definitions {
             services: services.collect(),
-            checks: Vec::new(),
+            ..Definitions::default()
         }
     }
 

@@ -5,7 +5,8 @@ use std::path::Path;
 use super::error::{Location, SettingsError};
 use super::sources::RawSettings;
 use super::syntax;
-use crate::daemon::consul_format::{self, Fields, Source};
+use crate::daemon::consul_format::Fields;
+use crate::daemon::consul_format::file::{self, Content, Entry, Mesh};
 
 /// Whether the file is one of Consul's.
 pub(super) fn describes(path: &Path, text: &str) -> bool {
@@ -29,63 +30,80 @@ pub(super) fn parse_json(path: &Path, text: &str) -> Result<Fields, SettingsErro
     })
 }
 
-/// Adds the definitions in `text`. Other settings are never dropped silently, because one such as
-/// `encrypt` matters. They are an error in JSON and a warning in HCL, because Consul's packages put
-/// a `consul.hcl` beside the definitions.
-pub(super) fn read(path: &Path, text: &str, raw: &mut RawSettings) -> Result<(), SettingsError> {
-    let mut file = if is_json(text) {
+/// Returns the definitions in `text`, and its other settings.
+pub(super) fn parse(
+    path: &Path,
+    text: &str,
+    mesh: Mesh,
+) -> Result<(Vec<Entry>, Fields), SettingsError> {
+    let mut fields = if is_json(text) || !has_hcl_name(path) {
         parse_json(path, text)?
     } else {
         Fields::parse_hcl(text).map_err(|error| {
             SettingsError::at(&Location::Line(path.into(), error.line), error.problem)
         })?
     };
-    add_definitions(path, &mut file, raw)?;
+    let entries = file::entries(&mut fields, mesh);
+    Ok((
+        entries.map_err(|problem| SettingsError::file(path.into(), &problem))?,
+        fields,
+    ))
+}
+
+/// Returns the definitions in `text`. Other settings are never dropped silently, because one such as
+/// `encrypt` matters. They are an error in JSON and a warning in HCL, because Consul's packages put
+/// a `consul.hcl` beside the definitions.
+pub(super) fn read(
+    path: &Path,
+    text: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Entry>, SettingsError> {
+    let (entries, file) = parse(path, text, Mesh::Refuse)?;
     match file.unread().collect::<Vec<_>>()[..] {
         [] => {}
-        ref keys if has_hcl_name(path) => raw.warnings.push(format!(
+        ref keys if has_hcl_name(path) => warnings.push(format!(
             "{}: ignored {keys:?}; an HCL file can define only services and checks, so write other \
-             settings in TOML",
+             settings in TOML (`rumord config import` converts them)",
             path.display()
         )),
         [key, ..] => {
             let problem = format!(
                 "unknown key {key:?}; a JSON file can define only services and checks, so write \
-                 other settings in TOML (`rumord config import` converts Serf's)"
+                 other settings in TOML (`rumord config import` converts them)"
             );
             return Err(SettingsError::file(path.into(), &problem));
         }
     }
-    Ok(())
+    Ok(entries)
 }
 
-fn add_definitions(
-    path: &Path,
-    file: &mut Fields,
-    raw: &mut RawSettings,
-) -> Result<(), SettingsError> {
-    let invalid = |problem: String| SettingsError::file(path.into(), &problem);
-    let place = || Location::Line(path.into(), 1);
-    for fields in file.one_and_many("service", "services").map_err(invalid)? {
-        let definition = consul_format::service(fields, Source::File).map_err(invalid)?;
-        raw.add_service(definition, place())?;
-    }
-    for fields in file.one_and_many("check", "checks").map_err(invalid)? {
-        let (service, check) =
-            consul_format::separate_check(fields, Source::File).map_err(invalid)?;
-        if raw
-            .definitions
-            .checks
-            .iter()
-            .any(|(_, other)| other.spec.id == check.spec.id)
-        {
-            let id = check.spec.id.unwrap_or_default();
-            return Err(invalid(format!(
-                "check {id:?} is given twice; remove one or set its id"
-            )));
+/// Adds a definition from the file `path`.
+pub(super) fn add(path: &Path, entry: &Entry, raw: &mut RawSettings) -> Result<(), SettingsError> {
+    let invalid = |problem: &String| SettingsError::file(path.into(), problem);
+    let place = Location::Line(path.into(), 1);
+    match entry.content.as_ref().map_err(invalid)? {
+        Content::Service(definition) => {
+            raw.add_service(*definition.clone(), place)?;
+            // The ID may have changed, to tell the instance from an earlier one.
+            let added = raw.definitions.services.last();
+            let unchecked = added.filter(|it| entry.checks_of.is_some() && it.checks.is_empty());
+            let key = unchecked.map(|it| it.instance.id.to_ascii_lowercase());
+            raw.definitions.with_skipped_checks.extend(key);
         }
-        raw.definitions.checks.push((service, check));
-        raw.last_definition = Some(place());
+        Content::Check(check) => {
+            let checks = &mut raw.definitions.checks;
+            if checks
+                .iter()
+                .any(|(_, other)| other.spec.id == check.spec.id)
+            {
+                let id = check.spec.id.as_deref().unwrap_or_default();
+                return Err(invalid(&format!(
+                    "check {id:?} is given twice; remove one or set its id"
+                )));
+            }
+            checks.push((entry.checks_of.clone(), *check.clone()));
+            raw.last_definition = Some(place);
+        }
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, consul, services, suggest, syntax, targets, validate};
+use super::{Phase, Profile, consul, services, suggest, syntax, targets};
 use crate::daemon::files::is_special;
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
@@ -49,8 +49,11 @@ pub(super) fn read(
             }
         }
     }
-    let raw = raw.overridden_by(overrides.clone());
-    Ok(with_optional(raw, optional, phase))
+    let mut raw = raw.overridden_by(overrides.clone());
+    if !optional.is_empty() {
+        merge_optional(&optional, phase, &mut raw);
+    }
+    Ok(raw)
 }
 
 fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), SettingsError> {
@@ -59,53 +62,26 @@ fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), Setting
     File { path, text }.merge_into(raw)
 }
 
-/// Adds those of `files` that are valid together with `raw`, and warns about the others. Earlier
-/// releases ignored the HCL files in a directory, so none of them may stop an agent.
-fn with_optional(mut raw: RawSettings, mut files: Vec<PathBuf>, phase: Phase) -> RawSettings {
-    if files.is_empty() {
-        return raw;
-    }
-    if let Ok(all) = extended(&raw, &files, phase) {
-        return all;
-    }
-    // A check may belong to a service in a later file, so repeat while files are accepted.
-    loop {
-        let (count, mut skipped) = (files.len(), Vec::new());
-        files.retain(
-            |file| match extended(&raw, std::slice::from_ref(file), phase) {
-                Ok(more) => {
-                    raw = more;
-                    false
-                }
-                Err(error) => {
-                    skipped.push((file.clone(), error.to_string()));
-                    true
-                }
-            },
-        );
-        if files.len() == count {
-            for (file, error) in skipped {
-                raw.warnings
-                    .push(format!("skipped {}: {error}", file.display()));
-                raw.skipped.insert(file, error);
-            }
-            return raw;
+/// Adds the usable definitions in `files`, and warns about the others.
+fn merge_optional(files: &[PathBuf], phase: Phase, raw: &mut RawSettings) {
+    let mut entries = Vec::new();
+    for path in files {
+        let bytes = contents(path, phase);
+        let text = bytes
+            .as_ref()
+            .map_err(Clone::clone)
+            .and_then(|bytes| decode(path, bytes));
+        match text.and_then(|text| consul::read(path, text, &mut raw.warnings)) {
+            Ok(found) => entries.extend(found.into_iter().map(|entry| (path.as_path(), entry))),
+            Err(error) => raw.skip_file(
+                path,
+                &String::from_utf8_lossy(&bytes.unwrap_or_default()),
+                error,
+            ),
         }
     }
-}
-
-/// A copy of `raw` with the definitions in `files`, if the result is valid.
-fn extended(
-    raw: &RawSettings,
-    files: &[PathBuf],
-    phase: Phase,
-) -> Result<RawSettings, SettingsError> {
-    let mut raw = raw.clone();
-    for file in files {
-        merge(file, phase, &mut raw)?;
-    }
-    validate::metadata(&raw.apply()?, &raw)?;
-    Ok(raw)
+    raw.add_usable(entries);
+    raw.warnings.extend(raw.skipped.messages());
 }
 
 /// Parses `text` as if it were the file at `path`.
@@ -211,7 +187,10 @@ impl File<'_> {
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
         if consul::describes(self.path, self.text) {
-            return consul::read(self.path, self.text, raw);
+            let entries = consul::read(self.path, self.text, &mut raw.warnings)?;
+            return entries
+                .iter()
+                .try_for_each(|entry| consul::add(self.path, entry, raw));
         }
         let table = DeTable::parse(self.text).map_err(|error| self.syntax_error(&error))?;
         let mut entries: Vec<_> = table.get_ref().iter().collect();

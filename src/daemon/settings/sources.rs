@@ -1,10 +1,10 @@
 //! Unparsed values from flags, variables and files, and the rules for merging them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
+use super::optional::Skipped;
 use super::{AgentConfig, Profile};
 use crate::daemon::handlers::Recipient;
 use crate::daemon::registry::Definitions;
@@ -33,8 +33,7 @@ pub(super) struct RawSettings {
     pub(super) definitions: Definitions,
     pub(super) last_definition: Option<Location>,
     pub(super) warnings: Vec<String>,
-    /// The invalid files that were left out, with their errors.
-    pub(super) skipped: BTreeMap<PathBuf, String>,
+    pub(super) skipped: Skipped,
 }
 
 impl RawSettings {

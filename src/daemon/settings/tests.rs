@@ -520,7 +520,9 @@ fn a_reload_may_not_skip_a_further_file() {
     };
     let mut running = load("old.hcl", "service {");
     let valid = load("web.hcl", "service { name = \"web\", port = 80 }");
-    assert_eq!(running.accept_skipped(&valid), Ok(()));
-    let error = running.accept_skipped(&load("web.hcl", "service {"));
+    assert_eq!(running.skipped.accept(&valid.skipped), Ok(()));
+    let error = running
+        .skipped
+        .accept(&load("web.hcl", "service {").skipped);
     assert!(error.unwrap_err().contains("web.hcl"));
 }

@@ -60,6 +60,62 @@ fn dropped_options_are_listed_and_secrets_are_not_printed() {
     assert!(settings.key_file.is_some() && settings.http_security.tokens.is_some());
 }
 
+const CONSUL_HCL: &str = r#"
+datacenter = "eu1"
+bind_addr = "{{ GetInterfaceIP \"eth1\" }}"
+retry_join = ["seed:8301", "192.0.2.2"]
+encrypt = "SECRET"
+server = true
+node_meta { Rack = "7" }
+ports { dns = 53 }
+ports { grpc = 8502 }
+acl { enabled = true tokens { agent = "SECRET" } }
+service { name = "web" port = 80 token = "SECRET" connect { sidecar_service {} } }
+service { name = "alias" port = 81 check { alias_service = "web" } }
+service { name = "gateway" kind = "mesh-gateway" }
+"#;
+
+#[test]
+fn a_consul_directory_is_converted_and_every_omission_is_listed() {
+    let dir = Dir::new();
+    dir.write("consul.hcl", CONSUL_HCL);
+    dir.write(
+        "db.json",
+        r#"{"node_name": "n1", "service": {"name": "db", "port": 5432}}"#,
+    );
+    let output = binary::run(&["config", "import", &dir.path("")], &[]);
+    let (text, notes) = (clean(&output), String::from_utf8_lossy(&output.stderr));
+    let settings = check_text(&text).unwrap();
+    assert_eq!(
+        [
+            &settings.cluster,
+            settings.name.as_str(),
+            &settings.tags["Rack"]
+        ],
+        ["eu1", "n1", "7"]
+    );
+    assert_eq!(settings.join, ["seed:7480", "192.0.2.2"]);
+    assert_eq!(
+        [settings.http, settings.dns].map(|it| it.unwrap().port()),
+        [8500, 53]
+    );
+    assert!(settings.key_file.is_some() && settings.http_security.tokens.is_some());
+    assert!(text.contains(r#"bind = "eth1""#), "{text}");
+    assert_eq!(text.matches("[[service]]").count(), 2, "{text}");
+    assert!(!text.contains("SECRET") && !notes.contains("SECRET"));
+    for omitted in [
+        "server:",
+        "ports.grpc:",
+        "acl.tokens:",
+        "connect block of service web",
+        "service alias: not converted",
+        "service gateway",
+    ] {
+        assert!(notes.contains(omitted), "{omitted} in {notes}");
+    }
+    assert!(clean(&import(&[r#"{"datacenter": "eu1"}"#]).0).contains("from a Consul"));
+}
+
 #[test]
 fn invalid_json_is_an_error_with_its_position() {
     let (output, error) = import(&["{\n\"role\": web}"]);

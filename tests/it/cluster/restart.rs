@@ -103,6 +103,24 @@ fn a_service_with_one_instance_is_in_every_answer_during_a_restart() {
 }
 
 #[test]
+fn a_pod_that_is_replaced_keeps_its_services_in_every_answer() {
+    let flag = "--restart-on-sigterm=on";
+    for manifest in ["daemonset", "statefulset"] {
+        let path = support::tools::repository(&format!("config/kubernetes/{manifest}.yaml"));
+        assert!(fs::read_to_string(path).unwrap().contains(flag));
+    }
+    let cluster = Cluster::new(&PATIENT).persistent();
+    let [first, second, mut owner] = start(&cluster, &[flag]);
+    run(&owner, "service add web --port 1");
+    assert_uninterrupted(&[first, second], "web:passing", || {
+        owner.signal(Signal::TERM);
+        assert!(owner.wait_for_end().success());
+        // The new pod has another address.
+        owner = cluster.launch(2, &[flag]);
+    });
+}
+
+#[test]
 fn sigusr2_leaves_the_start_to_a_service_manager_and_sigterm_still_leaves() {
     let cluster = Cluster::new(&PATIENT).persistent();
     let [first, second, mut owner] = start(&cluster, &[]);

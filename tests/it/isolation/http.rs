@@ -71,7 +71,7 @@ impl Request {
 impl Head {
     fn index(&self) -> &str {
         let mut lines = self.0.lines();
-        let index = lines.find_map(|line| line.strip_prefix("x-consul-index: "));
+        let index = lines.find_map(|line| line.strip_prefix("X-Consul-Index: "));
         index.expect(&self.0)
     }
 }

@@ -1,42 +1,22 @@
 //! A silent name server.
 
 use std::net::{TcpListener, UdpSocket};
-use std::{env, fs, thread};
 
 use serde_json::{Value, json};
 use support::usage::field;
-use support::{Agent, Dir, poll, tools};
+use support::{Agent, Dir, namespace, poll};
 
-/// Set in the copy of the test program that runs in the namespaces.
-const INSIDE: &str = "SILENT_RESOLVER";
 /// Checks on distinct host names.
 const NAMES: usize = 80;
 /// The resolver's 32 threads, the agent's own, and some for file operations.
 const THREADS_MAX: f64 = 64.0;
 
-/// Runs the calling test again, in private namespaces whose name server never answers. Only that
-/// copy calls `test`.
+/// Runs `test` in private namespaces whose name server never answers.
 pub(super) fn with_silent_resolver(test: impl FnOnce()) {
-    if env::var_os(INSIDE).is_some() {
+    namespace::isolate(|| {
         let _server = UdpSocket::bind("127.0.0.1:53").unwrap();
-        return test();
-    }
-    if !tools::has_namespaces() || !tools::has("ip", "iproute2") {
-        return;
-    }
-    let dir = Dir::new();
-    let settings = dir.path("resolv.conf");
-    fs::write(&settings, "nameserver 127.0.0.1\n").unwrap();
-    let script = r#"ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@""#;
-    let mut command = tools::command("unshare");
-    command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script]);
-    command.arg(settings).arg(env::current_exe().unwrap());
-    command.args(["--exact", thread::current().name().unwrap()]);
-    command.args(["--include-ignored", "--nocapture"]);
-    let output = command.env(INSIDE, "1").output().unwrap();
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(stdout.contains("1 passed"), "{stdout}\n{stderr}");
-    print!("{stdout}");
+        test();
+    });
 }
 
 fn register(agent: &Agent, name: &str, checks: Vec<Value>) {

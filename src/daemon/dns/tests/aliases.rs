@@ -73,7 +73,7 @@ fn an_alias_without_records_is_negative_and_is_the_last_resort() {
             (Rtype::AAAA, "n3.node 2001:db8::3"),
         ] {
             let query = question("b.service.rumord.", kind, None);
-            let (response, _) = ask_raw(&snapshot, &query, Transport::Udp, seed);
+            let (response, _) = ask_raw(&snapshot, &query, UDP, seed);
             assert_eq!(answers(&response)[1], expected);
         }
     }

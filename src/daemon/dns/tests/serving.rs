@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{Response, large_cluster, question};
 use crate::daemon::catalog::Views;
 use crate::daemon::catalog::tests::offering;
-use crate::daemon::dns::{Served, Sockets, serve};
+use crate::daemon::dns::{Policy, Served, Sockets, serve};
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 
@@ -42,6 +42,7 @@ async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
     let served = Served {
         table: Arc::new(move || views.latest(|| table.lock().expect("unpoisoned").clone())),
         zone: "rumord".parse().expect("a zone"),
+        policy: Policy::default(),
         metrics: Arc::clone(&metrics),
     };
     let mut task = JoinSet::new();

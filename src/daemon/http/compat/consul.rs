@@ -9,6 +9,7 @@ mod coordinates;
 mod doc;
 mod filter;
 mod health;
+mod index;
 mod json;
 mod local;
 mod lookup;

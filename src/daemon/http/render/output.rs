@@ -51,6 +51,14 @@ impl<'a> Output<'a> {
         self.hash = Some(0);
     }
 
+    /// Makes a change of `value` count as a change of the output.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn depend_on(&mut self, value: impl std::hash::Hash) {
+        use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        self.hash = self.hash.map(|hash| hasher.hash_one((hash, value)));
+    }
+
     /// Writes `value` as JSON.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), Problem> {
         let result = serde_json::to_writer(&mut *self, value);

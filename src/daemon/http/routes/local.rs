@@ -117,7 +117,8 @@ pub(super) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1]
 
 impl<'a> api::AgentInfo<'a> {
     fn new(snapshot: &'a Snapshot, process: &Process) -> Self {
-        let last_reload = process.last_reload.as_ref();
+        let config = process.config.as_ref().map(|it| it.borrow().clone());
+        let config = config.unwrap_or_default();
         let node = &snapshot.node;
         let own = snapshot.members.iter().find(|member| member.local);
         let metadata = own.and_then(|member| member.metadata.as_deref());
@@ -157,7 +158,8 @@ impl<'a> api::AgentInfo<'a> {
             sealing: api::Encryption::new(&node.sealing),
             detection: api::Detection::new(node),
             counters: api::Counters::new(&node.stats),
-            reload: last_reload.and_then(|last| last.borrow().clone()),
+            reload: config.last_reload,
+            skipped_definitions: config.skipped,
         }
     }
 }

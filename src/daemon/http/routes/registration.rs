@@ -347,17 +347,14 @@ impl ServiceBody {
             id: Some(id),
             address: self.address,
             port: self.port,
+            portless: current.is_some_and(|it| it.port == 0),
             weight: self.weight,
+            warning_weight: self.warning_weight,
             tags,
             meta: self.meta,
             checks: checks.specs,
         };
-        let definition = match current.is_some_and(|it| it.port == spec.port) {
-            true => spec.validate_with_any_port(CheckSpec::validate),
-            false => spec.validate(CheckSpec::validate),
-        };
-        let mut definition = definition.map_err(bad_request)?;
-        definition.instance.warning_weight = self.warning_weight.unwrap_or(1);
+        let mut definition = spec.validate(CheckSpec::validate).map_err(bad_request)?;
         definition.instance.enable_tag_override = self.enable_tag_override;
         Ok(definition)
     }

@@ -162,7 +162,10 @@ async fn results_equal_a_rebuild_and_their_indexes_advance_only_with_them() {
                 let context = format!("seed {seed}, step {step}, {query}");
                 let result = content(new);
                 assert_eq!(result, content(&expected[at]), "{context}");
-                if content(old) == result {
+                // The index of the service list also follows the instances behind it.
+                if query.starts_with("catalog/services") && content(old) == result {
+                    assert!(index(new) >= index(old), "{context}");
+                } else if content(old) == result {
                     assert_eq!(
                         (&new.body, index(new)),
                         (&old.body, index(old)),
@@ -189,7 +192,7 @@ async fn a_query_blocks_with_its_previous_index_until_the_first_change_of_its_re
         let until_changed = async {
             loop {
                 let current = api.get(&path).await;
-                if current.body != known.body {
+                if current.body != known.body || index(&current) != index(&known) {
                     return current;
                 }
                 api.node.change(|snapshot| change(&mut rng, snapshot));

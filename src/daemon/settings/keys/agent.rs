@@ -19,6 +19,7 @@ const METADATA: &str = "Metadata";
 const LOGGING: &str = "Logging";
 
 const LEAVE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const DNS_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 const EPHEMERAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) static KEYS: &[Key] = &[
@@ -76,7 +77,7 @@ pub(super) static KEYS: &[Key] = &[
                data directory and, outside loopback, a gossip key",
         kind: Kind::Choice(&["on", "off"]),
         example: "on",
-        default: |settings| Some(if settings.voter { "on" } else { "off" }.into()),
+        default: |settings| Some(on_or_off(settings.voter)),
         set: |settings, text| put(&mut settings.voter, text),
     },
     Key {
@@ -144,6 +145,17 @@ pub(super) static KEYS: &[Key] = &[
             settings.leave_timeout = timeout;
             Ok(())
         },
+    },
+    Key {
+        name: "restart_on_sigterm",
+        value_name: "on|off",
+        heading: NODE,
+        help: "Announce a restart on SIGTERM instead of leaving, so that services stay in \
+               discovery while a container is replaced",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(on_or_off(settings.restart_on_sigterm)),
+        set: |settings, text| put(&mut settings.restart_on_sigterm, text),
     },
     Key {
         name: "bind",
@@ -269,6 +281,45 @@ pub(super) static KEYS: &[Key] = &[
         set: |settings, text| put(&mut settings.dns_zone, text),
     },
     Key {
+        name: "dns_only_passing",
+        value_name: "on|off",
+        heading: DNS,
+        help: "Omit instances with a warning from DNS answers",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(on_or_off(settings.dns_policy.only_passing)),
+        set: |settings, text| put(&mut settings.dns_policy.only_passing, text),
+    },
+    Key {
+        name: "dns_trim",
+        value_name: "on|off",
+        heading: DNS,
+        help: "Send a random subset of an answer that is too large for UDP, as Consul does. With \
+               `off`, the client is told to retry over TCP",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(on_or_off(settings.dns_policy.trim)),
+        set: |settings, text| put(&mut settings.dns_policy.trim, text),
+    },
+    Key {
+        name: "dns_ttl",
+        value_name: "DURATION",
+        heading: DNS,
+        help: "Time for which resolvers may cache records, in whole seconds up to 24h. Negative \
+               answers are never cached",
+        kind: Kind::Text,
+        example: "5s",
+        default: |settings| Some(write_duration(&settings.dns_policy.ttl)),
+        set: |settings, text| {
+            let ttl = value::duration(text)?;
+            if ttl > DNS_TTL_MAX || ttl.subsec_nanos() != 0 {
+                return Err(invalid("TTL", text, "whole seconds up to 24h"));
+            }
+            settings.dns_policy.ttl = ttl;
+            Ok(())
+        },
+    },
+    Key {
         name: "tag",
         value_name: "KEY[=VALUE]",
         heading: METADATA,
@@ -297,7 +348,7 @@ pub(super) static KEYS: &[Key] = &[
                Consul does. With `off`, they are used only if a service has no other instance",
         kind: Kind::Choice(&["on", "off"]),
         example: "off",
-        default: |settings| Some(if settings.keep_suspects { "on" } else { "off" }.into()),
+        default: |settings| Some(on_or_off(settings.keep_suspects)),
         set: |settings, text| put(&mut settings.keep_suspects, text),
     },
     Key {
@@ -325,6 +376,10 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
 ];
+
+fn on_or_off(flag: bool) -> String {
+    if flag { "on" } else { "off" }.into()
+}
 
 fn ephemeral_retention(text: &str) -> Result<Option<Duration>, String> {
     if value::normalize_word(text) == "off" {

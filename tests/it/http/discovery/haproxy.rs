@@ -53,10 +53,10 @@ fn settings(front: &str, socket: &str, agents: &[Agent]) -> String {
         "global\n    stats socket {socket} mode 600 level admin\n    maxconn 100\n\
          defaults\n    mode tcp\n    timeout connect 2s\n    timeout client 10s\n    \
          timeout server 10s\n\
-         resolvers rumord\n{}    accepted_payload_size 4096\n    resolve_retries 3\n    \
+         resolvers rumord\n{}    accepted_payload_size 8192\n    resolve_retries 3\n    \
          timeout resolve 1s\n    timeout retry 1s\n    hold valid 1s\n    hold obsolete 1s\n\
-         listen web\n    bind {front}\n    server-template w 6 _web._tcp.service.rumord \
-         resolvers rumord resolve-prefer ipv4 init-addr none\n",
+         listen web\n    bind {front}\n    server-template w 140 _web._tcp.service.rumord \
+         resolvers rumord resolve-prefer ipv4 resolve-opts allow-dup-ip init-addr none\n",
         servers.concat()
     )
 }
@@ -96,4 +96,23 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
     wait("the dead instance is removed", endpoints(&agents));
     agents.push(offer("n4", Some(&agents[0].gossip), &[]));
     wait("the restarted instance is added", endpoints(&agents));
+}
+
+#[test]
+fn all_of_130_instances_become_servers() {
+    let Some(program) = find("haproxy", "haproxy") else {
+        return;
+    };
+    let services = Vec::from_iter((1..=130).map(|port| format!("web={port}"))).join(",");
+    let agents = [Agent::start(
+        "a-long-name",
+        &["--dns", "127.0.0.1:0", "--service", &services],
+    )];
+    let dir = Dir::new();
+    let socket = dir.path("socket");
+    let file = dir.write("haproxy.cfg", &settings(&free(), &socket, &agents));
+    let _haproxy = Program::start(&program, &["-db", "-f", &file].map(str::to_owned), &dir);
+    poll("all servers", || {
+        servers(&ask(&socket, "show servers state web")?).filter(|it| it.len() == 130)
+    });
 }

@@ -18,6 +18,9 @@ use crate::daemon::json::schema;
 use crate::member::{Metadata, ServiceSet, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
+/// The release of Consul whose discovery API is served. Nomad requires at least this one.
+const API_LEVEL: &str = "1.8.0";
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/agent/self", agent_self, agent_self_doc),
@@ -136,7 +139,10 @@ struct ConfigJson<'a> {
     revision: &'static str,
     #[schema(value_type = schema::AlwaysFalse)]
     server: bool,
+    /// The level of Consul's API.
     version: &'static str,
+    /// The version of this agent.
+    rumord_version: &'static str,
 }
 
 impl<'a> MemberJson<'a> {
@@ -187,7 +193,8 @@ impl<'a> SelfJson<'a> {
                 node_id: uuid(snapshot.node.node_id),
                 revision: "",
                 server: false,
-                version: env!("CARGO_PKG_VERSION"),
+                version: API_LEVEL,
+                rumord_version: env!("CARGO_PKG_VERSION"),
             },
             coord: EmptyObject::new(),
             member: own.map(|own| MemberJson::new(own, &snapshot.cluster)),

@@ -56,7 +56,8 @@ fn nodes_doc() -> Operation {
         .json_list::<NodeJson<'_>>(200, "The members that have not left.")
 }
 
-/// The filter applies to each instance, in the format of [`service`].
+/// The filter applies to each instance, in the format of [`service`]. Clients such as APISIX watch
+/// this list to learn of any registration, so each selected instance counts towards the index.
 async fn services(lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::Definitions, |reading, output| {
         let error = OnceCell::new();
@@ -65,11 +66,16 @@ async fn services(lookup: Lookup) -> Answer {
                 let entry = CatalogServiceJson::new(reading.catalog, one);
                 Ok(reading.filter.accepts(&entry)? && reading.keeps(one.host)?)
             };
-            error.get().is_none()
+            let is_kept = error.get().is_none()
                 && keeps().unwrap_or_else(|problem| {
                     error.get_or_init(|| problem);
                     false
-                })
+                });
+            if is_kept {
+                let identity = (one.host.member.name.as_str(), one.host.ip, one.indexed.id());
+                output.depend_on((identity, one.version()));
+            }
+            is_kept
         });
         error
             .into_inner()

@@ -2,13 +2,14 @@
 //!
 //! A filter builds every candidate and reads a few fields, so building one allocates nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::net::IpAddr;
 
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::daemon::catalog::{Catalog, Host, Instance, Versions};
+use crate::daemon::consul_format::TaggedAddress;
 use crate::daemon::json::schema;
 use crate::member::{
     Check, CheckRef, Health, InstanceRef, NodeId, ServiceInstance, Status, Tags, Texts,
@@ -47,6 +48,9 @@ enum Meta<'a> {
     Local(&'a Tags),
     Catalog(Texts<'a>),
 }
+
+/// The entries of that metadata that are tagged addresses.
+struct TaggedAddresses<'a>(Meta<'a>);
 
 /// The checks of an instance's member, followed by its own.
 struct Checks<'a> {
@@ -105,7 +109,7 @@ pub(super) struct LocalServiceJson<'a> {
     #[schema(value_type = String)]
     address: Address<'a>,
     #[schema(value_type = Object)]
-    tagged_addresses: EmptyObject,
+    tagged_addresses: TaggedAddresses<'a>,
     #[schema(value_type = schema::Tags)]
     meta: Meta<'a>,
     port: u16,
@@ -151,7 +155,7 @@ pub(super) struct CatalogServiceJson<'a> {
     #[schema(value_type = String)]
     service_address: Address<'a>,
     #[schema(value_type = Object)]
-    service_tagged_addresses: EmptyObject,
+    service_tagged_addresses: TaggedAddresses<'a>,
     service_weights: WeightsJson,
     #[schema(value_type = schema::Tags)]
     service_meta: Meta<'a>,
@@ -270,7 +274,7 @@ impl<'a> LocalServiceJson<'a> {
             service: &service.name,
             tags: TagList::Local(&service.tags),
             address: Address::Own(service.address.as_deref().unwrap_or_default()),
-            tagged_addresses: EmptyObject::new(),
+            tagged_addresses: TaggedAddresses(Meta::Local(&service.meta)),
             meta: Meta::Local(&service.meta),
             port: service.port,
             weights: WeightsJson {
@@ -292,7 +296,7 @@ impl<'a> ServiceJson<'a> {
                 service: service.name,
                 tags: TagList::Catalog(service.tags()),
                 address: Address::of(instance),
-                tagged_addresses: EmptyObject::new(),
+                tagged_addresses: TaggedAddresses(Meta::Catalog(service.meta())),
                 meta: Meta::Catalog(service.meta()),
                 port: service.port,
                 weights: WeightsJson::new(service),
@@ -318,7 +322,7 @@ impl<'a> CatalogServiceJson<'a> {
             service_name: service.name,
             service_tags: TagList::Catalog(service.tags()),
             service_address: Address::of(instance),
-            service_tagged_addresses: EmptyObject::new(),
+            service_tagged_addresses: TaggedAddresses(Meta::Catalog(service.meta())),
             service_weights: WeightsJson::new(service),
             service_meta: Meta::Catalog(service.meta()),
             service_port: service.port,
@@ -548,12 +552,28 @@ impl Serialize for TagList<'_> {
     }
 }
 
+impl Meta<'_> {
+    fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        let (local, encoded) = match self {
+            Self::Local(meta) => (meta.iter(), Texts::default()),
+            Self::Catalog(meta) => (btree_map::Iter::default(), meta.clone()),
+        };
+        local
+            .map(|(key, value)| (key.as_str(), value.as_str()))
+            .chain(encoded.pairs())
+    }
+}
+
 impl Serialize for Meta<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Local(meta) => meta.serialize(serializer),
-            Self::Catalog(meta) => serializer.collect_map(meta.clone().pairs()),
-        }
+        let entries = self.entries();
+        serializer.collect_map(entries.filter(|&it| TaggedAddress::from_meta(it).is_none()))
+    }
+}
+
+impl Serialize for TaggedAddresses<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.entries().filter_map(TaggedAddress::from_meta))
     }
 }
 

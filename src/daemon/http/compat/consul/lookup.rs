@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
+use super::index::IndexRange;
 use super::query::Selector;
 use super::{Answer, ConsulQuery};
 use crate::daemon::catalog::{Catalog, Host, Instance, Topic, View};
@@ -34,6 +35,7 @@ pub(super) struct Lookup(Arc<Request>);
 struct Request {
     caller: Caller,
     query: ConsulQuery,
+    range: IndexRange,
     /// Equal for the requests that have the same result.
     key: String,
 }
@@ -53,7 +55,9 @@ impl FromRequestParts<Agent> for Lookup {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Problem> {
-        let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &app.node.snapshot())?;
+        let snapshot = app.node.snapshot();
+        let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &snapshot)?;
+        let range = IndexRange::of(&snapshot);
         // Watchers share a response, whatever their index.
         let parameters = parts.uri.query().unwrap_or_default().split('&');
         let key = parameters
@@ -62,7 +66,12 @@ impl FromRequestParts<Agent> for Lookup {
                 key + pair + "&"
             });
         let Ok(caller) = Caller::from_request_parts(parts, app).await;
-        Ok(Lookup(Arc::new(Request { caller, query, key })))
+        Ok(Lookup(Arc::new(Request {
+            caller,
+            query,
+            range,
+            key,
+        })))
     }
 }
 
@@ -145,7 +154,7 @@ impl Lookup {
                 read.get(version).await?
             }
         };
-        Ok(with_index(index, response))
+        Ok(self.0.with_index(index, response))
     }
 
     /// Blocks on the output of `watched`, and responds with that of `write`, which can also read
@@ -169,7 +178,7 @@ impl Lookup {
                 let reading = request.reading(&view, Some(&coordinates), output.meter)?;
                 write(&reading, output)
             });
-        Ok(with_index(index, Box::pin(response).await?))
+        Ok(self.0.with_index(index, Box::pin(response).await?))
     }
 
     fn cached(
@@ -194,6 +203,14 @@ impl Lookup {
 }
 
 impl Request {
+    fn with_index(&self, index: u64, response: Response) -> Response {
+        let current = IndexRange::of(&self.caller.app.node.snapshot());
+        with_index(
+            self.range.or_later(current, index).to_consul(index),
+            response,
+        )
+    }
+
     /// Fails while the catalog may be incomplete.
     fn view(&self) -> Result<View, Problem> {
         let view = self.caller.app.view();
@@ -228,7 +245,7 @@ impl Request {
             caller: &self.caller,
             read,
             topic,
-            after: self.query.after,
+            after: self.range.to_table(self.query.after),
             timeout: self.query.timeout(),
         };
         blocking.wait(|| self.view()).await
@@ -238,7 +255,7 @@ impl Request {
 /// Responds with a small value without blocking, whether or not the node is ready.
 pub(super) fn answer_now(app: &App, value: &impl Serialize) -> Answer {
     let json = axum::Json(value).into_response();
-    Ok(with_index(app.node.snapshot().index, json))
+    Ok(with_index(current_index(app), json))
 }
 
 /// Like [`answer_now`], for a response that can be large or expensive.
@@ -247,16 +264,20 @@ pub(super) async fn answer_with(
     lane: Lane,
     write: impl Fn(&mut Output<'_>) -> Written + Send + Sync + 'static,
 ) -> Answer {
-    let index = app.node.snapshot().index;
+    let index = current_index(app);
     Ok(with_index(index, app.renderer.json(lane, write).await?))
+}
+
+fn current_index(app: &App) -> u64 {
+    let snapshot = app.node.snapshot();
+    IndexRange::of(&snapshot).to_consul(snapshot.index)
 }
 
 fn with_index(index: u64, response: Response) -> Response {
     let (name, value) = (header::HeaderName::from_static, HeaderValue::from_static);
     let head = [
         (header::CACHE_CONTROL, value("no-store")),
-        // Clients treat 0 as "no index".
-        (name("x-consul-index"), index.max(1).into()),
+        (name("x-consul-index"), index.into()),
         (name("x-consul-knownleader"), value("true")),
         (name("x-consul-lastcontact"), value("0")),
     ];

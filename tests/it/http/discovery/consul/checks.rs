@@ -128,12 +128,15 @@ impl Backend {
 }
 
 #[test]
-fn redirects_empty_posts_and_slow_bodies_pass() {
+fn unusual_urls_and_responses_pass() {
     with_both(|api| {
         let backend = Backend::start(|request| match request.split(' ').nth(1) {
             Some("/a/up") => "302 Found\r\nLocation: ../ok\r\nContent-Length: 0\r\n\r\n",
             Some("/raw") => "302 Found\r\nLocation: /grüß\r\nContent-Length: 0\r\n\r\n",
-            Some("/ok" | "/gr%c3%bc%c3%9f") => OK,
+            Some("/ok" | "/gr%c3%bc%c3%9f" | "/a%20b") => OK,
+            Some("/folded") => "200 OK\r\nA: b,\r\n c\r\nContent-Length: 0\r\n\r\n",
+            Some("/names") => "200 OK\r\nA : b\r\nC D: e\r\nContent-Length: 0\r\n\r\n",
+            Some("/many") => format!("200 OK\r\n{}\r\n", "A: b\r\n".repeat(500)).leak(),
             Some("/post") if request.contains("content-length: 0") => OK,
             Some("/slow") => "200 OK\r\nContent-Length: 1000\r\n\r\nthe start",
             _ => UNAVAILABLE,
@@ -141,6 +144,11 @@ fn redirects_empty_posts_and_slow_bodies_pass() {
         let cases = [
             ("a/up", "GET"),
             ("raw", "GET"),
+            ("a b", "GET"),
+            ("grüß", "GET"),
+            ("folded", "GET"),
+            ("names", "GET"),
+            ("many", "GET"),
             ("post", "POST"),
             ("slow", "GET"),
         ];

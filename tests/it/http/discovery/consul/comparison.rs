@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use support::http::Client;
-use support::tools::has;
-use support::{Agent, Answer, BOUND, Dir, Starting, own_address, poll};
+use support::tools::{clean, has};
+use support::{Agent, Answer, BOUND, Dir, Starting, binary, own_address, poll};
 
 use super::{dig, find};
 use crate::http::discovery::programs::Program;
@@ -20,7 +20,7 @@ const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul
 /// The HTTP and DNS addresses of one of the two agents.
 pub(super) struct Server {
     pub(super) http: String,
-    dns: String,
+    pub(super) dns: String,
     pub(super) pid: u32,
 }
 
@@ -55,8 +55,10 @@ fn normalise(value: &mut Value, sets: bool) {
         Value::Object(fields) => {
             let differing = match fields.get("CheckID") {
                 Some(id) if id == "serfHealth" => &["Output"][..],
-                _ if fields.contains_key("Datacenter") => &["ID", "ServiceTaggedAddresses"],
-                _ => &["TaggedAddresses"],
+                _ if fields.contains_key("Datacenter") => &["ID"],
+                // A node's tagged addresses. To those of a service, only Consul adds its address.
+                _ if fields.get("lan").is_some_and(Value::is_string) => &[],
+                _ => &["lan_ipv4", "wan_ipv4"],
             };
             fields.retain(|key, value| {
                 normalise(value, sets);
@@ -84,13 +86,29 @@ impl Pair {
 
     /// Like `start`, but appends both command lines to `wrapper`.
     pub(super) fn start_by(wrapper: &[&str], program: &Path, definitions: &Dir) -> Self {
-        let (address, dir, definitions) = (own_address(), Dir::new(), definitions.path(""));
-        let (process, consul) = start_consul(wrapper, program, address, &dir, &definitions);
+        Self::start_with(wrapper, program, definitions, &definitions.path(""))
+    }
+
+    /// Starts Consul with the files in `config`, and rumord with their import.
+    pub(super) fn start_imported(program: &Path, config: &Dir) -> Self {
+        let imported = clean(&binary::run(&["config", "import", &config.path("")], &[]));
+        let dir = Dir::new();
+        Self::start_with(
+            &["env"],
+            program,
+            config,
+            &dir.write("rumord.toml", &imported),
+        )
+    }
+
+    fn start_with(wrapper: &[&str], program: &Path, for_consul: &Dir, for_rumord: &str) -> Self {
+        let (address, dir) = (own_address(), Dir::new());
+        let (process, consul) = start_consul(wrapper, program, address, &dir, &for_consul.path(""));
         let flags = format!(
             "--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address} --config"
         );
         let data = dir.path("rumord");
-        let paths = [&definitions, "--data-dir", &data];
+        let paths = [for_rumord, "--data-dir", &data];
         let flags: Vec<_> = flags.split(' ').chain(paths).collect();
         let agent = Starting::spawn_by(wrapper, "n1", &flags).ready();
         let rumord = Server {

@@ -1,9 +1,11 @@
 //! Definition files give the same services and checks in Consul and in rumord.
 
-use support::{Dir, binary};
+use serde_json::{Value, json};
+use support::tools::{clean, failed};
+use support::{Agent, Dir, binary};
 
 use super::comparison::{Pair, compare};
-use super::find;
+use super::{find, get, put};
 
 const WEB: &str = r#"
 # Blocks, with and without commas.
@@ -40,6 +42,21 @@ services {
 check = { name = "disk", ttl = "1h" }
 "#;
 
+const LOOSE: &str = r#"
+service # The brace follows.
+{
+  name =
+    "cache"
+  , port = 0x50
+  tags = ["a"]
+  tags = ["\x62", "${env("C")}"]
+  weights { passing = 3 }
+  tagged_addresses "wan" { address = "192.0.2.1" port = 1 }
+}
+services { name = "queue" weights { warning = 0 } }
+checks { id = "depth" name = "depth" service_id = "db" ttl = "1h" }
+"#;
+
 const LISTS: &str = r#"{
     "service": [{
         "name": "db", "meta": [{"a": "1"}], "weights": [{"passing": 2, "warning": 1}],
@@ -57,18 +74,20 @@ fn definition_files_match_a_real_consul_agent() {
     dir.write("web.hcl", WEB);
     dir.write("workers.hcl", &WORKERS.replace('\n', "\r\n"));
     dir.write("db.json", LISTS);
-    let pair = Pair::start(&program, &dir);
+    dir.write("loose.hcl", LOOSE);
+    let pairs = [Pair::start, Pair::start_imported].map(|start| start(&program, &dir));
     for line in [
         "200 GET agent/services",
-        // Consul omits the type of a node check from a file, so only their IDs are compared.
-        "200 GET agent/checks?filter=ServiceID!=~~",
+        // Consul omits the type of a check outside a service, so only their IDs are compared.
+        "200 GET agent/checks?filter=ServiceID!=~~+and+CheckID!=depth",
+        "200 PUT agent/check/pass/depth",
         "200 PUT agent/check/pass/disk",
         "200 PUT agent/check/pass/memory",
         "200 GET agent/service/web",
         "200 GET agent/service/worker-2",
         "200 GET agent/service/db",
     ] {
-        compare(line, &pair.servers);
+        pairs.iter().for_each(|pair| compare(line, &pair.servers));
     }
 }
 
@@ -111,4 +130,63 @@ fn whatever_is_not_read_is_reported() {
         stderr.contains("web.HCL:1: service \"web\" is given twice"),
         "{stderr}"
     );
+}
+
+const PARTLY_USABLE: &str = r#"
+service { name = "alone" check { alias_service = "plain" } }
+service { name = "mixed" checks = [{ alias_service = "plain" }, { ttl = "1h" }] }
+service { name = "meshed" connect { sidecar_service {} } }
+service { name = "twice" port = 1 check { ttl = "1h" } }
+service { name = "plain" }
+check { name = "a" service_id = "Flag" alias_service = "plain" }
+check { name = "b" service_id = "api" ttl = "1h" }
+"#;
+
+#[test]
+fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
+    let dir = Dir::new();
+    dir.write("a.hcl", PARTLY_USABLE);
+    dir.write("b.hcl", "check { service_id = \"typo\" ");
+    let agent = Agent::start(
+        "n1",
+        &[
+            "--config",
+            &dir.path(""),
+            "--service",
+            "flag=1,twice=1,typo=1",
+        ],
+    );
+    put(&agent, "service/register", &json!({"Name": "api"}));
+    put(&agent, "check/pass/service:mixed:2", &Value::Null);
+    let offered = || {
+        let list = get(&agent, "services?passing");
+        Value::from_iter(
+            list["instances"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["id"].clone()),
+        )
+    };
+    assert_eq!(offered(), json!(["mixed", "plain"]));
+    let doctor = agent.command(&["doctor"]);
+    failed(&doctor, 1);
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("skipped check 1 of service alone"));
+    let verdict = clean(&binary::run(&["config", "check", &dir.path("")], &[]));
+    assert!(
+        verdict.ends_with("with 6 skipped definitions\n"),
+        "{verdict}"
+    );
+
+    dir.write(
+        "a.hcl",
+        &PARTLY_USABLE.replace(r#"name = "plain""#, r#"name = "plain" prot = 1"#),
+    );
+    assert!(failed(&agent.command(&["reload"]), 1).contains("prot"));
+    for file in ["a.hcl", "b.hcl"] {
+        dir.write(file, "# Empty.");
+    }
+    clean(&agent.command(&["reload"]));
+    assert_eq!(offered(), json!(["api", "flag", "twice", "typo"]));
+    clean(&agent.command(&["doctor"]));
 }

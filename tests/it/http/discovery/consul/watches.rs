@@ -40,7 +40,7 @@ impl Query {
         assert_eq!(entries.len(), instances, "{text}");
         let index = head
             .lines()
-            .find_map(|line| line.strip_prefix("x-consul-index: "));
+            .find_map(|line| line.strip_prefix("X-Consul-Index: "));
         index.and_then(|index| index.parse().ok()).expect(head)
     }
 }
@@ -97,6 +97,28 @@ fn a_watcher_follows_a_service_from_its_registration_to_its_members_death() {
     );
     owner.kill();
     query.returns(1);
+}
+
+#[test]
+fn tagged_addresses_survive_a_crash_and_reach_other_members() {
+    let dir = Dir::new();
+    let start = || Agent::start("n1", &["--data-dir", &dir.path("data")]);
+    let tagged = json!({"grpc": {"Address": "grpc://192.0.2.1:9000", "Port": 9000}});
+    let mut owner = start();
+    put(
+        &owner,
+        "service/register",
+        &json!({"Name": "web", "TaggedAddresses": tagged}),
+    );
+    owner.kill();
+    let owner = start();
+    let reader = Agent::start("n2", &["--join", &owner.gossip]);
+    await_passing(&reader, "web", 1);
+    let service = &get(&reader, "health/service/web")[0]["Service"];
+    assert_eq!(
+        [&service["TaggedAddresses"], &service["Meta"]],
+        [&tagged, &json!({})]
+    );
 }
 
 #[test]

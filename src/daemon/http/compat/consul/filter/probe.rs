@@ -13,6 +13,17 @@ use crate::daemon::http::work::{Meter, Spent};
 
 /// Fields whose names end like this have user-defined keys, so a missing key is not an error.
 const MAP_SUFFIXES: [&str; 2] = ["Meta", "TaggedAddresses"];
+/// Fields of features that rumord lacks, with or without the prefix `Service`. Responses omit them,
+/// and they and their own fields compare as zero values.
+const UNSET_FIELDS: [&str; 7] = [
+    "Connect",
+    "Locality",
+    "Namespace",
+    "Partition",
+    "PeerName",
+    "Proxy",
+    "SocketPath",
+];
 
 /// The reason why a comparison does not fit a value.
 #[derive(Debug, thiserror::Error)]
@@ -210,6 +221,16 @@ impl SerializeMap for Scan<'_> {
         if MAP_SUFFIXES.iter().any(|suffix| field.ends_with(suffix)) {
             let Comparison { test, negated, .. } = self.probe.comparison;
             return Ok(matches!(test, Test::IsEmpty) != *negated);
+        }
+        if UNSET_FIELDS.contains(&path[0].trim_start_matches("Service")) {
+            let zero = match &self.probe.comparison.test {
+                Test::Equals(text) if text == "false" || text == "0" => text,
+                _ => "",
+            };
+            return zero.serialize(Probe {
+                path: &[],
+                ..self.probe
+            });
         }
         self.fields.sort();
         let known = self.fields.join(", ");

@@ -1,0 +1,102 @@
+//! Reads the definitions in a file one by one, so that an unusable one does not affect the others.
+
+use super::{Fields, Source, check, separate_check, service};
+use crate::daemon::checks::Check;
+use crate::daemon::registry::Definition;
+
+/// One definition in a file.
+pub(crate) struct Entry {
+    /// Identifies it within the file, such as `service web`.
+    pub(crate) label: String,
+    /// The ID of the instance whose checks it contains.
+    pub(crate) checks_of: Option<String>,
+    pub(crate) content: Result<Content, String>,
+}
+
+pub(crate) enum Content {
+    Service(Box<Definition>),
+    /// A check outside a service.
+    Check(Box<Check>),
+}
+
+/// The treatment of a service with a `connect` block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mesh {
+    /// The service is unusable.
+    Refuse,
+    /// Only the block is.
+    Omit,
+}
+
+/// Takes all definitions from `file`, the services first.
+pub(crate) fn entries(file: &mut Fields, mesh: Mesh) -> Result<Vec<Entry>, String> {
+    let mut entries = Vec::new();
+    for fields in file.one_and_many("service", "services")? {
+        add_service(fields, mesh, &mut entries);
+    }
+    for fields in file.one_and_many("check", "checks")? {
+        entries.push(Entry {
+            label: format!("check {}", id_of(&fields)),
+            checks_of: fields.peek("ServiceID").map(str::to_owned),
+            content: separate_check(fields, Source::File).map(|it| Content::Check(it.1.into())),
+        });
+    }
+    Ok(entries)
+}
+
+fn id_of(fields: &Fields) -> String {
+    let id = ["CheckID", "ID", "Name"]
+        .iter()
+        .find_map(|name| fields.peek(name));
+    id.unwrap_or("without a name").to_owned()
+}
+
+/// Adds a service, and an entry for each of its parts that is unusable.
+fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
+    let id = id_of(&fields);
+    if mesh == Mesh::Omit && fields.refuse(&["Connect"]).is_err() {
+        entries.push(Entry {
+            label: format!("the connect block of service {id}"),
+            checks_of: None,
+            content: Err("there is no service mesh, so clients connect without a sidecar".into()),
+        });
+    }
+    let checks: Vec<_> = match fields.one_and_many("Check", "Checks") {
+        Ok(checks) => checks
+            .into_iter()
+            .map(|it| check(it, Source::File))
+            .collect(),
+        Err(problem) => vec![Err(problem)],
+    };
+    let checks_of = (!checks.is_empty()).then(|| id.clone());
+    let (is_complete, mut usable) = (checks.iter().all(Result::is_ok), Vec::new());
+    for (number, check) in (1..).zip(checks) {
+        match check {
+            Ok(mut check) => {
+                // The default ID depends on the position, and TTL reports use it.
+                if !is_complete {
+                    check
+                        .spec
+                        .id
+                        .get_or_insert_with(|| format!("service:{id}:{number}"));
+                }
+                usable.push(check);
+            }
+            Err(problem) => entries.push(Entry {
+                label: format!("check {number} of service {id}"),
+                // The entry of the service stands for them.
+                checks_of: None,
+                content: Err(problem),
+            }),
+        }
+    }
+    let definition = service(fields, Source::File).map(|it| Definition {
+        checks: usable,
+        ..it
+    });
+    entries.push(Entry {
+        label: format!("service {id}"),
+        checks_of,
+        content: definition.map(|it| Content::Service(it.into())),
+    });
+}

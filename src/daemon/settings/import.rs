@@ -1,0 +1,215 @@
+//! Converts the configuration of Serf or Consul to a rumord configuration file.
+
+mod consul;
+mod definitions;
+mod serf;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::addresses::is_cloud_auto_join;
+use super::consul::{has_hcl_name, parse};
+use super::error::SettingsError;
+use super::keys::{self, Kind};
+use super::{Phase, check_text, file};
+use crate::daemon::consul_format::file::Mesh;
+use crate::node::DEFAULT_GOSSIP_PORT;
+
+const DATA_DIR: &str = "/var/lib/rumord";
+const KEY_FILE: &str = "/etc/rumord/gossip.key";
+const TOKEN_FILE: &str = "/etc/rumord/tokens";
+
+/// The merged options of all files, by lower-case name.
+type Options = BTreeMap<String, Value>;
+
+/// The program whose configuration is converted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum Product {
+    Serf,
+    Consul,
+}
+
+impl Product {
+    fn gossip_port(self) -> u16 {
+        match self {
+            Product::Serf => 7946,
+            Product::Consul => 8301,
+        }
+    }
+}
+
+/// The result of a conversion.
+pub(crate) struct Import {
+    product: Product,
+    settings: toml::Table,
+    /// The options that were dropped or need the operator's attention, one line each.
+    pub(crate) notes: Vec<String>,
+}
+
+impl Import {
+    /// Reads files, and directories of them, and merges them as their product does.
+    pub(crate) fn read(paths: &[PathBuf], product: Option<Product>) -> Result<Self, SettingsError> {
+        let files = paths.iter().map(|path| files_in(path));
+        let files = files.collect::<Result<Vec<_>, _>>()?.concat();
+        let (mut entries, mut options) = (Vec::new(), Vec::new());
+        for path in &files {
+            let bytes = file::contents(path, Phase::Startup)?;
+            let (found, rest) = parse(path, file::decode(path, &bytes)?, Mesh::Omit)?;
+            entries.extend(found.into_iter().map(|entry| (path.as_path(), entry)));
+            options.extend(
+                rest.into_unread()
+                    .into_iter()
+                    .map(|it| (it.0.to_ascii_lowercase(), it.1)),
+            );
+        }
+        let is_consul = !entries.is_empty()
+            || files.iter().any(|path| has_hcl_name(path))
+            || options
+                .iter()
+                .any(|(option, _)| consul::is_distinctive(option));
+        let mut import = Import {
+            product: product
+                .or(is_consul.then_some(Product::Consul))
+                .unwrap_or(Product::Serf),
+            settings: toml::Table::new(),
+            notes: Vec::new(),
+        };
+        match import.product {
+            Product::Serf => import.convert_serf(merge(options)),
+            Product::Consul => import.convert_consul(merge(consul::flatten(options))),
+        }
+        import.convert_definitions(entries);
+        if let Err(error) = check_text(&import.to_toml()) {
+            import
+                .notes
+                .push(format!("the result needs editing: {error}"));
+        }
+        Ok(import)
+    }
+
+    pub(crate) fn to_toml(&self) -> String {
+        let Import {
+            product, settings, ..
+        } = self;
+        format!("# Converted from a {product:?} configuration.\n\n{settings}")
+    }
+
+    /// Naming a file that does not exist yet keeps the agent from starting unprotected.
+    fn require_key(&mut self, option: &str) {
+        self.set(option, "key_file", KEY_FILE);
+        let remedy = format!("put one key from `rumord keygen` in {KEY_FILE} on all hosts");
+        self.note(option, &format!("keys are not copied; {remedy}"));
+    }
+
+    fn require_token(&mut self, option: &str) {
+        self.set(option, "http_token_file", TOKEN_FILE);
+        let remedy = format!("put NAME:TOKEN in {TOKEN_FILE}, and set http_reads to protect reads");
+        self.note(option, &format!("the token is not copied; {remedy}"));
+    }
+
+    /// Sets or appends to the setting `name`, if it accepts `text`.
+    fn set(&mut self, option: &str, name: &str, text: &str) {
+        let key = keys::all()
+            .find(|key| key.name == name)
+            .expect("the name of a setting");
+        if let Err(problem) = key.check(text) {
+            return self.skip(option, &problem);
+        }
+        let value = toml::Value::from(text);
+        if !matches!(key.kind, Kind::List(_)) {
+            self.settings.insert(name.into(), value);
+            return;
+        }
+        let list = self
+            .settings
+            .entry(key.file_key())
+            .or_insert(toml::Value::Array(Vec::new()));
+        if let Some(list) = list.as_array_mut().filter(|list| !list.contains(&value)) {
+            list.push(value);
+        }
+    }
+
+    fn set_tag(&mut self, option: &str, key: &str, value: &Value) {
+        match value {
+            _ if key.contains('=') => self.skip(option, &format!("the key {key:?} contains =")),
+            Value::String(text) => self.set(option, "tag", &format!("{key}={text}")),
+            _ => self.skip(option, &format!("the value of {key:?} must be a string")),
+        }
+    }
+
+    /// Replaces the product's default port with rumord's, so that both can run during a migration.
+    fn set_address(&mut self, option: &str, name: &str, text: &str) {
+        if is_cloud_auto_join(text) {
+            return self.set(option, name, text);
+        }
+        let (product, port) = (self.product, self.product.gossip_port());
+        // A join address may be written as NODE/HOST:PORT.
+        let address = text
+            .rsplit('/')
+            .next()
+            .filter(|_| name == "join")
+            .unwrap_or(text)
+            .trim();
+        let has_port = address.contains("]:") || address.matches(':').count() == 1;
+        match address
+            .strip_suffix(&format!(":{port}"))
+            .filter(|_| has_port)
+        {
+            Some(host) => {
+                self.set(option, name, &format!("{host}:{DEFAULT_GOSSIP_PORT}"));
+                self.note(
+                    option,
+                    &format!("port {port} becomes {DEFAULT_GOSSIP_PORT}"),
+                );
+            }
+            None => {
+                self.set(option, name, address);
+                if has_port {
+                    self.note(
+                        option,
+                        &format!("the port is kept; change it to run beside {product:?}"),
+                    );
+                }
+            }
+        }
+    }
+
+    fn skip(&mut self, option: &str, reason: &str) {
+        self.note(option, &format!("not converted: {reason}"));
+    }
+
+    fn note(&mut self, option: &str, text: &str) {
+        let note = format!("{option}: {text}");
+        if self.notes.last() != Some(&note) {
+            self.notes.push(note);
+        }
+    }
+}
+
+fn files_in(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
+    let (files, _) =
+        file::expand(path, &[".json", ".hcl"]).map_err(|error| file::unreadable(path, &error))?;
+    if files.is_empty() {
+        let problem = "directory has no *.json files and no *.hcl files; check the path";
+        return Err(SettingsError::file(path.into(), problem));
+    }
+    Ok(files)
+}
+
+/// Lists and tags accumulate, other values replace earlier ones, and empty values count as unset.
+fn merge(all: Vec<(String, Value)>) -> Options {
+    let mut options = Options::new();
+    for (option, value) in all {
+        if value.is_null() || value == "" {
+            continue;
+        }
+        match (options.entry(option).or_default(), value) {
+            (Value::Array(earlier), Value::Array(items)) => earlier.extend(items),
+            (Value::Object(earlier), Value::Object(tags)) => earlier.extend(tags),
+            (earlier, value) => *earlier = value,
+        }
+    }
+    options
+}

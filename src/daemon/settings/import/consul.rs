@@ -1,0 +1,252 @@
+//! Converts the options of a Consul agent.
+
+use std::net::Ipv6Addr;
+
+use serde_json::Value;
+
+use super::{DATA_DIR, Import, Options, serf};
+
+/// The blocks whose options are converted one by one.
+const SECTIONS: [&str; 6] = [
+    "acl",
+    "addresses",
+    "dns_config",
+    "dns_config.service_ttl",
+    "node_meta",
+    "ports",
+];
+
+/// The options outside those blocks that are converted, and that Serf lacks.
+const CONVERTED: [&str; 10] = [
+    "acl_datacenter",
+    "advertise_addr",
+    "bind_addr",
+    "client_addr",
+    "data_dir",
+    "datacenter",
+    "domain",
+    "encrypt",
+    "log_json",
+    "serf_lan",
+];
+
+/// The reasons for leaving out the options that start with one of these words.
+const UNSUPPORTED: [(&str, &str); 12] = [
+    (
+        "server bootstrap raft_ autopilot performance",
+        "there are no servers",
+    ),
+    ("ui", "the web page is always served on the HTTP port"),
+    (
+        "connect enable_central_service_config config_entries ports.grpc",
+        "there is no service mesh",
+    ),
+    ("acl", "scopes in http_token_file take the place of ACLs"),
+    (
+        "tls ca_ cert_file key_file verify_ auto_encrypt ports.https addresses.https",
+        "set tls_cert, tls_key and tls_client_ca to serve the HTTP port with TLS",
+    ),
+    (
+        "primary_datacenter retry_join_wan start_join_wan advertise_addr_wan serf_wan",
+        "a cluster is one datacenter",
+    ),
+    (
+        "enable_script_checks enable_local_script_checks",
+        "command checks are allowed in files, and never over HTTP",
+    ),
+    (
+        "recursor",
+        "other zones are refused; put a resolver such as dnsmasq in front",
+    ),
+    (
+        "dns_config.node_ttl dns_config.service_ttl",
+        "dns_ttl applies to all records",
+    ),
+    ("telemetry", "metrics are served at /metrics for Prometheus"),
+    ("log_file log_rotate", "logs go to stderr"),
+    (
+        "watches",
+        "run `consul watch` against the agent, or add a handler",
+    ),
+];
+
+/// Whether Consul has this option and Serf does not.
+pub(super) fn is_distinctive(option: &str) -> bool {
+    SECTIONS.contains(&option) || CONVERTED.contains(&option) || reason_to_skip(option).is_some()
+}
+
+fn reason_to_skip(option: &str) -> Option<&'static str> {
+    let fits = |starts: &str| starts.split(' ').any(|start| option.starts_with(start));
+    UNSUPPORTED.iter().find(|it| fits(it.0)).map(|it| it.1)
+}
+
+/// Replaces each section by its options, which are named like `ports.dns`.
+pub(super) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
+    let expand = |(name, value): (String, Value)| match (SECTIONS.contains(&name.as_str()), value) {
+        (true, Value::Array(blocks)) => {
+            flatten(blocks.into_iter().map(|it| (name.clone(), it)).collect())
+        }
+        (true, Value::Object(block)) => flatten(
+            block
+                .into_iter()
+                .map(|(key, it)| (format!("{name}.{key}"), it))
+                .collect(),
+        ),
+        (_, value) => vec![(name, value)],
+    };
+    options.into_iter().flat_map(expand).collect()
+}
+
+impl Import {
+    pub(super) fn convert_consul(&mut self, mut options: Options) {
+        // Files with only definitions can then be merged with any other settings.
+        if options.is_empty() {
+            return;
+        }
+        for (name, default) in [
+            ("cluster", "dc1"),
+            ("dns_zone", "consul"),
+            ("dns_trim", "on"),
+        ] {
+            self.set(name, name, default);
+        }
+        let mut host = |option| self.host(option, &options.remove(option)?);
+        let [client, http, dns] = ["client_addr", "addresses.http", "addresses.dns"].map(&mut host);
+        let bind = host("serf_lan").or(host("bind_addr"));
+        let advertise = host("advertise_addr");
+        let mut port = |option| {
+            options
+                .get(option)?
+                .as_i64()
+                .inspect(|_| drop(options.remove(option)))
+        };
+        self.set_listener(
+            "http",
+            http.or(client.clone()),
+            port("ports.http").unwrap_or(8500),
+        );
+        self.set_listener("dns", dns.or(client), port("ports.dns").unwrap_or(8600));
+        let port = port("ports.serf_lan").map_or(String::new(), |port| format!(":{port}"));
+        if bind.is_some() || !port.is_empty() {
+            self.set_address("bind_addr", "bind", &(bind.unwrap_or_default() + &port));
+        }
+        if let Some(host) = advertise {
+            self.set("advertise_addr", "advertise", &host);
+        }
+        for (option, value) in &options {
+            self.convert_consul_option(option, value, &port);
+        }
+    }
+
+    /// `port` is the suffix for a join address that has none.
+    fn convert_consul_option(&mut self, option: &str, value: &Value, port: &str) {
+        if let Some(key) = option.strip_prefix("node_meta.") {
+            return self.set_tag(option, key, value);
+        }
+        let switch = |flag| if flag { "on" } else { "off" };
+        match (option, value) {
+            ("datacenter", Value::String(text)) => {
+                self.set(option, "cluster", &text.to_ascii_lowercase())
+            }
+            ("node_name", Value::String(text)) => self.set(option, "name", text),
+            ("domain", Value::String(text)) => self.set(option, "dns_zone", text),
+            ("start_join" | "retry_join", Value::Array(items)) => {
+                for item in items {
+                    self.convert_consul_option(option, item, port);
+                }
+            }
+            ("start_join" | "retry_join", Value::String(text)) => {
+                let port = if text.contains(':') && !text.ends_with(']') {
+                    ""
+                } else {
+                    port
+                };
+                self.set_address(option, "join", &format!("{text}{port}"));
+            }
+            ("dns_config.only_passing", &Value::Bool(on)) => {
+                self.set(option, "dns_only_passing", switch(on))
+            }
+            ("dns_config.enable_truncate", &Value::Bool(on)) => {
+                self.set(option, "dns_trim", switch(!on))
+            }
+            ("dns_config.service_ttl.*", Value::String(text)) => self.set(option, "dns_ttl", text),
+            ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
+            ("log_level", Value::String(text)) => {
+                self.set(option, option, &text.to_ascii_lowercase())
+            }
+            ("log_json", &Value::Bool(on)) => {
+                self.set(option, "log_format", if on { "json" } else { "text" })
+            }
+            ("data_dir", _) => {
+                self.set(option, option, DATA_DIR);
+                self.note(
+                    option,
+                    "Consul's data is not read; repeat the registrations made over HTTP",
+                );
+            }
+            ("encrypt", _) => self.require_key(option),
+            ("acl.enabled", Value::Bool(true)) | ("acl_datacenter", _) => {
+                self.require_token(option)
+            }
+            _ => {
+                let reason = reason_to_skip(option).or(serf::reason_to_skip(option));
+                self.skip(
+                    option,
+                    reason.unwrap_or("there is no equivalent, or its value has the wrong type"),
+                );
+            }
+        }
+    }
+
+    /// The first address in `value`, or the interface or network that its template selects.
+    fn host(&mut self, option: &str, value: &Value) -> Option<String> {
+        let text = value.as_str().unwrap_or_default();
+        let words = text
+            .split([' ', '"', '`', '{', '}', '|'])
+            .filter(|it| !it.is_empty());
+        let (host, rest) = match Vec::from_iter(words)[..] {
+            ["GetInterfaceIP", host, ref rest @ ..]
+            | [
+                _,
+                "include",
+                "network" | "name",
+                host,
+                "attr",
+                "address",
+                ref rest @ ..,
+            ] => (host, rest.len()),
+            [host, ref rest @ ..] if !text.trim().starts_with('{') && !host.contains('/') => {
+                (host, rest.len())
+            }
+            _ => {
+                self.skip(
+                    option,
+                    "write an IP address, an interface or a network instead",
+                );
+                return None;
+            }
+        };
+        if rest > 0 {
+            self.note(option, &format!("only the first address, {host}, is used"));
+        }
+        Some(
+            host.parse::<Ipv6Addr>()
+                .map_or(host.into(), |ip| format!("[{ip}]")),
+        )
+    }
+
+    /// Keeps Consul's port, so that its clients need no change.
+    fn set_listener(&mut self, name: &str, host: Option<String>, port: i64) {
+        let host = host.as_deref().unwrap_or("127.0.0.1");
+        if port <= 0 {
+            return self.set(name, name, "off");
+        }
+        self.set(name, name, &format!("{host}:{port}"));
+        if name == "http" && !host.starts_with("127.") && host != "[::1]" {
+            self.note(
+                name,
+                "registrations outside a loopback address need http_token_file",
+            );
+        }
+    }
+}

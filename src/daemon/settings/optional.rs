@@ -1,0 +1,126 @@
+//! Adds the usable ones among Consul's definitions, and records the others.
+//!
+//! Earlier releases ignored the HCL files in a directory, so none of them may stop an agent.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use regex::Regex;
+
+use super::error::SettingsError;
+use super::sources::RawSettings;
+use super::{consul, validate};
+use crate::daemon::consul_format::file::{Content, Entry};
+
+/// The label that stands for all definitions in a file.
+const WHOLE_FILE: &str = "a file";
+/// Maximum steps in the search for conflicting definitions. Beyond it, a group with a conflict is
+/// skipped as a whole, so that thousands of surplus definitions do not delay a start.
+const SPLITS_MAX: usize = 128;
+
+/// The errors of the definitions that were left out, by file and label.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Skipped(BTreeMap<(PathBuf, String), SettingsError>);
+
+impl Skipped {
+    pub(crate) fn messages(&self) -> impl Iterator<Item = String> {
+        let all = self.0.iter();
+        all.map(|((_, label), error)| format!("skipped {}: {error}", label.escape_debug()))
+    }
+
+    /// The number of them in the file or directory `path`.
+    pub(crate) fn count_in(&self, path: &Path) -> usize {
+        self.0
+            .keys()
+            .filter(|(file, _)| file.starts_with(path))
+            .count()
+    }
+
+    /// Takes over the list of a reload. Fails if that skips a further definition, because a typing
+    /// error must not remove a running service.
+    pub(crate) fn accept(&mut self, reloaded: &Skipped) -> Result<(), String> {
+        for (key, error) in &reloaded.0 {
+            let file = (key.0.clone(), WHOLE_FILE.into());
+            if !self.0.contains_key(key) && !self.0.contains_key(&file) {
+                return Err(error.to_string());
+            }
+        }
+        self.clone_from(reloaded);
+        Ok(())
+    }
+}
+
+impl RawSettings {
+    /// Adds those of `entries` that are valid together with the present settings.
+    pub(super) fn add_usable(&mut self, entries: Vec<(&Path, Entry)>) {
+        let (mut services, mut others, mut splits) = (Vec::new(), Vec::new(), 0);
+        for (path, entry) in entries {
+            match &entry.content {
+                Ok(Content::Service(_)) => services.push((path, entry)),
+                Ok(Content::Check(_)) => others.push((path, entry)),
+                Err(problem) => {
+                    let error = SettingsError::file(path.into(), problem);
+                    self.skip(path, &entry.label, entry.checks_of.as_deref(), error);
+                }
+            }
+        }
+        // A check from another file may belong to one of these services.
+        let defined = self.definitions.clone();
+        let has_owner = |id: &String| defined.service(id).is_some();
+        self.definitions
+            .checks
+            .retain(|(service, _)| service.as_ref().is_none_or(has_owner));
+        self.add_by_halves(&services, &mut splits);
+        self.definitions.checks = defined.checks;
+        self.add_by_halves(&others, &mut splits);
+    }
+
+    /// Validation encodes all definitions, so it runs for as many at once as possible.
+    fn add_by_halves(&mut self, entries: &[(&Path, Entry)], splits: &mut usize) {
+        let before = (self.definitions.clone(), self.last_definition.clone());
+        let added = entries
+            .iter()
+            .try_for_each(|(path, entry)| consul::add(path, entry, self));
+        let Err(error) = added.and_then(|()| validate::metadata(&self.apply()?, self)) else {
+            return;
+        };
+        (self.definitions, self.last_definition) = before;
+        if entries.len() > 1 && *splits < SPLITS_MAX {
+            *splits += 1;
+            for half in entries.chunks(entries.len().div_ceil(2)) {
+                self.add_by_halves(half, splits);
+            }
+        } else {
+            for (path, entry) in entries {
+                self.skip(
+                    path,
+                    &entry.label,
+                    entry.checks_of.as_deref(),
+                    error.clone(),
+                );
+            }
+        }
+    }
+
+    /// Records a file that cannot be parsed. Its text may still show whose checks it contains.
+    pub(super) fn skip_file(&mut self, path: &Path, text: &str, error: SettingsError) {
+        let owner = Regex::new(r#"(?im)^[^#\n]*?service_?id"?\s*[=:]\s*"?([^"\s,]+)"#);
+        let owner = owner.expect("the pattern is valid");
+        let owners = owner
+            .captures_iter(text)
+            .filter_map(|found| Some(found.get(1)?.as_str()));
+        self.skip(path, WHOLE_FILE, owners, error);
+    }
+
+    fn skip<'a>(
+        &mut self,
+        path: &Path,
+        label: &str,
+        checks_of: impl IntoIterator<Item = &'a str>,
+        error: SettingsError,
+    ) {
+        let keys = checks_of.into_iter().map(str::to_ascii_lowercase);
+        self.definitions.with_skipped_checks.extend(keys);
+        self.skipped.0.insert((path.into(), label.into()), error);
+    }
+}
