@@ -57,7 +57,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             paths.iter().try_for_each(|path| {
                 let verdict = match skipped.count_in(path) {
                     0 => "ok".into(),
-                    skipped => format!("usable, with {}", count(skipped, "skipped definition")),
+                    skipped => format!("incomplete: {} skipped", count(skipped, "part")),
                 };
                 print(&format!("{}: {verdict}\n", path.display()))
             })

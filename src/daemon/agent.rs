@@ -108,8 +108,7 @@ pub(crate) async fn run_configured(
     };
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings));
     let server = listener.map(|(listener, _)| Server::start(listener, state, subsystems));
-    announce(&node, http, dns);
-    supervisor.ready();
+    announce(&node, http, dns, &supervisor);
     let _background = start_background(&node, views, &metrics, &supervisor);
     let reloader = Reloader {
         running,
@@ -294,8 +293,13 @@ fn registry(restored: Restored, node: Node) -> Registry {
     })
 }
 
-/// Prints the ready line. A closed stdout is not fatal.
-fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
+/// Prints the ready line and notifies the service manager. A closed stdout is not fatal.
+fn announce(
+    node: &Node,
+    http: Option<SocketAddr>,
+    dns: Option<SocketAddr>,
+    supervisor: &Supervisor,
+) {
     let snapshot = node.snapshot();
     let ready = Ready {
         name: snapshot.local.clone(),
@@ -313,4 +317,5 @@ fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
         gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
         dns = ready.dns.map(tracing::field::display), "agent started"
     );
+    supervisor.ready();
 }

@@ -17,7 +17,7 @@
 //! ready, and when an answer would be empty only because the node is isolated.
 //!
 //! UDP responses are limited to 512 bytes, or to the client's size with EDNS. To limit
-//! amplification, a public address that is no member's gets at most 4096 bytes, ANY queries get a
+//! amplification, only members and private addresses get more than 4096 bytes, ANY queries get a
 //! minimal response (RFC 8482), other zones are refused, and responses are ignored.
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 

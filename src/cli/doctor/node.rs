@@ -88,7 +88,7 @@ fn reload(facts: &Facts) -> Option<Check> {
 }
 
 fn skipped_definitions(facts: &Facts) -> impl Iterator<Item = Check> {
-    let remedy = "correct or remove the definition, and run `rumord reload`";
+    let remedy = "run `rumord reload` after editing, or convert with `rumord config import`";
     let skipped = facts.own.skipped_definitions.iter();
     skipped.map(move |detail| Check::fail("definitions", "definitions", detail, remedy))
 }

@@ -73,6 +73,13 @@ impl Fields {
         spellings.find_map(|(_, value)| value.as_str().filter(|text| !text.is_empty()))
     }
 
+    /// Like [`peek`](Self::peek), but at any depth.
+    pub(super) fn search(&self, name: &str) -> Option<&str> {
+        self.unread
+            .iter()
+            .find_map(|(key, value)| search(key, value, name))
+    }
+
     /// Sets a field that is missing or null. An explicit zero stays.
     pub(super) fn default_to(&mut self, name: &str, default: u16) {
         if !self
@@ -203,6 +210,16 @@ impl Fields {
 
 fn is_named(key: &str, name: &str) -> bool {
     key.replace('_', "").eq_ignore_ascii_case(name)
+}
+
+fn search<'a>(key: &str, value: &'a Value, name: &str) -> Option<&'a str> {
+    match value {
+        Value::Object(fields) => fields.iter().find_map(|(key, it)| search(key, it, name)),
+        Value::Array(items) => items.iter().find_map(|it| search(key, it, name)),
+        _ => value
+            .as_str()
+            .filter(|text| is_named(key, name) && !text.is_empty()),
+    }
 }
 
 /// Whether any part of `value` is set. Even an empty `SidecarService` asks for a sidecar.

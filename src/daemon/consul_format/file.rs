@@ -8,7 +8,7 @@ use crate::daemon::registry::Definition;
 pub(crate) struct Entry {
     /// Identifies it within the file, such as `service web`.
     pub(crate) label: String,
-    /// The ID of the instance whose checks it contains.
+    /// The ID of the instance for which it defines checks.
     pub(crate) checks_of: Option<String>,
     pub(crate) content: Result<Content, String>,
 }
@@ -30,18 +30,45 @@ pub(crate) enum Mesh {
 
 /// Takes all definitions from `file`, the services first.
 pub(crate) fn entries(file: &mut Fields, mesh: Mesh) -> Result<Vec<Entry>, String> {
+    let mut checks = Vec::new();
+    for fields in file.one_and_many("check", "checks")? {
+        let (id, named) = (
+            id_of(&fields),
+            fields.search("ServiceID").map(str::to_owned),
+        );
+        let check = separate_check(fields, Source::File);
+        checks.push(Entry {
+            label: format!("check {id}"),
+            checks_of: check.as_ref().map_or(named, |(service, _)| service.clone()),
+            content: check.map(|(_, check)| Content::Check(check.into())),
+        });
+    }
     let mut entries = Vec::new();
     for fields in file.one_and_many("service", "services")? {
         add_service(fields, mesh, &mut entries);
     }
-    for fields in file.one_and_many("check", "checks")? {
-        entries.push(Entry {
-            label: format!("check {}", id_of(&fields)),
-            checks_of: fields.peek("ServiceID").map(str::to_owned),
-            content: separate_check(fields, Source::File).map(|it| Content::Check(it.1.into())),
-        });
+    checks.extend(file.search("ServiceID").map(|id| Entry {
+        label: format!("a check of service {id}"),
+        checks_of: Some(id.into()),
+        content: Err("service_id is in an unknown block; check the block's spelling".into()),
+    }));
+    // An unusable check that names no instance counts for all of those in its file.
+    if checks
+        .iter()
+        .any(|it| it.content.is_err() && it.checks_of.is_none())
+    {
+        for entry in &mut entries {
+            if let Ok(Content::Service(service)) = &entry.content {
+                entry.checks_of = Some(service.instance.id.clone());
+            }
+        }
     }
+    entries.extend(checks);
     Ok(entries)
+}
+
+pub(crate) fn service_label(id: &str) -> String {
+    format!("service {id}")
 }
 
 fn id_of(fields: &Fields) -> String {
@@ -95,7 +122,7 @@ fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
         ..it
     });
     entries.push(Entry {
-        label: format!("service {id}"),
+        label: service_label(&id),
         checks_of,
         content: definition.map(|it| Content::Service(it.into())),
     });

@@ -112,30 +112,24 @@ fn word<'a>(input: &mut &'a str) -> Parsed<&'a str> {
 fn string(input: &mut &str) -> Parsed<String> {
     let template = ("${", take_till(0.., ['}', '$', '\\', '\n']), '}').take();
     let plain = alt((take_till(1.., ['"', '$', '\\', '\n']), template, "$"));
-    let part = alt((
-        plain.map(str::to_owned),
-        preceded('\\', escaped).map(String::from),
-    ));
-    let text = repeat(0.., part).fold(String::new, |text, part| text + &part);
+    let part = alt((plain.map(Vec::<u8>::from), preceded('\\', escaped)));
+    let text = repeat(0.., part).verify_map(|parts: Vec<_>| String::from_utf8(parts.concat()).ok());
     let end = cut_err('"').context("a string has an invalid escape or no closing quote");
     delimited('"', text, end).parse_next(input)
 }
 
-fn escaped(input: &mut &str) -> Parsed<char> {
-    let code = |digits: usize, radix| {
-        take(digits).verify_map(move |it| char::from_u32(u32::from_str_radix(it, radix).ok()?))
-    };
-    let named = |name: &str| {
-        "\x07\x08\x0c\n\r\t\x0b\\\"/"
-            .chars()
-            .nth("abfnrtv\\\"/".find(name)?)
-    };
-    alt((
+fn escaped(input: &mut &str) -> Parsed<Vec<u8>> {
+    let named = |name: &str| Some(b"\x07\x08\x0c\n\r\t\x0b\\\"/"["abfnrtv\\\"/".find(name)?]);
+    let byte = alt((
         take(1_usize).verify_map(named),
-        preceded('x', code(2, 16)),
-        preceded('u', code(4, 16)),
-        preceded('U', code(8, 16)),
-        code(3, 8),
+        preceded('x', take(2_usize)).try_map(|it| u8::from_str_radix(it, 16)),
+        take(3_usize).try_map(|it| u8::from_str_radix(it, 8)),
+    ));
+    let character = alt((preceded('u', take(4_usize)), preceded('U', take(8_usize))))
+        .verify_map(|it| char::from_u32(u32::from_str_radix(it, 16).ok()?));
+    alt((
+        byte.map(|it| vec![it]),
+        character.map(|it| it.to_string().into()),
     ))
     .parse_next(input)
 }

@@ -1,4 +1,4 @@
-//! Verifies the certificates of clients. A listed certificate that is no CA admits only itself.
+//! Verifies the certificates of clients. A listed certificate that is not a CA admits only itself.
 
 use std::sync::Arc;
 

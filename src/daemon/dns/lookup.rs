@@ -341,13 +341,12 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
-/// Tags and service names may contain dots, so every split between them is tried. The shortest name
-/// comes first, so that a service `a.b` cannot take the name of the tag `a` of the service `b`.
+/// Tags and service names may contain dots, so every split between them is tried.
 fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     if let Some(found) = by_port(catalog, labels) {
         return Target::Port(found);
     }
-    for begin in (0..labels.len()).rev() {
+    for begin in 0..labels.len() {
         let name = labels[begin..].join(".");
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);

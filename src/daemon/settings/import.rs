@@ -14,7 +14,7 @@ use super::consul::{has_hcl_name, parse};
 use super::error::SettingsError;
 use super::keys::{self, Kind};
 use super::{Phase, check_text, file};
-use crate::daemon::consul_format::file::Mesh;
+use crate::daemon::consul_format::file::{Entry, Mesh};
 use crate::node::DEFAULT_GOSSIP_PORT;
 
 const DATA_DIR: &str = "/var/lib/rumord";
@@ -40,6 +40,13 @@ impl Product {
     }
 }
 
+/// The definitions and the other options of one file.
+#[derive(Default)]
+struct Contents {
+    entries: Vec<Entry>,
+    options: Vec<(String, Value)>,
+}
+
 /// The result of a conversion.
 pub(crate) struct Import {
     product: Product,
@@ -53,26 +60,17 @@ impl Import {
     pub(crate) fn read(paths: &[PathBuf], product: Option<Product>) -> Result<Self, SettingsError> {
         let files = paths.iter().map(|path| files_in(path));
         let files = files.collect::<Result<Vec<_>, _>>()?.concat();
+        let mut files = Vec::from_iter(files.iter().map(|path| (path.as_path(), read_file(path))));
+        let product = product.unwrap_or_else(|| detect(&files));
+        files.retain(|(path, _)| product == Product::Consul || !has_hcl_name(path));
         let (mut entries, mut options) = (Vec::new(), Vec::new());
-        for path in &files {
-            let bytes = file::contents(path, Phase::Startup)?;
-            let (found, rest) = parse(path, file::decode(path, &bytes)?, Mesh::Omit)?;
-            entries.extend(found.into_iter().map(|entry| (path.as_path(), entry)));
-            options.extend(
-                rest.into_unread()
-                    .into_iter()
-                    .map(|it| (it.0.to_ascii_lowercase(), it.1)),
-            );
+        for (path, contents) in files {
+            let contents = contents?;
+            entries.extend(contents.entries.into_iter().map(|entry| (path, entry)));
+            options.extend(contents.options);
         }
-        let is_consul = !entries.is_empty()
-            || files.iter().any(|path| has_hcl_name(path))
-            || options
-                .iter()
-                .any(|(option, _)| consul::is_distinctive(option));
         let mut import = Import {
-            product: product
-                .or(is_consul.then_some(Product::Consul))
-                .unwrap_or(Product::Serf),
+            product,
             settings: toml::Table::new(),
             notes: Vec::new(),
         };
@@ -196,6 +194,32 @@ fn files_in(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
         return Err(SettingsError::file(path.into(), problem));
     }
     Ok(files)
+}
+
+fn read_file(path: &Path) -> Result<Contents, SettingsError> {
+    let bytes = file::contents(path, Phase::Startup)?;
+    if bytes.trim_ascii().is_empty() {
+        return Ok(Contents::default());
+    }
+    let (entries, rest) = parse(path, file::decode(path, &bytes)?, Mesh::Omit)?;
+    let options = rest.into_unread().into_iter();
+    let options = options
+        .map(|(name, value)| (name.to_ascii_lowercase(), value))
+        .collect();
+    Ok(Contents { entries, options })
+}
+
+/// Files are Consul's if something in them is, and nothing is Serf's.
+fn detect(files: &[(&Path, Result<Contents, SettingsError>)]) -> Product {
+    let readable = || files.iter().flat_map(|(_, contents)| contents);
+    let options = || readable().flat_map(|it| &it.options).map(|it| &*it.0);
+    let is_consul = files.iter().any(|(path, _)| has_hcl_name(path))
+        || readable().any(|it| !it.entries.is_empty())
+        || options().any(consul::is_distinctive);
+    match is_consul && !options().any(|it| serf::DISTINCTIVE.contains(&it)) {
+        true => Product::Consul,
+        false => Product::Serf,
+    }
 }
 
 /// Lists and tags accumulate, other values replace earlier ones, and empty values count as unset.

@@ -10,7 +10,7 @@ use regex::Regex;
 use super::error::SettingsError;
 use super::sources::RawSettings;
 use super::{consul, validate};
-use crate::daemon::consul_format::file::{Content, Entry};
+use crate::daemon::consul_format::file::{Content, Entry, service_label};
 
 /// The label that stands for all definitions in a file.
 const WHOLE_FILE: &str = "a file";
@@ -20,29 +20,34 @@ const SPLITS_MAX: usize = 128;
 
 /// The errors of the definitions that were left out, by file and label.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Skipped(BTreeMap<(PathBuf, String), SettingsError>);
+pub(crate) struct Skipped(BTreeMap<(PathBuf, String), Vec<SettingsError>>);
 
 impl Skipped {
     pub(crate) fn messages(&self) -> impl Iterator<Item = String> {
         let all = self.0.iter();
-        all.map(|((_, label), error)| format!("skipped {}: {error}", label.escape_debug()))
+        all.flat_map(|((_, label), errors)| {
+            errors
+                .iter()
+                .map(|error| format!("skipped {}: {error}", label.escape_debug()))
+        })
     }
 
     /// The number of them in the file or directory `path`.
     pub(crate) fn count_in(&self, path: &Path) -> usize {
-        self.0
-            .keys()
-            .filter(|(file, _)| file.starts_with(path))
-            .count()
+        let within = self
+            .0
+            .iter()
+            .filter(|((file, _), _)| file.starts_with(path));
+        within.map(|(_, errors)| errors.len()).sum()
     }
 
     /// Takes over the list of a reload. Fails if that skips a further definition, because a typing
     /// error must not remove a running service.
     pub(crate) fn accept(&mut self, reloaded: &Skipped) -> Result<(), String> {
-        for (key, error) in &reloaded.0 {
-            let file = (key.0.clone(), WHOLE_FILE.into());
-            if !self.0.contains_key(key) && !self.0.contains_key(&file) {
-                return Err(error.to_string());
+        for (key, errors) in &reloaded.0 {
+            let known = self.0.get(key).map_or(0, Vec::len);
+            if errors.len() > known && !self.0.contains_key(&(key.0.clone(), WHOLE_FILE.into())) {
+                return Err(Vec::from_iter(errors.iter().map(ToString::to_string)).join("; "));
             }
         }
         self.clone_from(reloaded);
@@ -72,7 +77,23 @@ impl RawSettings {
             .retain(|(service, _)| service.as_ref().is_none_or(has_owner));
         self.add_by_halves(&services, &mut splits);
         self.definitions.checks = defined.checks;
+        self.drop_checks_of_skipped_services();
         self.add_by_halves(&others, &mut splits);
+    }
+
+    fn drop_checks_of_skipped_services(&mut self) {
+        // This includes the services that a flag defines.
+        let Ok(Ok(defined)) = self.apply().map(|it| it.all_definitions()) else {
+            return;
+        };
+        let checks = &mut self.definitions.checks;
+        let is_skipped = |id: &String| {
+            let label = service_label(id);
+            defined.service(id).is_none() && self.skipped.0.keys().any(|key| key.1 == label)
+        };
+        let orphans = checks.extract_if(.., |(id, _)| id.as_ref().is_some_and(is_skipped));
+        let keys = Vec::from_iter(orphans.filter_map(|(id, _)| Some(id?.to_ascii_lowercase())));
+        self.definitions.with_skipped_checks.extend(keys);
     }
 
     /// Validation encodes all definitions, so it runs for as many at once as possible.
@@ -121,6 +142,10 @@ impl RawSettings {
     ) {
         let keys = checks_of.into_iter().map(str::to_ascii_lowercase);
         self.definitions.with_skipped_checks.extend(keys);
-        self.skipped.0.insert((path.into(), label.into()), error);
+        self.skipped
+            .0
+            .entry((path.into(), label.into()))
+            .or_default()
+            .push(error);
     }
 }

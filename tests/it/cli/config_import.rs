@@ -117,6 +117,43 @@ fn a_consul_directory_is_converted_and_every_omission_is_listed() {
 }
 
 #[test]
+fn an_import_keeps_consuls_restrictions() {
+    let (output, _) = import(&[
+        "",
+        r#"{"client_addr": "0.0.0.0",
+        "addresses": {"http": "unix:///run/consul", "dns": "172.17.0.1 127.0.0.1"},
+        "acl": {"enabled": true, "default_policy": "deny"},
+        "dns_config": {"service_ttl": {"*": "10s", "web": "2s"}},
+        "ports": {"serf_lan": 9301}, "retry_join": ["fd00::1"]}"#,
+    ]);
+    let text = clean(&output);
+    for value in [
+        "127.0.0.1:8500",
+        "127.0.0.1:8600",
+        "authenticated",
+        "2s",
+        "[fd00::1]:9301",
+    ] {
+        assert!(text.contains(&format!("{value:?}")), "{value} in {text}");
+    }
+}
+
+#[test]
+fn stray_consul_settings_do_not_change_a_serf_import() {
+    let dir = Dir::new();
+    dir.write(
+        "serf.json",
+        r#"{"encrypt_key": "SECRET", "data_dir": "/srv"}"#,
+    );
+    dir.write("other.hcl", "job {");
+    let text = clean(&binary::run(&["config", "import", &dir.path("")], &[]));
+    assert!(
+        text.contains("from a Serf") && text.contains("key_file"),
+        "{text}"
+    );
+}
+
+#[test]
 fn invalid_json_is_an_error_with_its_position() {
     let (output, error) = import(&["{\n\"role\": web}"]);
     assert_eq!((output.status.code(), output.stdout.len()), (Some(78), 0));

@@ -6,6 +6,9 @@ use serde_json::Value;
 
 use super::{DATA_DIR, Import, Options, serf};
 
+const LOOPBACK: &str = "127.0.0.1";
+const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
+
 /// The blocks whose options are converted one by one.
 const SECTIONS: [&str; 6] = [
     "acl",
@@ -110,30 +113,38 @@ impl Import {
         ] {
             self.set(name, name, default);
         }
-        let mut host = |option| self.host(option, &options.remove(option)?);
-        let [client, http, dns] = ["client_addr", "addresses.http", "addresses.dns"].map(&mut host);
-        let bind = host("serf_lan").or(host("bind_addr"));
-        let advertise = host("advertise_addr");
-        let mut port = |option| {
+        // The outer `None` is a missing option, and the inner one an address that is not converted.
+        let [client, http, dns, lan, bind, advertise] = [
+            "client_addr",
+            "addresses.http",
+            "addresses.dns",
+            "serf_lan",
+            "bind_addr",
+            "advertise_addr",
+        ]
+        .map(|option| {
             options
-                .get(option)?
-                .as_i64()
-                .inspect(|_| drop(options.remove(option)))
-        };
+                .remove(option)
+                .map(|value| self.host(option, &value))
+        });
+        let [http_port, dns_port, port] = ["ports.http", "ports.dns", "ports.serf_lan"]
+            .map(|option| self.port(option, &options.remove(option)?));
         self.set_listener(
             "http",
-            http.or(client.clone()),
-            port("ports.http").unwrap_or(8500),
+            http.or(client.clone()).flatten(),
+            http_port.unwrap_or(8500),
         );
-        self.set_listener("dns", dns.or(client), port("ports.dns").unwrap_or(8600));
-        let port = port("ports.serf_lan").map_or(String::new(), |port| format!(":{port}"));
+        self.set_listener("dns", dns.or(client).flatten(), dns_port.unwrap_or(8600));
+        let bind = lan.or(bind).flatten();
+        let port = port.map_or(String::new(), |port| format!(":{port}"));
         if bind.is_some() || !port.is_empty() {
             self.set_address("bind_addr", "bind", &(bind.unwrap_or_default() + &port));
         }
-        if let Some(host) = advertise {
+        if let Some(host) = advertise.flatten() {
             self.set("advertise_addr", "advertise", &host);
         }
-        for (option, value) in &options {
+        self.set_ttl(&options);
+        for (option, value) in options.iter().filter(|it| it.0 != DEFAULT_TTL) {
             self.convert_consul_option(option, value, &port);
         }
     }
@@ -156,6 +167,7 @@ impl Import {
                 }
             }
             ("start_join" | "retry_join", Value::String(text)) => {
+                let text = bracketed(text);
                 let port = if text.contains(':') && !text.ends_with(']') {
                     ""
                 } else {
@@ -169,7 +181,6 @@ impl Import {
             ("dns_config.enable_truncate", &Value::Bool(on)) => {
                 self.set(option, "dns_trim", switch(!on))
             }
-            ("dns_config.service_ttl.*", Value::String(text)) => self.set(option, "dns_ttl", text),
             ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
             ("log_level", Value::String(text)) => {
                 self.set(option, option, &text.to_ascii_lowercase())
@@ -184,6 +195,10 @@ impl Import {
                     "Consul's data is not read; repeat the registrations made over HTTP",
                 );
             }
+            ("acl.default_policy" | "acl_default_policy", _) if value == "deny" => {
+                self.require_token(option);
+                self.set(option, "http_reads", "authenticated");
+            }
             ("encrypt", _) => self.require_key(option),
             ("acl.enabled", Value::Bool(true)) | ("acl_datacenter", _) => {
                 self.require_token(option)
@@ -192,19 +207,39 @@ impl Import {
                 let reason = reason_to_skip(option).or(serf::reason_to_skip(option));
                 self.skip(
                     option,
-                    reason.unwrap_or("there is no equivalent, or its value has the wrong type"),
+                    reason.unwrap_or("this option and value have no equivalent"),
                 );
             }
         }
     }
 
-    /// The first address in `value`, or the interface or network that its template selects.
+    /// One TTL applies to all services, so it is the shortest of theirs.
+    fn set_ttl(&mut self, options: &Options) {
+        let ttls = options
+            .iter()
+            .filter(|it| it.0.starts_with(DEFAULT_TTL.trim_end_matches('*')));
+        let ttls = ttls.map(|(_, ttl)| ttl.as_str().unwrap_or_default());
+        let shortest = ttls.min_by_key(|ttl| crate::value::duration(ttl).ok());
+        if let Some(ttl) = shortest.filter(|_| options.contains_key(DEFAULT_TTL)) {
+            self.set(DEFAULT_TTL, "dns_ttl", ttl);
+        }
+    }
+
+    fn port(&mut self, option: &str, value: &Value) -> Option<i64> {
+        if !value.is_i64() {
+            self.skip(option, "expected a number");
+        }
+        value.as_i64()
+    }
+
+    /// One address in `value`, or the interface or network that its template selects.
     fn host(&mut self, option: &str, value: &Value) -> Option<String> {
         let text = value.as_str().unwrap_or_default();
         let words = text
             .split([' ', '"', '`', '{', '}', '|'])
             .filter(|it| !it.is_empty());
         let (host, rest) = match Vec::from_iter(words)[..] {
+            ref all if all.contains(&LOOPBACK) => (LOOPBACK, all.len() - 1),
             ["GetInterfaceIP", host, ref rest @ ..]
             | [
                 _,
@@ -227,17 +262,14 @@ impl Import {
             }
         };
         if rest > 0 {
-            self.note(option, &format!("only the first address, {host}, is used"));
+            self.note(option, &format!("only {host} is used"));
         }
-        Some(
-            host.parse::<Ipv6Addr>()
-                .map_or(host.into(), |ip| format!("[{ip}]")),
-        )
+        Some(bracketed(host))
     }
 
     /// Keeps Consul's port, so that its clients need no change.
     fn set_listener(&mut self, name: &str, host: Option<String>, port: i64) {
-        let host = host.as_deref().unwrap_or("127.0.0.1");
+        let host = host.as_deref().unwrap_or(LOOPBACK);
         if port <= 0 {
             return self.set(name, name, "off");
         }
@@ -245,8 +277,14 @@ impl Import {
         if name == "http" && !host.starts_with("127.") && host != "[::1]" {
             self.note(
                 name,
-                "registrations outside a loopback address need http_token_file",
+                "on this address even local registrations need a token; set http_token_file, or \
+                 listen on 127.0.0.1",
             );
         }
     }
+}
+
+fn bracketed(host: &str) -> String {
+    host.parse::<Ipv6Addr>()
+        .map_or(host.into(), |ip| format!("[{ip}]"))
 }

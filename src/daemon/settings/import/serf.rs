@@ -4,6 +4,21 @@ use serde_json::Value;
 
 use super::{DATA_DIR, Import, Options};
 
+/// The options that are converted, and that Consul lacks.
+pub(super) const DISTINCTIVE: [&str; 11] = [
+    "advertise",
+    "bind",
+    "encrypt_key",
+    "event_handlers",
+    "interface",
+    "keyring_file",
+    "profile",
+    "role",
+    "rpc_auth",
+    "snapshot_path",
+    "tags",
+];
+
 impl Import {
     pub(super) fn convert_serf(&mut self, mut options: Options) {
         // The option `role` overrides the tag.
@@ -85,7 +100,7 @@ pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
         "statsd_addr" | "statsite_addr" => "metrics are served at /metrics for Prometheus",
         "enable_syslog" | "syslog_facility" => "logs go to stderr",
         "leave_on_terminate" | "skip_leave_on_interrupt" => {
-            "the agent always leaves gracefully on SIGTERM and SIGINT"
+            "the agent leaves on SIGINT, and on SIGTERM unless restart_on_sigterm is on"
         }
         "retry_interval" | "retry_max_attempts" | "reconnect_interval" => {
             "joins and reconnections are retried indefinitely, with backoff"

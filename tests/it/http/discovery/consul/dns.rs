@@ -1,8 +1,8 @@
-//! Consul's DNS settings have the same effects after an import.
+//! Consul's DNS settings and names.
 
 use serde_json::json;
-use support::Dir;
 use support::tools::{clean, has, run};
+use support::{Agent, Dir};
 
 use super::comparison::{Pair, Server, compare};
 use super::{dig, find};
@@ -53,4 +53,37 @@ fn large_answers_warnings_and_ttls_match_a_real_consul_agent() {
     }
     let question = "+ignore +bufsize=8192 _web._tcp.service.consul SRV";
     assert_eq!(dig(&pair.servers[1].dns, question).len(), 130);
+}
+
+#[test]
+fn a_token_for_a_prefix_cannot_take_the_name_of_another_services_tag() {
+    let (dir, token) = (Dir::new(), "0123456789abcdef0123456789abcdef");
+    let file = dir.secret(
+        "tokens",
+        &format!("shop:{token} services:shop-* services:com.shop.*"),
+    );
+    let agent = Agent::start("n1", &["--http-token-file", &file]);
+    let bearer = format!("Bearer {token}");
+    let headers = [
+        ("Authorization", &*bearer),
+        ("Content-Type", "application/json"),
+    ];
+    for (name, is_allowed) in [
+        ("shop-eu", true),
+        ("shop-eu.db", false),
+        ("com.shop.cart.v1", true),
+    ] {
+        let body = json!({"name": name, "port": 1}).to_string();
+        for path in [
+            "/v1/agent/service/register",
+            &format!("/v1/self/services/{name}"),
+        ] {
+            let answer = agent.client().send("PUT", path, &headers, Some(&body));
+            assert_eq!(
+                answer.unwrap().status,
+                if is_allowed { 200 } else { 403 },
+                "{name}"
+            );
+        }
+    }
 }

@@ -49,7 +49,7 @@ service # The brace follows.
     "cache"
   , port = 0x50
   tags = ["a"]
-  tags = ["\x62", "${env("C")}"]
+  tags = ["caf\xc3\xa9", "${env("C")}"]
   weights { passing = 3 }
   tagged_addresses "wan" { address = "192.0.2.1" port = 1 }
 }
@@ -138,6 +138,7 @@ service { name = "mixed" checks = [{ alias_service = "plain" }, { ttl = "1h" }] 
 service { name = "meshed" connect { sidecar_service {} } }
 service { name = "twice" port = 1 check { ttl = "1h" } }
 service { name = "plain" }
+service { name = "plain" port = 2 kind = "mesh-gateway" }
 check { name = "a" service_id = "Flag" alias_service = "plain" }
 check { name = "b" service_id = "api" ttl = "1h" }
 "#;
@@ -146,6 +147,16 @@ check { name = "b" service_id = "api" ttl = "1h" }
 fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
     let dir = Dir::new();
     dir.write("a.hcl", PARTLY_USABLE);
+    dir.write(
+        "c.hcl",
+        r#"service { name = "near" } check { name = "node" script = "true" }"#,
+    );
+    dir.write(
+        "d.hcl",
+        r#"service { name = "misspelt" } chekc { service_id = "misspelt" }"#,
+    );
+    let orphan = json!({"check": {"name": "c", "service_id": "meshed", "ttl": "1h"}});
+    dir.write("e.json", &orphan.to_string());
     dir.write("b.hcl", "check { service_id = \"typo\" ");
     let agent = Agent::start(
         "n1",
@@ -173,18 +184,15 @@ fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
     failed(&doctor, 1);
     assert!(String::from_utf8_lossy(&doctor.stdout).contains("skipped check 1 of service alone"));
     let verdict = clean(&binary::run(&["config", "check", &dir.path("")], &[]));
-    assert!(
-        verdict.ends_with("with 6 skipped definitions\n"),
-        "{verdict}"
-    );
+    assert!(verdict.ends_with("9 parts skipped\n"), "{verdict}");
 
     dir.write(
         "a.hcl",
         &PARTLY_USABLE.replace(r#"name = "plain""#, r#"name = "plain" prot = 1"#),
     );
     assert!(failed(&agent.command(&["reload"]), 1).contains("prot"));
-    for file in ["a.hcl", "b.hcl"] {
-        dir.write(file, "# Empty.");
+    for file in ["a.hcl", "b.hcl", "c.hcl", "d.hcl", "e.json"] {
+        dir.write(file, "{}");
     }
     clean(&agent.command(&["reload"]));
     assert_eq!(offered(), json!(["api", "flag", "twice", "typo"]));
