@@ -193,3 +193,8 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
 fn a_renumbered_event_in_transit_is_not_handed_back_to_its_origin() {
     assert_passes(&Plan::draw(272_202_593).keeping(&[11].into()));
 }
+
+#[test]
+fn a_member_that_fails_before_its_metadata_is_fetched_gets_a_verdict() {
+    assert_passes(&Plan::draw(272_304_211).keeping(&[0, 6, 10, 11].into()));
+}

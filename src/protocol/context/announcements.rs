@@ -137,10 +137,16 @@ impl Announcements {
         }
     }
 
-    /// Drops announcements that have had no holder since the previous sweep.
-    pub fn sweep(&mut self) {
-        self.wanted
-            .retain(|_, wanted| !(wanted.is_idle() && std::mem::replace(&mut wanted.idle, true)));
+    /// Drops announcements that have had no holder since the previous sweep. One that `is_needed`
+    /// stays, and its holders may be asked again.
+    pub fn sweep(&mut self, is_needed: impl Fn(NameHash, Instance) -> bool) {
+        self.wanted.retain(|&member, wanted| {
+            if !(wanted.is_idle() && std::mem::replace(&mut wanted.idle, true)) {
+                return true;
+            }
+            wanted.asked.clear();
+            is_needed(member, wanted.instance)
+        });
     }
 
     /// Drops the announcement if the table's `version` of the metadata satisfies it.
@@ -223,11 +229,11 @@ mod tests {
         assert!(pulls.is_idle(), "nobody else has it");
         assert!(!incoming(&mut pulls, 3, 4), "no news");
         assert_eq!(asked(&mut pulls), None, "asked once");
-        pulls.sweep();
+        pulls.sweep(|_, _| false);
         incoming(&mut pulls, 3, 6);
         assert_eq!(asked(&mut pulls), Some(who(6)));
         for _ in 0..2 {
-            pulls.sweep();
+            pulls.sweep(|_, _| false);
         }
         assert!(pulls.wanted.is_empty(), "given up");
     }

@@ -19,9 +19,19 @@ pub fn reset(cx: &mut Context) {
     cx.announced = Announcements::default();
 }
 
-/// Abandons fetches that have had no holder to ask for a whole period.
+/// Abandons fetches that have had no holder to ask for a whole period. The announcement of an active
+/// member without metadata stays, because probes need its address to reach a verdict.
 pub fn sweep_fetches(cx: &mut Context) {
-    cx.announced.sweep();
+    cx.announced.sweep(|member, instance| {
+        cx.table
+            .get(member)
+            .map(|entry| &entry.record)
+            .is_some_and(|record| {
+                record.standing.instance() == instance
+                    && record.standing.status.is_active()
+                    && record.current_metadata().is_none()
+            })
+    });
 }
 
 /// Validates an announcement. Returns the record to merge and whether new metadata is now
