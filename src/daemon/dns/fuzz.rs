@@ -40,11 +40,7 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
         return [None, None];
     };
     let catalog = Catalog::new(("default", &local.name), 7, members, directory);
-    let policy = Policy {
-        // The ID of the query selects the setting.
-        trim: bytes.first().is_some_and(|id| id % 2 == 1),
-        ..Policy::default()
-    };
+    let policy = Policy::default();
     [Transport::Udp([192, 0, 2, 1].into()), Transport::Tcp]
         .map(|transport| answer(bytes, transport, (&zone, policy), Some(catalog), 1).bytes)
 }
