@@ -20,6 +20,7 @@ mod services;
 mod shard;
 mod swarm;
 mod sweep;
+mod textbook;
 mod tune;
 
 use std::fmt;
@@ -53,6 +54,8 @@ enum Command {
     Replay(swarm::ReplayArguments),
     /// Measure how fast a change reaches all members, by cluster size
     Converge(converge::ConvergeArguments),
+    /// Compare textbook push gossip with its predicted log2 N + ln N rounds
+    Textbook(textbook::TextbookArguments),
     /// Measure the latency and cost of acknowledged event delivery
     Events(events::EventsArguments),
     /// Measure the latency and cost of health changes in a cluster with many services
@@ -128,6 +131,7 @@ pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Troub
         Command::Swarm(arguments) => perform(arguments, out),
         Command::Replay(arguments) => swarm::replay(arguments, out),
         Command::Converge(arguments) => perform(arguments, out),
+        Command::Textbook(arguments) => perform(arguments, out),
         Command::Events(arguments) => perform(arguments, out),
         Command::Services(arguments) => perform(arguments, out),
         Command::Detect(arguments) => perform(arguments, out),

@@ -10,4 +10,5 @@ pub mod scale;
 pub(crate) mod services;
 mod settled;
 pub mod sync_cost;
+pub(crate) mod textbook;
 pub(crate) mod traffic;

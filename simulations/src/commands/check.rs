@@ -18,7 +18,7 @@ pub struct CheckArguments {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(2..=5))]
     nodes: u64,
     /// Maximum steps from each initial state
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=64))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=64))]
     depth: u64,
     /// Faults allowed per path, as KIND=COUNT: lose, duplicate, crash, restart, command
     #[arg(long, default_value_t = Budget::ONE_OF_EACH)]

@@ -64,10 +64,7 @@ pub struct Flags {
 
 impl Flags {
     pub fn sizes(&self) -> Vec<usize> {
-        distinct(self.nodes.iter().flat_map(|span| match span.last {
-            0 => vec![0],
-            _ => span.doubles(),
-        }))
+        sizes(&self.nodes)
     }
 
     pub fn losses(&self) -> Vec<f64> {
@@ -116,7 +113,16 @@ impl Flags {
     }
 }
 
-fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
+/// The distinct sizes that `--nodes` stands for.
+pub fn sizes(spans: &[Span]) -> Vec<usize> {
+    distinct(spans.iter().flat_map(|span| match span.last {
+        0 => vec![0],
+        _ => span.doubles(),
+    }))
+}
+
+/// The first occurrence of each value.
+pub fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
     let mut kept = Vec::new();
     for value in values {
         if !kept.contains(&value) {

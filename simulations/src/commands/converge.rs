@@ -3,15 +3,14 @@
 pub(super) mod chart;
 pub(super) mod conclusion;
 pub(super) mod summary;
+mod table;
 pub(super) mod workload;
-
-use std::io::Write;
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::summary::{Group, Metric, Row, groups};
+use self::summary::{Group, Metric, groups};
 use self::workload::Workload;
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
@@ -19,13 +18,8 @@ use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::converge::{Dissemination, Spreader, Trial, converge_in, timeout};
 
-/// Loss rates and the extra periods per doubling of the cluster. Fitted from 16 to 4096 members,
-/// with at least 10,000 simulated infections each: round-robin targets at fixed random phases,
-/// pushing in the ping and pulling in the ack.
-const REFERENCE: [(f64, f64); 3] = [(0.0, 0.582), (0.1, 0.787), (0.3, 1.212)];
-
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("16..4096", "0,0.1,0.3")))]
+#[command(mut_args(defaults("16..512", "0,0.1")))]
 pub struct ConvergeArguments {
     /// Changes per run [default: 10, or --together if that is more]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
@@ -70,7 +64,6 @@ impl Measurement for ConvergeArguments {
         self.workload().changes()
     }
 
-    /// Largest first, so that no long run is left for the end.
     fn runs(&self) -> Result<Vec<Trial>, Trouble> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
@@ -93,6 +86,11 @@ impl Measurement for ConvergeArguments {
         Ok(trials)
     }
 
+    fn row(&self, trial: &Trial) -> Option<impl Ord> {
+        let loss = self.conditions.loss.iter().position(|&it| it == trial.loss);
+        Some((trial.spreader == Spreader::Infection, loss, trial.nodes))
+    }
+
     fn cost(&self, trial: &Trial) -> u64 {
         trial.nodes as u64
     }
@@ -101,11 +99,22 @@ impl Measurement for ConvergeArguments {
         converge_in(&self.conditions.environment, trial)
     }
 
+    fn show(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
+        let groups = groups(&self.conditions, found);
+        let (group, (trial, _)) = (&groups[groups.len() - 1], &found[found.len() - 1]);
+        let nodes = self.conditions.nodes.iter().copied().max().unwrap_or(0);
+        if group.rows.len() == 1 {
+            table::head(group, Trial { nodes, ..*trial }.concurrency(), output.text)?;
+        }
+        table::row(&group.rows[group.rows.len() - 1], output.text)?;
+        if trial.nodes == nodes {
+            table::foot(group, output.text)?;
+        }
+        Ok(())
+    }
+
     fn report(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
         let groups = groups(&self.conditions, found);
-        for group in &groups {
-            print(group, output.text)?;
-        }
         export(&groups, output)?;
         // The times of the two protocols have different units.
         let main = if self.both {
@@ -167,58 +176,4 @@ pub(super) fn export(groups: &[Group], output: &Output) -> Result<(), Trouble> {
     files::export(output.directory, "converge-fits", &fits(&Metric::ALL))?;
     let rounds: Vec<Value> = groups.iter().flat_map(Group::round_records).collect();
     files::export(output.directory, "converge-rounds", &rounds)
-}
-
-fn print(group: &Group, out: &mut dyn Write) -> Result<(), Trouble> {
-    let unit = group.unit(Metric::Time);
-    writeln!(
-        out,
-        "time for a change to reach all members, in {unit}: {}",
-        group.heading()
-    )?;
-    writeln!(
-        out,
-        "members changes      mean    median     p99.9       max  lost datagrams  bytes  hops  \
-         rounds"
-    )?;
-    for row in &group.rows {
-        let Row {
-            nodes,
-            changes,
-            lost,
-            datagrams,
-            bytes,
-            ..
-        } = row;
-        let [p50, p999, max] =
-            [0.5, 0.999, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
-        let [mean, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
-        writeln!(
-            out,
-            "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9.3} {max:>9.3} {lost:>5} \
-             {datagrams:>9.1} {bytes:>6.0} {hops:>5.1} {rounds:>7.1}"
-        )?;
-    }
-    for metric in Metric::ALL {
-        let unit = group.unit(metric);
-        for (label, line) in group.fits(metric) {
-            let (slope, margin) = (line.slope, line.slope_margin);
-            writeln!(
-                out,
-                "  {label}: {slope:+.3} {unit} per doubling (95 % confidence {:.3} to {:.3}, R² \
-                 {:.3})",
-                slope - margin,
-                slope + margin,
-                line.r_squared
-            )?;
-        }
-    }
-    let reference = REFERENCE.iter().find(|&&(loss, _)| loss == group.loss);
-    if let (Spreader::Infection, Some((_, slope))) = (group.spreader, reference) {
-        writeln!(
-            out,
-            "  reference, 16 to 4096 members: {slope:+.3} periods per doubling"
-        )?;
-    }
-    Ok(writeln!(out, "{}.\n", group.round_definition())?)
 }

@@ -23,7 +23,7 @@ const PROMISED_NODES: usize = 1000;
 #[command(mut_args(defaults("1000", "0,0.1,0.3")))]
 pub struct EventsArguments {
     /// Runs per size and loss rate, each with a new cluster
-    #[arg(long, default_value_t = 50, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
     #[command(flatten)]
     #[serde(flatten)]

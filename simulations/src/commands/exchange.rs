@@ -2,24 +2,29 @@
 
 use std::io::Write;
 
-use clap::{Args, value_parser};
+use clap::Args;
 
 use super::Trouble;
-use crate::experiments::sync_cost::{Spent, WINDOW, exchange};
+use super::arguments::{Span, clusters};
+use super::conditions::{distinct, sizes};
+use crate::experiments::sync_cost::{Spent, WINDOW, exchange_with_initiators};
 
+/// The largest table.
+const RECORDS_MAX: usize = 50_000;
 /// Bytes that equal tables may cost in a probe period.
 const QUIET_BYTES_MAX: u64 = 64;
 /// Bytes of the fingerprint and the flags in a ping or an ack.
 const FINGERPRINT_BYTES: u64 = 9;
-/// Bound on records sent per differing record. Both sides send their version.
-const RECORDS_FACTOR: usize = 3;
-const RECORDS_MORE: usize = 8;
+/// Bound on the records sent per sync and differing record. A digest shows that two versions differ
+/// but not which is newer, so each side may send its own, once.
+const VERSIONS: usize = 2;
 
 #[derive(Debug, Args)]
 pub struct ExchangeArguments {
-    /// Records in each table
-    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(3..=50_000))]
-    members: u32,
+    /// Records in each table, such as 10,50,100, or 16..4096 to double from 16
+    #[arg(long, visible_alias = "members", value_parser = clusters, value_delimiter = ',')]
+    #[arg(default_value = "1000")]
+    nodes: Vec<Span>,
     /// Records that differ
     #[arg(long, value_delimiter = ',', default_values_t = [0, 1, 10, 100, 1000])]
     differing: Vec<u32>,
@@ -27,14 +32,29 @@ pub struct ExchangeArguments {
 
 /// Syncs two differing tables and prints the traffic.
 pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> Result<(), Trouble> {
-    let members = arguments.members as usize;
+    let sizes = sizes(&arguments.nodes);
+    if sizes.iter().any(|size| !(3..=RECORDS_MAX).contains(size)) {
+        let text = format!("the table size is out of range; give --nodes 3 to {RECORDS_MAX}");
+        return Err(Trouble::Usage(text));
+    }
+    for members in sizes {
+        table(members, &arguments.differing, out)?;
+    }
+    Ok(writeln!(
+        out,
+        "sizes are bytes without IP, UDP and TCP headers; full tables: sending both tables instead\n\
+         syncs: 2 if both members start one at the same time, which doubles the cost"
+    )?)
+}
+
+fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
         "two members with {members} records each, profile lan, 250µs one way, no loss"
     )?;
     writeln!(
         out,
-        "{:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {:>11} {:>11}",
+        "{:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {:>11} {:>11} syncs",
         "differing",
         "records sent",
         "digest",
@@ -44,27 +64,27 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
         "equal after",
         "full tables"
     )?;
-    for &differing in &arguments.differing {
-        let differing = (differing as usize).min(members - 2);
-        let spent = exchange(members, differing);
-        print(differing, &spent, out)?;
-        judge(differing, &spent)?;
+    for differing in distinct(differing.iter().map(|&it| (it as usize).min(members - 2))) {
+        let (spent, syncs) = exchange_with_initiators(members, differing);
+        print(differing, syncs, &spent, out)?;
+        judge(differing, syncs, &spent)?;
     }
-    writeln!(
-        out,
-        "sizes are bytes without IP, UDP and TCP headers; full tables: sending both tables instead"
-    )?;
     Ok(())
 }
 
-fn print(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(
+    differing: usize,
+    syncs: usize,
+    spent: &Spent,
+    out: &mut impl Write,
+) -> Result<(), Trouble> {
     let of = |kind: &str| spent.bytes.get(kind).copied().unwrap_or_default();
     let equal = spent.equal_after.map_or("never".to_owned(), |length| {
         format!("{:.2} s", length.as_secs_f64())
     });
     writeln!(
         out,
-        "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11}",
+        "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11} {syncs:>5}",
         spent.records,
         of("digest"),
         of("difference"),
@@ -89,12 +109,12 @@ fn quiet_bytes(spent: &Spent) -> u64 {
     carried.div_ceil(WINDOW.as_secs())
 }
 
-fn judge(differing: usize, spent: &Spent) -> Result<(), Trouble> {
+fn judge(differing: usize, syncs: usize, spent: &Spent) -> Result<(), Trouble> {
     let broken = if differing == 0 && quiet_bytes(spent) > QUIET_BYTES_MAX {
         format!("{} bytes a period between equal tables", quiet_bytes(spent))
     } else if spent.equal_after.is_none() {
         format!("{differing} differing: the tables stay different")
-    } else if spent.records > RECORDS_FACTOR * differing + RECORDS_MORE {
+    } else if spent.records > VERSIONS * differing * syncs {
         format!("{differing} differing: {} records were sent", spent.records)
     } else {
         return Ok(());

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::arguments::{Running, Seeded, anomaly, detector, detectors};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, defaults, distinct};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::compare::contender::Profile;
@@ -17,6 +17,8 @@ use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape, short};
 
+/// The default numbers of slow members. The paper stalls at most a quarter of its cluster.
+const SLOW: [usize; 3] = [1, 4, 8];
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
 /// Bound on the mean verdict delay beyond the pause tolerance, in probe periods. It applies only if
@@ -39,8 +41,9 @@ const HEAD: &str = concat!(
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("128", "0")))]
 pub struct IntervalArguments {
-    /// Numbers of slow members (C in the paper), such as 1,4
-    #[arg(long, value_delimiter = ',', default_value = "1,4,8,16,32")]
+    /// Numbers of slow members (C in the paper), such as 1,4 [default: those of 1,4,8 that
+    /// are at most a quarter of the cluster]
+    #[arg(long, value_delimiter = ',')]
     slow: Vec<usize>,
     /// Comma-separated stall types: pause (the process is suspended) or blocked (timers run but IO
     /// waits)
@@ -48,11 +51,11 @@ pub struct IntervalArguments {
     anomaly: Vec<String>,
     /// Length of each stall in milliseconds (D in the paper)
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u64).range(1..=3_600_000))]
-    #[arg(default_value = "128,512,2048,8192,16384,32768")]
+    #[arg(default_value = "2048,8192")]
     length: Vec<u64>,
     /// Interval between stalls in milliseconds (I in the paper)
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u64).range(1..=3_600_000))]
-    #[arg(default_value = "1,4,16,64,1024,4096,16384")]
+    #[arg(default_value = "1024")]
     between: Vec<u64>,
     /// Duration of the experiment in seconds
     #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=86_400))]
@@ -92,7 +95,8 @@ impl Measurement for IntervalArguments {
     }
 
     fn changing(&self) -> usize {
-        self.slow.iter().copied().max().unwrap_or(0)
+        let sizes = self.conditions.nodes.iter();
+        sizes.flat_map(|&nodes| self.slow(nodes)).max().unwrap_or(0)
     }
 
     fn runs(&self) -> Result<Vec<Trial>, Trouble> {
@@ -117,11 +121,7 @@ impl Measurement for IntervalArguments {
         write!(output.text, "{PAPER}")?;
         let records: Vec<Value> = found.iter().map(record).collect();
         files::export(output.directory, "interval", &records)?;
-        files::write(
-            output.directory,
-            "interval.svg",
-            &chart(&self.slow, &cells).draw(),
-        )
+        files::write(output.directory, "interval.svg", &chart(&cells).draw())
     }
 
     fn broken(&self, found: &[Run]) -> Vec<String> {
@@ -134,14 +134,23 @@ impl Measurement for IntervalArguments {
 }
 
 impl IntervalArguments {
+    fn slow(&self, nodes: usize) -> Vec<usize> {
+        let fits = |&slow: &usize| slow <= (nodes / 4).max(1);
+        match self.slow.is_empty() {
+            true => SLOW.into_iter().filter(fits).collect(),
+            false => self.slow.clone(),
+        }
+    }
+
     fn experiments(&self, nodes: usize) -> Result<Vec<Experiment>, Trouble> {
-        if let Some(slow) = self.slow.iter().find(|slow| slow.saturating_add(2) > nodes) {
+        let slow = self.slow(nodes);
+        if let Some(slow) = slow.iter().find(|slow| slow.saturating_add(2) > nodes) {
             let text = format!(
                 "{slow} of {nodes} members cannot be slow: two must be left; give a smaller --slow"
             );
             return Err(Trouble::Usage(text));
         }
-        let grid = self.length.len() * self.between.len() * self.slow.len();
+        let grid = self.length.len() * self.between.len() * slow.len();
         let repeats = self.anomaly.len() * self.detector.len() * self.conditions.grid().count();
         // Each combination has seeds of its own, and every detector the same ones.
         let count = self.runs.saturating_mul(grid as u64);
@@ -154,7 +163,7 @@ impl IntervalArguments {
         {
             for protocol in detectors(&self.detector) {
                 let mut seeds = seeds.iter();
-                for (slow, length, between) in self.grid() {
+                for (slow, length, between) in self.grid(&slow) {
                     runs.extend(
                         seeds
                             .by_ref()
@@ -195,7 +204,7 @@ impl IntervalArguments {
     }
 
     /// Every combination of C, D and I.
-    fn grid(&self) -> impl Iterator<Item = (usize, u64, u64)> {
+    fn grid(&self, slow: &[usize]) -> impl Iterator<Item = (usize, u64, u64)> {
         let of_length = |&slow: &usize, &length: &u64| {
             let combination = move |&between: &u64| (slow, length, between);
             self.between.iter().map(combination)
@@ -204,7 +213,7 @@ impl IntervalArguments {
             let lengths = self.length.iter();
             lengths.flat_map(move |length| of_length(slow, length))
         };
-        self.slow.iter().flat_map(of_slow)
+        slow.iter().flat_map(of_slow)
     }
 }
 
@@ -349,7 +358,7 @@ fn record(((experiment, loss), finding): &Run) -> Value {
 }
 
 /// FP- against the number of slow members.
-fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
+fn chart(cells: &[Cell]) -> Chart {
     let mut lines: Vec<(String, Vec<(f64, f64)>)> = Vec::new();
     for cell in cells {
         let name = format!(
@@ -366,6 +375,7 @@ fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
             None => lines.push((name, vec![point])),
         }
     }
+    let slow = distinct(cells.iter().map(|cell| cell.experiment.slow));
     let mark = |&slow: &usize| (slow as f64, slow.to_string());
     let series = lines.into_iter().enumerate();
     let series = series.map(|(colour, (name, points))| Series {

@@ -62,7 +62,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// The command's name.
     const NAME: &'static str;
     /// The parameters of one run.
-    type Run: Sync;
+    type Run: Clone + Sync;
     /// The result of one run.
     type Finding: Serialize + DeserializeOwned + Send;
 
@@ -79,11 +79,17 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
         1
     }
 
-    /// All runs, in the order of the report.
+    /// All runs. Shards refer to a run by its index, so the order must not change between releases.
     ///
     /// # Errors
     /// The arguments are invalid.
     fn runs(&self) -> Result<Vec<Self::Run>, Trouble>;
+
+    /// The row of the output to which a run belongs. Rows are executed in ascending order. By
+    /// default, each run is a row and keeps its place.
+    fn row(&self, _: &Self::Run) -> Option<impl Ord> {
+        None::<()>
+    }
 
     /// The relative duration of a run, for showing progress.
     fn cost(&self, _: &Self::Run) -> u64 {
@@ -93,11 +99,11 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// Executes one run.
     fn measure(&self, run: &Self::Run) -> Self::Finding;
 
-    /// Prints a run once it and all earlier runs have finished.
+    /// Prints a row once it has finished, given its runs preceded by those of all earlier rows.
     ///
     /// # Errors
     /// The output cannot be written.
-    fn show(&self, _: &Self::Run, _: &Self::Finding, _: &mut Output) -> Result<(), Trouble> {
+    fn show(&self, _: &[Found<Self>], _: &mut Output) -> Result<(), Trouble> {
         Ok(())
     }
 
@@ -127,10 +133,44 @@ pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<
     let directory = measurement.running().out.as_deref();
     files::prepare(directory)?;
     let mut output = Output { text, directory };
-    let found = measure(measurement, measurement.runs()?, |run, finding| {
-        measurement.show(run, finding, &mut output)
+    let mut runs = measurement.runs()?;
+    runs.sort_by(|one, other| measurement.row(one).cmp(&measurement.row(other)));
+    let found = measure(measurement, runs, |found, next| {
+        show_row(measurement, found, next, &mut output)
     })?;
     conclude(measurement, &found, &mut output)
+}
+
+/// Prints what [`perform`] would, from the results of all runs.
+///
+/// # Errors
+/// A bound was violated, or IO failed.
+pub fn present<M: Measurement>(
+    measurement: &M,
+    mut found: Vec<Found<M>>,
+    output: &mut Output,
+) -> Result<(), Trouble> {
+    found.sort_by(|(one, _), (other, _)| measurement.row(one).cmp(&measurement.row(other)));
+    for count in 1..=found.len() {
+        let next = found.get(count).map(|(run, _)| run);
+        show_row(measurement, &found[..count], next, output)?;
+    }
+    conclude(measurement, &found, output)
+}
+
+/// Prints the last row of `found`, unless the `next` run belongs to it.
+fn show_row<M: Measurement>(
+    measurement: &M,
+    found: &[Found<M>],
+    next: Option<&M::Run>,
+    output: &mut Output,
+) -> Result<(), Trouble> {
+    let row = found.last().and_then(|(run, _)| measurement.row(run));
+    if row.is_none() || row != next.and_then(|run| measurement.row(run)) {
+        measurement.show(found, output)?;
+        output.text.flush()?;
+    }
+    Ok(())
 }
 
 /// Prints the report, its assumptions and its conclusion, and checks the bounds.
@@ -152,21 +192,21 @@ pub fn conclude<M: Measurement>(
     judge(measurement, found)
 }
 
-/// Executes `runs` and passes each result to `show` in order.
+/// Executes `runs` in order. After each, `show` gets the results so far and the next run.
 ///
 /// # Errors
 /// A run would not fit in memory, or `show` failed.
 pub fn measure<M: Measurement>(
     measurement: &M,
     runs: Vec<M::Run>,
-    mut show: impl FnMut(&M::Run, &M::Finding) -> Result<(), Trouble>,
+    mut show: impl FnMut(&[Found<M>], Option<&M::Run>) -> Result<(), Trouble>,
 ) -> Result<Vec<Found<M>>, Trouble> {
     let mut threads = measurement.running().threads;
     if let Some(conditions) = measurement.conditions() {
         threads = threads.min(conditions.concurrency(measurement.changing())?);
     }
     let progress = Progress::of(M::NAME, runs.iter().map(|run| measurement.cost(run)).sum());
-    let mut findings = Vec::with_capacity(runs.len());
+    let mut found = Vec::with_capacity(runs.len());
     let mut shown = Ok(());
     let work = |run: &M::Run| {
         let finding = measurement.measure(run);
@@ -174,15 +214,15 @@ pub fn measure<M: Measurement>(
         finding
     };
     in_order(&runs, threads, work, |run, finding| {
-        shown = progress.aside(|| show(run, &finding));
-        findings.push(finding);
+        found.push((run.clone(), finding));
+        shown = progress.aside(|| show(&found, runs.get(found.len())));
         match shown {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),
         }
     });
     shown?;
-    Ok(runs.into_iter().zip(findings).collect())
+    Ok(found)
 }
 
 /// Checks the results against their bounds.

@@ -12,7 +12,7 @@ use super::{Trouble, files};
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The versions whose shards can be merged. Release 0.2.0 also wrote 0.1.0.
-const READABLE_VERSIONS: [&str; 2] = ["0.1.0", VERSION];
+const READABLE_VERSIONS: [&str; 3] = ["0.1.0", "0.3.0", VERSION];
 /// The extension of shard files.
 const EXTENSION: &str = ".jsonl";
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use self::summary::{Job, Outcome, Summary};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
+use super::converge::summary::Metric;
 use super::converge::workload::{CHANGES, Workload};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, converge, files};
@@ -20,9 +21,12 @@ use crate::experiments::compare::measure::Protocol;
 use crate::experiments::converge::{Spreader, converge_in};
 use crate::experiments::detect::{CRASH_ONE_IN, Course, Method, Watchfulness, detect_in};
 use crate::experiments::idle::idle;
+use crate::report::svg::short;
+
+const HEAD: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("16..4096", "0")))]
+#[command(mut_args(defaults("16..512", "0")))]
 #[command(mut_arg("out", |out| out.help("An .html file, or a directory for the page and data")))]
 pub struct ReportArguments {
     /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
@@ -53,7 +57,6 @@ impl Measurement for ReportArguments {
         CHANGES.max(self.conditions.nodes.iter().max().unwrap_or(&0) / CRASH_ONE_IN)
     }
 
-    /// Largest first, so that no long run is left for the end.
     fn runs(&self) -> Result<Vec<Job>, Trouble> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
@@ -87,12 +90,16 @@ impl Measurement for ReportArguments {
         Ok(jobs)
     }
 
+    fn row(&self, job: &Job) -> Option<impl Ord> {
+        let (nodes, loss) = job.place();
+        Some((
+            nodes,
+            self.conditions.loss.iter().position(|&it| it == loss),
+        ))
+    }
+
     fn cost(&self, job: &Job) -> u64 {
-        match job {
-            Job::Converge(trial) => trial.nodes as u64,
-            Job::Detect(trial) => trial.nodes as u64,
-            Job::Idle { nodes, .. } => *nodes as u64,
-        }
+        job.place().0 as u64
     }
 
     fn measure(&self, job: &Job) -> Outcome {
@@ -106,6 +113,26 @@ impl Measurement for ReportArguments {
         }
     }
 
+    fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+        let (nodes, loss) = found[found.len() - 1].0.place();
+        let first = found.partition_point(|(job, _)| job.place() != (nodes, loss));
+        if first == 0 {
+            writeln!(output.text, "{HEAD}")?;
+        }
+        let Summary { convergence, cells } = Summary::new(&self.conditions, &found[first..]);
+        if let (Some(rumord), Some(cell)) = (convergence.first(), cells.first()) {
+            writeln!(
+                output.text,
+                "{nodes:>7} {:>8} {:>16.2} {:>13.2} {:>17.0}",
+                short(loss * 100.0),
+                rumord.rows[0].mean(Metric::Time),
+                cell.known_mean_seconds,
+                cell.idle.bytes
+            )?;
+        }
+        Ok(())
+    }
+
     fn report(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
         let summary = Summary::new(&self.conditions, found);
         let path = match output.directory.take_if(|path| files::is_page(path)) {
@@ -115,7 +142,12 @@ impl Measurement for ReportArguments {
                 .unwrap_or(Path::new(""))
                 .join("report.html"),
         };
-        let html = page::render(&self.conditions, &summary, &self.command());
+        let html = page::render(
+            &self.conditions,
+            &summary,
+            self.seeded.seed,
+            &self.command(),
+        );
         files::write(
             path.parent(),
             &path.file_name().unwrap_or_default().to_string_lossy(),
@@ -123,6 +155,7 @@ impl Measurement for ReportArguments {
         )?;
         converge::export(&summary.convergence, output)?;
         files::export(output.directory, "report", &summary.records())?;
+        writeln!(output.text)?;
         for (topic, text) in page::headlines(&summary) {
             writeln!(output.text, "{topic:<12} {text}")?;
         }

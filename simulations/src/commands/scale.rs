@@ -18,7 +18,7 @@ use crate::report::svg::short;
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 
 #[derive(Debug, Args)]
-#[command(mut_args(defaults("16384", "0")))]
+#[command(mut_args(defaults("2048", "0")))]
 pub struct ScaleArguments {
     /// Virtual seconds; a host fails shortly before the end
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(16..=1_000_000))]

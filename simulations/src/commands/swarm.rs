@@ -1,4 +1,35 @@
 //! `swarm` and `replay`.
+//!
+//! While the faults are injected, members run this workload:
+//!
+//! - **Registrations, health changes, deregistrations and tag edits, singly and in bursts.** Every
+//!   copy of a metadata version equals its owner's. Afterwards, every catalog equals a model of the
+//!   accepted changes.
+//! - **A slow subscriber to a prefix of the tags on every node.** Each value that it reads is its
+//!   node's latest. Afterwards, its copy equals the owners' tags.
+//! - **Waits for checkpoints.** After a success, long-standing members have the waiter's change.
+//! - **Queries.** A handler runs at most once, and each recipient yields one result, its own.
+//!   Afterwards, all queries have finished, and a new one reaches every member.
+//! - **Coordinate refreshes.** Afterwards, all have finished. On a reliable link, a new one fetches
+//!   every coordinate.
+//! - **Address changes.** Afterwards, every member has the new address.
+//! - **Forced removals, cleanup jobs and ephemeral members.** A forgotten generation never returns.
+//!   Afterwards, every running member is ready, and alive everywhere.
+//! - **Cloned and reverted hosts, changing seeds, differing settings.** Afterwards, every running
+//!   member is ready, and alive everywhere. A new clone does not get its original's name.
+//! - **Exit watches, with forged resets.** No healthy member is declared dead. Afterwards, no
+//!   stopped member is watched.
+//! - **User events and key changes.** Events arrive once and in order. Afterwards, every member has
+//!   the events and the keyring. A new member has no older event whose age is known.
+//! - **Origins that leave for good.** Afterwards, another member has their events, or they reported
+//!   them.
+//! - **A publishing member that is reverted to a snapshot of its memory.** Afterwards, its events
+//!   from before and after arrive once and in order.
+//!
+//! After the faults, a simulated operator stops the clones, restarts nodes whose generation a wrong
+//! clock has spoiled, and joins groups that know no current address of each other. Everything else
+//! must recover by itself. Checks that compare members are off in the few runs whose network
+//! corrupts packets. The probe budget is one of the invariants.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -86,8 +117,9 @@ impl Measurement for SwarmArguments {
         }
     }
 
-    fn show(&self, &seed: &u64, finding: &Finding, output: &mut Output) -> Result<(), Trouble> {
-        let plan = Plan::draw(seed);
+    fn show(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), Trouble> {
+        let (seed, finding) = &found[found.len() - 1];
+        let plan = Plan::draw(*seed);
         writeln!(output.text, "{plan}")?;
         if let Some(failure) = &finding.failure {
             return print_failure(&plan, failure, finding, self.broken, output);

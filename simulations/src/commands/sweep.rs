@@ -11,7 +11,7 @@ use super::converge::ConvergeArguments;
 use super::detect::DetectArguments;
 use super::events::EventsArguments;
 use super::interval::IntervalArguments;
-use super::measurement::{Found, Measurement, Output, conclude, judge, measure};
+use super::measurement::{Found, Measurement, Output, judge, measure, present};
 use super::part::{self, Part};
 use super::report::ReportArguments;
 use super::services::ServicesArguments;
@@ -236,10 +236,7 @@ fn check_all_shards(parts: &[Part]) -> Result<(), Trouble> {
 fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<(), Trouble> {
     let measurement: M = measurement(&parts[0])?;
     let found = gather(&measurement, parts)?;
-    for (run, finding) in &found {
-        measurement.show(run, finding, output)?;
-    }
-    conclude(&measurement, &found, output)
+    present(&measurement, found, output)
 }
 
 /// Reconstructs the command from a shard's header.

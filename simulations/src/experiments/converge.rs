@@ -1,5 +1,7 @@
 //! Dissemination latency by cluster size.
 
+mod model;
+
 use std::time::Duration;
 
 use rand::RngExt;
@@ -7,6 +9,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rumord::protocol::{Config, Schedule, Spreading};
 use serde::{Deserialize, Serialize};
 
+use self::model::{Prediction, predict};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{WatchId, World};
 use crate::environment::Environment;
@@ -22,6 +25,8 @@ const POLL_MIN: Duration = Duration::from_millis(10);
 /// See [`POLL_MIN`].
 const POLL_MAX: Duration = Duration::from_millis(640);
 
+/// Above this size, the first push round has a larger fanout.
+pub(crate) const NARROW_MAX: usize = 2000;
 /// Rounds for which the informed members are counted.
 const ROUNDS_MAX: usize = 40;
 
@@ -38,9 +43,16 @@ impl Spreader {
     /// The length of one gossip round: the time in which a member passes a change on.
     pub(crate) fn round(self, environment: &Environment) -> Duration {
         match self {
+            Spreader::Product if self.is_chain(environment) => environment.config.push_gap,
             Spreader::Product => environment.config.push_delay + environment.typical_latency(),
             Spreader::Infection => environment.config.probe_period,
         }
+    }
+
+    /// Whether the first push has one receiver. It then forms a chain that ends at the first member
+    /// that is already informed, so retransmissions set the pace.
+    pub(crate) fn is_chain(self, environment: &Environment) -> bool {
+        self == Spreader::Product && environment.spec.fanout.is_some_and(|it| it.get() == 1)
     }
 
     fn config(self, base: Config) -> Config {
@@ -106,6 +118,8 @@ pub struct Dissemination {
     pub informed: Vec<u64>,
     /// Total bytes sent during the changes, including probes and headers.
     pub bytes: Option<u64>,
+    /// The prediction, if the model covers the run.
+    pub(crate) predicted: Option<Prediction>,
 }
 
 /// The time after which a change counts as lost.
@@ -130,6 +144,7 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     let before = Traffic::of(&world);
     let mut result = Dissemination {
         informed: vec![0; ROUNDS_MAX + 1],
+        predicted: predict(environment, trial),
         ..Dissemination::default()
     };
     let mut left = trial.changes;
@@ -184,15 +199,24 @@ fn wait_for(world: &mut World, watches: &[WatchId], timeout: Duration) {
     }
 }
 
+/// Counts each of `times` in the round in which it falls.
+fn count_informed(counts: &mut [u64], times: impl IntoIterator<Item = Duration>, round: Duration) {
+    for time in times {
+        let round = time.as_nanos().div_ceil(round.as_nanos().max(1));
+        if let Some(count) = counts.get_mut(round as usize) {
+            *count += 1;
+        }
+    }
+}
+
 impl Dissemination {
     fn record(&mut self, world: &mut World, watch: WatchId, round: Duration) {
         let receipts = world.take_receipts(watch);
-        for receipt in &receipts {
-            let round = receipt.after.as_nanos().div_ceil(round.as_nanos().max(1));
-            if let Some(count) = self.informed.get_mut(round as usize) {
-                *count += 1;
-            }
-        }
+        count_informed(
+            &mut self.informed,
+            receipts.iter().map(|it| it.after),
+            round,
+        );
         match world.known_after(watch) {
             Some(length) => {
                 self.times.milliseconds.push(length.as_secs_f64() * 1000.0);

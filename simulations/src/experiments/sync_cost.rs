@@ -80,6 +80,14 @@ struct Pair {
 /// Syncs two tables of `count` records, of which `differing` are newer on alternating sides.
 #[must_use]
 pub fn exchange(count: usize, differing: usize) -> Spent {
+    exchange_with_initiators(count, differing).0
+}
+
+/// Like [`exchange`], and also counts the sides that started a sync while the tables differed.
+///
+/// Both sides get their newer records at the same instant. If those are enough to form a batch,
+/// both check for differences at the same instant too, and their syncs cross.
+pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (Spent, usize) {
     let mut pair = Pair::new();
     let batch: Vec<RecordUpdate> = (0..count - 2).map(|n| record(n, Incarnation(0))).collect();
     pair.load(0, &batch);
@@ -94,18 +102,23 @@ pub fn exchange(count: usize, differing: usize) -> Spent {
         pair.load(side, &newer);
     }
     let began = pair.now;
+    let syncs = |pair: &Pair| pair.sides.each_ref().map(|side| side.stats().exchanges);
+    let (before, mut initiators) = (syncs(&pair), 0);
     pair.spent = Spent {
         whole_tables: pair.whole_tables(),
         ..Spent::default()
     };
     while pair.now.since(began) < WINDOW {
         let equal = pair.sides[0].fingerprint() == pair.sides[1].fingerprint();
-        if equal && pair.spent.equal_after.is_none() {
-            pair.spent.equal_after = Some(pair.now.since(began));
+        if pair.spent.equal_after.is_none() {
+            initiators = std::iter::zip(before, syncs(&pair))
+                .filter(|(old, new)| new > old)
+                .count();
+            pair.spent.equal_after = equal.then(|| pair.now.since(began));
         }
         pair.run(Duration::from_millis(1));
     }
-    pair.spent
+    (pair.spent, initiators)
 }
 
 impl Pair {

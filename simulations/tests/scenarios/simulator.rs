@@ -11,6 +11,7 @@ mod options;
 mod report;
 mod scenario_files;
 mod services;
+mod sizes;
 mod sweep;
 mod tune;
 mod workspace;

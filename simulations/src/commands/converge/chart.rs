@@ -1,6 +1,6 @@
 //! Charts of dissemination.
 
-use super::summary::{Group, Metric, doubling_model};
+use super::summary::{Group, Metric};
 use crate::report::fit::{Line, Sample};
 use crate::report::svg::{Chart, Series, Shape};
 
@@ -67,33 +67,32 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
     )
 }
 
-/// The informed fraction per round in the largest cluster, beside the 2^k model.
+/// The informed fraction per round in the largest cluster, beside its prediction.
 pub fn informed(groups: &[Group]) -> Chart {
     let (mut series, mut nodes, mut rounds) = (Vec::new(), 1, 0);
     for (colour, group) in groups.iter().enumerate() {
         if let Some(row) = group.rows.last() {
-            let points = (0_u32..).map(f64::from).zip(row.informed.iter().copied());
-            series.extend(Series::curve(group.label(), colour, points.collect()));
+            let points = |values: &[f64]| {
+                let rounds = (0..row.informed.len()).map(|round| round as f64);
+                rounds.zip(values.iter().copied()).collect()
+            };
+            let shapes = [
+                (String::new(), Shape::Line(points(&row.predicted))),
+                (group.label(), Shape::Points(points(&row.informed))),
+            ];
+            series.extend(shapes.map(|(name, shape)| Series {
+                name,
+                colour,
+                shape,
+            }));
             (nodes, rounds) = (row.nodes, rounds.max(row.informed.len()));
         }
     }
-    let doublings = libm::log2(nodes as f64);
-    series.push(Series {
-        name: "2^k model".to_owned(),
-        colour: groups.len(),
-        shape: Shape::Line(
-            between(0.0, doublings)
-                .map(|k| (k, doubling_model(k, nodes)))
-                .collect(),
-        ),
-    });
     Chart {
         title: format!("Informed fraction per round, {nodes} members"),
-        across: "round k".to_owned(),
+        across: "round (dots are measured, lines predicted)".to_owned(),
         up: "fraction of members".to_owned(),
-        marks: (0..rounds.max(doublings as usize + 1))
-            .map(|k| (k as f64, k.to_string()))
-            .collect(),
+        marks: (0..rounds).map(|k| (k as f64, k.to_string())).collect(),
         series,
     }
 }

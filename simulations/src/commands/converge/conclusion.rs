@@ -1,7 +1,7 @@
 //! Writes the conclusion and notes of the dissemination experiment.
 
-use super::summary::{Group, Metric, NARROW_MAX, Row};
-use crate::experiments::converge::Spreader;
+use super::summary::{Group, Metric, Row};
+use crate::experiments::converge::{NARROW_MAX, Spreader};
 use crate::report::fit::{Line, Sample};
 use crate::report::number::significant;
 use crate::report::svg::short;
@@ -44,6 +44,15 @@ fn conclusion(groups: &[Group]) -> String {
         1 => format!("With {protocol}"),
         many => format!("With {protocol} and up to {many} changes at once"),
     };
+    if first.is_chain {
+        return format!(
+            "{subject}, {reach}. With --fanout 1, the first push is a single chain that ends at a \
+             member that is already informed. The others wait for retransmissions, which go to \
+             several peers every {:?}. The time therefore grows in steps, and does not test \
+             O(log N). For one peer in every round, run `rumord-sim textbook`.",
+            first.round
+        );
+    }
     let Some(fits) = groups.iter().map(Growth::of).collect::<Option<Vec<_>>>() else {
         return format!(
             "{subject}, {reach}; to test for O(log N), give three or more sizes, such as --nodes \
@@ -160,7 +169,7 @@ impl Growth {
 /// Explains the effects of loss on single changes that would otherwise look like errors.
 pub fn notes(groups: &[Group], adaptive_fanout: bool) -> Vec<String> {
     let single = |it: &&Group| it.spreader == Spreader::Product && it.together() == 1;
-    let groups = || groups.iter().filter(single);
+    let groups = || groups.iter().filter(single).filter(|it| !it.is_chain);
     let Some(base) = groups().min_by(|one, other| one.loss.total_cmp(&other.loss)) else {
         return Vec::new();
     };

@@ -6,12 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::commands::conditions::Conditions;
-use crate::experiments::converge::{Dissemination, Spreader, Trial};
+use crate::experiments::converge::{Dissemination, NARROW_MAX, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
 use crate::report::svg::short;
-
-/// Above this size, the first push round has a larger fanout.
-pub const NARROW_MAX: usize = 2000;
 
 type Run = (Trial, Dissemination);
 
@@ -34,6 +31,8 @@ pub struct Group {
     pub spreader: Spreader,
     pub loss: f64,
     pub round: Duration,
+    /// See [`Spreader::is_chain`].
+    pub is_chain: bool,
     /// One row per size, smallest first.
     pub rows: Vec<Row>,
 }
@@ -51,6 +50,10 @@ pub struct Row {
     pub bytes: f64,
     /// The fraction of members informed by the end of each round, until it reaches 1.
     pub informed: Vec<f64>,
+    /// The prediction of `informed`; empty without one.
+    pub predicted: Vec<f64>,
+    /// The predicted median of [`Metric::Time`].
+    pub predicted_median: Option<f64>,
     first_seed: u64,
     /// Indexed by [`Metric`].
     samples: [Sample; 3],
@@ -74,6 +77,7 @@ pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
                 spreader,
                 loss,
                 round,
+                is_chain: spreader.is_chain(&conditions.environment),
                 rows,
             });
         }
@@ -83,8 +87,22 @@ pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
 }
 
 /// The informed fraction if the number of informed members doubles in every round.
-pub fn doubling_model(round: f64, nodes: usize) -> f64 {
+fn doubling_model(round: f64, nodes: usize) -> f64 {
     (libm::exp2(round) / nodes as f64).min(1.0)
+}
+
+/// Accumulates the runs' counts per round as fractions of `total`, until they reach 1.
+fn fractions<'a>(runs: impl Iterator<Item = &'a Vec<u64>> + Clone, total: usize) -> Vec<f64> {
+    let rounds = runs.clone().map(Vec::len).max().unwrap_or(0);
+    let (mut fractions, mut count) = (Vec::new(), 0);
+    while fractions.len() < rounds && count < total as u64 {
+        count += runs
+            .clone()
+            .filter_map(|it| it.get(fractions.len()))
+            .sum::<u64>();
+        fractions.push(count as f64 / total as f64);
+    }
+    fractions
 }
 
 impl Row {
@@ -107,13 +125,13 @@ impl Row {
             )
         };
         let round_ms = round.as_secs_f64() * 1000.0;
-        let (mut informed, mut count) = (Vec::new(), 0);
-        while informed.len() < runs[0].1.informed.len() && share(count) < 1.0 {
-            count += results()
-                .filter_map(|it| it.informed.get(informed.len()))
-                .sum::<u64>();
-            informed.push(share(count));
-        }
+        let unit_ms = match spreader {
+            Spreader::Product => 1.0,
+            Spreader::Infection => round_ms,
+        };
+        let predictions = || results().filter_map(|it| it.predicted.as_ref());
+        let predicted = predictions().flat_map(|it| &it.milliseconds);
+        let predicted = Sample::new(predicted.map(|ms| ms / unit_ms).collect());
         Row {
             nodes,
             changes,
@@ -124,14 +142,15 @@ impl Row {
                 .map(|it| it.bytes)
                 .sum::<Option<u64>>()
                 .map_or(f64::NAN, share),
-            informed,
+            informed: fractions(results().map(|it| &it.informed), changes * nodes),
+            predicted: fractions(
+                predictions().map(|it| &it.informed),
+                predicted.len() * nodes,
+            ),
+            predicted_median: (!predicted.is_empty()).then(|| predicted.quantile(0.5)),
             first_seed: seed,
             samples: [
-                times(if spreader == Spreader::Product {
-                    1.0
-                } else {
-                    round_ms
-                }),
+                times(unit_ms),
                 Sample::new(
                     results()
                         .flat_map(|it| &it.hops)
@@ -176,8 +195,8 @@ impl Group {
     }
 
     /// The label, with the concurrency of the changes.
-    pub fn heading(&self) -> String {
-        match self.together() {
+    pub fn heading(&self, together: usize) -> String {
+        match together {
             1 => format!("{}, one change at a time", self.label()),
             many => format!("{}, up to {many} changes at once", self.label()),
         }
@@ -194,6 +213,7 @@ impl Group {
 
     pub fn round_definition(&self) -> String {
         let meaning = match self.spreader {
+            Spreader::Product if self.is_chain => "the interval between retransmissions",
             Spreader::Product => "the push delay plus the one-way latency",
             Spreader::Infection => "the probe period",
         };
@@ -256,6 +276,8 @@ impl Group {
                 }
                 record[format!("mean_{unit}")] = row.mean(metric).into();
             }
+            record[format!("predicted_p50_{}", self.unit(Metric::Time))] =
+                row.predicted_median.into();
             record
         })
     }
@@ -287,6 +309,7 @@ impl Group {
                         "round": round,
                         "informed": fraction,
                         "doubling_model": doubling_model(round as f64, row.nodes),
+                        "predicted": row.predicted.get(round).or(row.predicted.last()),
                     })
                 })
         })

@@ -4,13 +4,18 @@ use super::summary::{Cell, Summary};
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, Metric};
 use crate::commands::converge::{chart, conclusion};
+use crate::commands::textbook;
 use crate::experiments::converge::Spreader;
 use crate::report::html::Page;
 use crate::report::svg::{Chart, Series, short};
 
 const CONVERGENCE: &str = "A random member changes its record. rumord pushes the change at once, \
     while plain SWIM only piggybacks it on probes. Straight lines are fits against log2 N, with \
-    95 % confidence bands. In the 2^k model, each informed member informs one more per round.";
+    95 % confidence bands. The predicted fractions come from a model of each protocol's rules \
+    alone: whom a member tells and when, with this network's latency and loss.";
+const TEXTBOOK: &str = "In the textbook case, each informed member tells one random member per \
+    round, without loss. rumord differs in telling several at once, and SWIM in that acks carry \
+    the change too.";
 const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
     meanwhile.";
 const DETECTION: &str = "One host in 128 (at least one) fails silently, so that only missed \
@@ -21,7 +26,7 @@ const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, i
 /// A curve's name and its value in a cell.
 type Curve = (&'static str, fn(&Cell) -> f64);
 
-pub fn render(conditions: &Conditions, summary: &Summary, command: &str) -> String {
+pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &str) -> String {
     let mut page = Page::new("rumord simulation report");
     page.definitions(&headlines(summary));
     page.element("h2", "Assumptions");
@@ -33,6 +38,7 @@ pub fn render(conditions: &Conditions, summary: &Summary, command: &str) -> Stri
     );
     page.element("pre", command);
     convergence(&mut page, conditions, &summary.convergence);
+    textbook_case(&mut page, conditions, seed);
     detection(&mut page, conditions, &summary.cells);
     bandwidth(&mut page, conditions, &summary.cells);
     page.finish()
@@ -133,7 +139,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
             "Bytes",
             "Lost",
         ];
-        page.table(&group.heading(), columns, rows);
+        page.table(&group.heading(group.together()), columns, rows);
         let mut text = String::new();
         for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
             for (_, line) in group.fits(metric) {
@@ -145,6 +151,17 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
         }
         page.element("p", &text);
     }
+}
+
+fn textbook_case(page: &mut Page, conditions: &Conditions, seed: u64) {
+    let mut sizes = conditions.nodes.clone();
+    sizes.sort_unstable();
+    let measure = |nodes| textbook::Row::measure(nodes, textbook::RUNS, seed);
+    let rows: Vec<_> = sizes.into_iter().map(measure).collect();
+    page.element("h2", "The textbook case");
+    page.element("p", TEXTBOOK);
+    page.element("p", &textbook::conclusion(&rows));
+    page.charts(&[textbook::chart(&rows)]);
 }
 
 fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {

@@ -11,10 +11,22 @@ use crate::experiments::idle::Load;
 use crate::report::fit::Sample;
 
 /// One run of one experiment.
+#[derive(Clone)]
 pub enum Job {
     Converge(Trial),
     Detect(Watchfulness),
     Idle { nodes: usize, loss: f64 },
+}
+
+impl Job {
+    /// The size and the loss rate.
+    pub fn place(&self) -> (usize, f64) {
+        match self {
+            Job::Converge(trial) => (trial.nodes, trial.loss),
+            Job::Detect(trial) => (trial.nodes, trial.loss),
+            Job::Idle { nodes, loss } => (*nodes, *loss),
+        }
+    }
 }
 
 /// The result of a [`Job`].
@@ -63,7 +75,6 @@ impl Summary {
                 _ => {}
             }
         }
-        cells.sort_by_key(|cell| cell.nodes);
         Summary {
             convergence: groups(conditions, &changes),
             cells,

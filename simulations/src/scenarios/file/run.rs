@@ -80,14 +80,7 @@ pub fn play(
                 .map(|reason| format!("{}{label}: {reason}", check.location)),
         );
     }
-    let false_deaths = verdicts.false_deaths(&environment.config);
-    stage.record("members declared dead", verdicts.summary());
-    stage.record("false deaths", false_deaths.len());
-    failures.extend(
-        false_deaths
-            .first()
-            .map(|death| format!("false death: {death}")),
-    );
+    failures.extend(record_deaths(stage, environment, &verdicts));
     stage.record("suspicions raised", raised);
     if let Some(limit) = timeline.bounds.suspicions.filter(|&limit| raised > limit) {
         failures.push(format!("{raised} suspicions exceed the bound of {limit}"));
@@ -113,6 +106,26 @@ pub fn play(
         );
     }
     failures
+}
+
+/// Records the deaths, and describes the first that no fault explains.
+fn record_deaths(
+    stage: &mut Stage,
+    environment: &Environment,
+    verdicts: &Verdicts,
+) -> Option<String> {
+    let unexplained = verdicts.unexplained_deaths(&environment.config);
+    stage.record("members declared dead", verdicts.summary());
+    stage.record_as(
+        "running members declared dead",
+        "false deaths",
+        verdicts.false_deaths(),
+    );
+    // Released versions export the unexplained deaths under this key.
+    stage.record_as("false deaths", "unexplained deaths", unexplained.len());
+    unexplained
+        .first()
+        .map(|death| format!("unexplained death: {death}"))
 }
 
 /// Encryption is slow, so it runs only where it must reject corrupt packets. Otherwise its overhead

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::Status;
-use rumord::protocol::{Config, EventKind};
+use rumord::member::{Generation, Incarnation, Status};
+use rumord::protocol::{Config, EventKind, MemberEvent};
 use rumord::time::Instant;
 use rumord_scenario::{Check, Timeline, has, index};
 
@@ -27,6 +27,8 @@ struct Verdict {
 pub struct Verdicts<'a> {
     timeline: &'a Timeline,
     log: Vec<Verdict>,
+    /// The deaths of running processes, and whether each was an eviction for packet loss.
+    survived: BTreeMap<(usize, Generation, Incarnation), bool>,
 }
 
 impl<'a> Verdicts<'a> {
@@ -34,10 +36,12 @@ impl<'a> Verdicts<'a> {
         Verdicts {
             timeline,
             log: Vec::new(),
+            survived: BTreeMap::new(),
         }
     }
 
-    /// Drains the world's member events. The timeline began at `start`.
+    /// Drains the world's member events. The timeline began at `start`. Call this before any
+    /// process starts or ends.
     pub fn collect(&mut self, world: &mut World, start: Instant) {
         use EventKind::{MemberDead, MemberSuspect};
         for (at, observer, event) in world.take_news() {
@@ -49,6 +53,9 @@ impl<'a> Verdicts<'a> {
             };
             if verdict && let Some((observer, member)) = observer.zip(index(event.member.as_str()))
             {
+                if event.to == Status::Dead {
+                    self.note_death(world, member, &event);
+                }
                 self.log.push(Verdict {
                     at: at.since(start),
                     observer,
@@ -56,6 +63,18 @@ impl<'a> Verdicts<'a> {
                     status: event.to,
                 });
             }
+        }
+    }
+
+    fn note_death(&mut self, world: &World, member: usize, event: &MemberEvent) {
+        let mut processes = world.up().filter(|it| it.name == event.member);
+        if processes.any(|it| it.node.state().generation == event.generation) {
+            let evicted = event
+                .evidence
+                .as_ref()
+                .is_some_and(|it| it.rule == "degraded");
+            let death = (member, event.generation, event.incarnation);
+            *self.survived.entry(death).or_default() |= evicted;
         }
     }
 
@@ -125,8 +144,16 @@ impl<'a> Verdicts<'a> {
         }
     }
 
+    /// The number of members that were declared dead while they were running. As in the agent's
+    /// statistics, an eviction does not count.
+    pub fn false_deaths(&self) -> usize {
+        let mistakes = self.survived.iter().filter(|(_, evicted)| !**evicted);
+        let members: BTreeSet<_> = mistakes.map(|((member, ..), _)| member).collect();
+        members.len()
+    }
+
     /// Describes the first death of each member that no fault explains.
-    pub fn false_deaths(&self, config: &Config) -> Vec<String> {
+    pub fn unexplained_deaths(&self, config: &Config) -> Vec<String> {
         let mut seen = BTreeSet::new();
         let unexplained = self
             .deaths()

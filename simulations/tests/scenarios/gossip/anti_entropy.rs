@@ -295,3 +295,14 @@ fn sync_cost_is_proportional_to_the_difference() {
     let (told, trouble) = printed(&["exchange", "--members", "150", "--differing", "1,30,148"]);
     assert_eq!(trouble, None, "{told}");
 }
+
+/// In these tables, an answer spans several datagrams, so both versions of a record may be sent.
+#[test]
+fn crossing_syncs_send_each_version_at_most_once_each() {
+    let (told, trouble) = printed(&["exchange", "--nodes", "5,50,64,100,500"]);
+    assert_eq!(trouble, None, "{told}");
+    for (differing, syncs) in [("0 ", " 0"), ("10 ", " 1"), ("98 ", " 2")] {
+        let row = told.lines().find(|it| it.trim().starts_with(differing));
+        assert!(row.is_some_and(|it| it.ends_with(syncs)), "{told}");
+    }
+}

@@ -1,4 +1,9 @@
-//! The defaults and conclusions of `converge`.
+//! The defaults, predictions and conclusions of `converge` and `textbook`.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use super::workspace::{Workspace, assert_contains, figure};
 
@@ -56,5 +61,91 @@ fn loss_speeds_up_a_change_only_through_the_adaptive_fanout() {
     for fixed in ["--fanout 5", "--fanout 8"] {
         let (text, ratio) = run(fixed);
         assert!(ratio > 1.0 && !text.contains("faster"), "{text}");
+    }
+}
+
+#[test]
+fn the_prediction_follows_the_protocol_and_the_network() {
+    let space = Workspace::new("prediction");
+    for options in [
+        "--both --loss 0,0.3",
+        "--loss 0 --fanout 2",
+        "--loss 0 --zones a,b --zone-latency 5ms",
+    ] {
+        space.run(&format!("converge --nodes 48 --runs 8 --out . {options}"));
+        for round in space.records("converge-rounds.jsonl") {
+            let [seen, model] = ["informed", "predicted"].map(|key| round[key].as_f64().unwrap());
+            assert!((seen - model).abs() < 0.1, "{options}: {round}");
+        }
+        for row in space.records("converge.jsonl") {
+            let unit = if row["protocol"] == "rumord" {
+                "ms"
+            } else {
+                "periods"
+            };
+            let median = |prefix| row[format!("{prefix}p50_{unit}")].as_f64().unwrap();
+            assert!(
+                (median("") / median("predicted_") - 1.0).abs() < 0.15,
+                "{options}: {row}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_fanout_of_one_is_counted_in_retransmissions() {
+    let space = Workspace::new("chain");
+    let text = space.run("converge --nodes 16..64 --loss 0 --runs 1 --fanout 1 --out .");
+    assert_contains(&text, "120ms, the interval between retransmissions");
+    assert_contains(&conclusion(&text), "does not test O(log N)");
+    let rounds = space.records("converge.jsonl")[2]["mean_rounds"].as_f64();
+    assert!((1.0..4.0).contains(&rounds.unwrap()), "{text}");
+}
+
+#[test]
+fn textbook_gossip_takes_log2_n_plus_ln_n_rounds_and_a_constant() {
+    let space = Workspace::new("textbook");
+    let text = space.run("textbook --nodes 2,3,64..2048 --out .");
+    assert_contains(&conclusion(&text), "agrees with log2 N + ln N");
+    for row in space.records("textbook.jsonl") {
+        let [nodes, mean] = ["nodes", "mean_rounds"].map(|key| row[key].as_f64().unwrap());
+        let (expected, margin) = match nodes {
+            2.0 => (1.0, 0.0),
+            // From the second round on, both senders miss the third member with probability 1/4.
+            3.0 => (1.0 + 4.0 / 3.0, 0.15),
+            _ => (nodes.log2() + nodes.ln() + 1.0, 0.5),
+        };
+        assert!((mean - expected).abs() <= margin, "{text}");
+    }
+}
+
+/// The larger size takes many times longer than the test waits.
+#[test]
+fn a_row_is_printed_while_larger_clusters_still_run() {
+    let space = Workspace::new("rows");
+    for command in ["converge", "report"] {
+        let mut child = Command::new(env!("CARGO_BIN_EXE_rumord-sim"))
+            .args([
+                command,
+                "--nodes",
+                "1024,2",
+                "--runs",
+                "200",
+                "--threads",
+                "1",
+            ])
+            .current_dir(&*space.0)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            sender.send(lines.any(|it| it.unwrap().trim().starts_with("2 ")))
+        });
+        let printed = receiver.recv_timeout(Duration::from_secs(60));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(printed, Ok(true), "{command}");
     }
 }

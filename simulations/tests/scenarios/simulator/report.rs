@@ -11,9 +11,10 @@ fn the_page_is_self_contained_and_its_command_reproduces_it() {
                --zone-latency 1500us --jitter 100us --threads 1",
     );
     let page = space.read("report.html");
-    assert_eq!(page.matches("<svg").count(), 8);
+    assert_eq!(page.matches("<svg").count(), 9);
     for expected in [
-        "2^k model",
+        "lines predicted",
+        "agrees with log2 N + ln N",
         "log2 N (R²",
         "pause tolerance 3s",
         "Idle traffic",

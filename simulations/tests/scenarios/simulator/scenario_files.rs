@@ -62,7 +62,7 @@ fn every_kind_of_check_can_fail() {
 }
 
 #[test]
-fn false_deaths_and_exceeded_bounds_fail_without_a_check() {
+fn unexplained_deaths_and_exceeded_bounds_fail_without_a_check() {
     let space = Workspace::new("implicit-checks");
     let fault = "for = 60, fault = 'delay', ms = 20000, nodes = 'n2'";
     let bounds = "bounds = { suspicions = 0, agreement_seconds = 0 }";
@@ -72,11 +72,37 @@ fn false_deaths_and_exceeded_bounds_fail_without_a_check() {
     );
     let text = space.exits(1, "scenario s.toml");
     for expected in [
-        "false death: ",
+        "unexplained death: ",
         "exceed the bound of 0",
         "final agreement after: not within",
     ] {
         assert_contains(&text, expected);
+    }
+}
+
+#[test]
+fn a_death_is_false_if_the_member_was_running() {
+    let space = Workspace::new("false-deaths");
+    for (fault, dead, running) in [
+        ("fault = 'partition', side = 'n1..n3'", 6.0, 6.0),
+        ("fault = 'stop', nodes = 'n2'", 1.0, 1.0),
+        ("fault = 'crash', nodes = 'n2'", 1.0, 0.0),
+    ] {
+        let faults = format!("nodes = 6\nfaults = [{{ at = 1, for = 40, {fault} }}]");
+        space.write("s.toml", &faults);
+        let text = space.run("scenario s.toml --out .");
+        let labels = [
+            "members declared dead",
+            "false deaths",
+            "unexplained deaths",
+        ];
+        assert_eq!(labels.map(|it| figure(&text, it)), [dead, running, 0.0]);
+        let figures = &space.records("scenario.jsonl")[0]["figures"];
+        assert_eq!(figures["false deaths"], "0");
+        assert_eq!(
+            figures["running members declared dead"],
+            running.to_string()
+        );
     }
 }
 

@@ -288,16 +288,18 @@ fn a_short_command_shows_no_progress_in_pipes() {
 
 #[test]
 fn shards_of_an_earlier_release_merge_only_with_each_other() {
-    let path = two_shards("released");
-    let backdate = |name: &str| {
-        let whole = fs::read_to_string(path.join(name)).unwrap();
-        let earlier = whole.replacen(env!("CARGO_PKG_VERSION"), "0.1.0", 1);
-        fs::write(path.join(name), earlier).unwrap();
-    };
-    let expected = printed(&["merge", text(&path)]).0;
-    backdate("detect-0-of-2.jsonl");
-    let message = refused(&[&path]);
-    assert!(message.contains("version"), "{message}");
-    backdate("detect-1-of-2.jsonl");
-    assert_eq!(printed(&["merge", text(&path)]), (expected, None));
+    for version in ["0.1.0", "0.3.0"] {
+        let path = two_shards("released");
+        let backdate = |name: &str| {
+            let whole = fs::read_to_string(path.join(name)).unwrap();
+            let earlier = whole.replacen(env!("CARGO_PKG_VERSION"), version, 1);
+            fs::write(path.join(name), earlier).unwrap();
+        };
+        let expected = printed(&["merge", text(&path)]).0;
+        backdate("detect-0-of-2.jsonl");
+        let message = refused(&[&path]);
+        assert!(message.contains("version"), "{message}");
+        backdate("detect-1-of-2.jsonl");
+        assert_eq!(printed(&["merge", text(&path)]), (expected, None));
+    }
 }

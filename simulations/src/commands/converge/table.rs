@@ -1,0 +1,57 @@
+//! The table of `converge`, printed one row at a time.
+
+use std::io::{Result, Write};
+
+use super::summary::{Group, Metric, Row};
+
+/// Prints the heading. `together` is the concurrency of the changes in the largest cluster.
+pub fn head(group: &Group, together: usize, out: &mut dyn Write) -> Result<()> {
+    writeln!(
+        out,
+        "time for a change to reach all members, in {}: {}\n\
+         members changes      mean    median     p99.9       max  lost datagrams  bytes  hops  \
+         rounds predicted",
+        group.unit(Metric::Time),
+        group.heading(together)
+    )
+}
+
+pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
+    let Row {
+        nodes,
+        changes,
+        lost,
+        datagrams,
+        bytes,
+        ..
+    } = row;
+    let [p50, p999, max] = [0.5, 0.999, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
+    let [mean, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
+    let predicted = row
+        .predicted_median
+        .map_or("-".to_owned(), |it| format!("{it:.3}"));
+    writeln!(
+        out,
+        "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9.3} {max:>9.3} {lost:>5} \
+         {datagrams:>9.1} {bytes:>6.0} {hops:>5.1} {rounds:>7.1} {predicted:>9}"
+    )
+}
+
+/// Prints the fits and the length of a round.
+pub fn foot(group: &Group, out: &mut dyn Write) -> Result<()> {
+    for metric in Metric::ALL {
+        let unit = group.unit(metric);
+        for (label, line) in group.fits(metric) {
+            let (slope, margin) = (line.slope, line.slope_margin);
+            writeln!(
+                out,
+                "  {label}: {slope:+.3} {unit} per doubling (95 % confidence {:.3} to {:.3}, R² \
+                 {:.3})",
+                slope - margin,
+                slope + margin,
+                line.r_squared
+            )?;
+        }
+    }
+    writeln!(out, "{}.\n", group.round_definition())
+}

@@ -1,0 +1,167 @@
+//! The `textbook` command.
+
+use clap::{Args, value_parser};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::arguments::{Running, Seeded, Span, clusters};
+use super::conditions::sizes;
+use super::measurement::{Found, Measurement, Output};
+use super::{Trouble, files};
+use crate::experiments::textbook::{predicted_rounds, rounds};
+use crate::report::fit::Sample;
+use crate::report::svg::{Chart, Series, Shape};
+
+/// The default number of runs per size.
+pub const RUNS: u64 = 500;
+/// The formula omits a constant, so means within this many rounds agree with it.
+const CONSTANT_MAX: f64 = 2.0;
+const HEAD: &str = "\
+rounds to reach all members if each informed member tells one random member per round
+members    runs    mean  max  log2 N + ln N  difference";
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub struct TextbookArguments {
+    /// Cluster sizes, such as 10,50,100, or 16..4096 to double from 16
+    #[arg(long, value_parser = clusters, value_delimiter = ',', default_value = "16..4096")]
+    nodes: Vec<Span>,
+    /// Runs per size, each with one change
+    #[arg(long, default_value_t = RUNS, value_parser = value_parser!(u64).range(1..))]
+    runs: u64,
+    #[command(flatten)]
+    seeded: Seeded,
+}
+
+/// The runs of one size.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Row {
+    nodes: usize,
+    runs: u64,
+    mean_rounds: f64,
+    max_rounds: f64,
+    predicted_rounds: f64,
+}
+
+impl Row {
+    pub fn measure(nodes: usize, runs: u64, first_seed: u64) -> Self {
+        let run = |index| f64::from(rounds(nodes, first_seed.wrapping_add(index)));
+        let sample = Sample::new((0..runs).map(run).collect());
+        Row {
+            nodes,
+            runs,
+            mean_rounds: sample.mean(),
+            max_rounds: sample.quantile(1.0),
+            predicted_rounds: predicted_rounds(nodes),
+        }
+    }
+
+    fn difference(&self) -> f64 {
+        self.mean_rounds - self.predicted_rounds
+    }
+}
+
+impl Measurement for TextbookArguments {
+    const NAME: &'static str = "textbook";
+    type Run = usize;
+    type Finding = Row;
+
+    fn running(&self) -> &Running {
+        &self.seeded.running
+    }
+
+    fn runs(&self) -> Result<Vec<usize>, Trouble> {
+        let mut sizes = sizes(&self.nodes);
+        sizes.sort_unstable();
+        if sizes.iter().any(|&nodes| nodes < 2) {
+            let text = "a change needs two members to spread; give --nodes 2 or more";
+            return Err(Trouble::Usage(text.to_owned()));
+        }
+        self.seeded.seeds(self.runs, sizes.len())?;
+        Ok(sizes)
+    }
+
+    fn cost(&self, &nodes: &usize) -> u64 {
+        nodes as u64
+    }
+
+    fn measure(&self, &nodes: &usize) -> Row {
+        Row::measure(nodes, self.runs, self.seeded.seed)
+    }
+
+    fn show(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
+        if found.len() == 1 {
+            writeln!(output.text, "{HEAD}")?;
+        }
+        let (nodes, row) = &found[found.len() - 1];
+        Ok(writeln!(
+            output.text,
+            "{nodes:>7} {:>7} {:>7.2} {:>4} {:>14.2} {:>+11.2}",
+            row.runs,
+            row.mean_rounds,
+            row.max_rounds,
+            row.predicted_rounds,
+            row.difference()
+        )?)
+    }
+
+    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
+        let records: Vec<Value> = found.iter().map(|(_, row)| json!(row)).collect();
+        files::export(output.directory, "textbook", &records)?;
+        files::write(
+            output.directory,
+            "textbook.svg",
+            &chart(&rows(found)).draw(),
+        )
+    }
+
+    fn conclusion(&self, found: &[Found<Self>]) -> Vec<String> {
+        vec![conclusion(&rows(found))]
+    }
+
+    /// The command does not run rumord, so it has no bounds.
+    fn broken(&self, _: &[Found<Self>]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+fn rows(found: &[(usize, Row)]) -> Vec<Row> {
+    found.iter().map(|&(_, row)| row).collect()
+}
+
+/// States whether the means agree with the formula.
+pub fn conclusion(rows: &[Row]) -> String {
+    let differences = rows.iter().map(|row| row.difference().abs());
+    let largest = differences.fold(0.0, f64::max);
+    match largest <= CONSTANT_MAX {
+        true => format!(
+            "Textbook push gossip agrees with log2 N + ln N + O(1) rounds: the mean is within \
+             {largest:.2} rounds of log2 N + ln N at every size."
+        ),
+        false => format!(
+            "These runs differ from log2 N + ln N by up to {largest:.2} rounds; try more --runs."
+        ),
+    }
+}
+
+/// The means beside the formula. The rows are ordered by size.
+pub fn chart(rows: &[Row]) -> Chart {
+    let points = |value: fn(&Row) -> f64| {
+        let point = |row: &Row| (libm::log2(row.nodes as f64), value(row));
+        rows.iter().map(point).collect()
+    };
+    let series = [
+        ("mean", 0, Shape::Points(points(|it| it.mean_rounds))),
+        (
+            "log2 N + ln N",
+            1,
+            Shape::Line(points(|it| it.predicted_rounds)),
+        ),
+    ];
+    let series = series.map(|(name, colour, shape)| Series {
+        name: name.to_owned(),
+        colour,
+        shape,
+    });
+    let sizes: Vec<usize> = rows.iter().map(|row| row.nodes).collect();
+    Chart::by_size("Textbook push gossip", "rounds", &sizes, series.into())
+}

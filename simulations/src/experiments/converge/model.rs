@@ -1,0 +1,199 @@
+//! Predicts how one change spreads, from the rules of dissemination and without the protocol code.
+//!
+//! Every member pings a random member once per probe period, at a phase of its own. The ping and
+//! its ack both carry the change. With rumord, an informed member also pushes the change after the
+//! push delay, to its successors on a ring and to random members, and repeats that at intervals of
+//! the push gap. Anti-entropy, batching and the detector's extra probes are left out.
+//!
+//! Ring neighbours share most of their successors, and chains overtake each other because latency
+//! varies. A formula such as `fanout^k` captures neither, so the model is evaluated by sampling.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::SliceRandom;
+use serde::{Deserialize, Serialize};
+
+use super::{NARROW_MAX, ROUNDS_MAX, Spreader, Trial, count_informed};
+use crate::environment::Environment;
+use crate::net::topology::Topology;
+use crate::rng::{Consumer, fork};
+
+/// The changes sampled per run.
+const SAMPLES: usize = 40;
+/// The share of missed acks from which members push to more peers.
+const LOSSY: f64 = 0.15;
+
+/// The model's counterpart of a run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Prediction {
+    /// Milliseconds until each change reached all members.
+    pub milliseconds: Vec<f64>,
+    /// The members first informed in each round, summed over the changes.
+    pub informed: Vec<u64>,
+}
+
+/// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
+pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
+    let pushes = match trial.spreader {
+        _ if trial.loss >= 1.0 => return None,
+        Spreader::Product if trial.concurrency() > 1 => return None,
+        Spreader::Product => pushes(environment, trial),
+        Spreader::Infection => Vec::new(),
+    };
+    let mut model = Model {
+        environment,
+        trial,
+        pushes,
+        topology: environment.topology(trial.nodes),
+        rng: fork(trial.seed, Consumer::Scenario),
+        steps: BinaryHeap::new(),
+    };
+    let round = trial.spreader.round(environment);
+    let (mut milliseconds, mut informed) = (Vec::new(), vec![0; ROUNDS_MAX + 1]);
+    for _ in 0..SAMPLES {
+        let times = model.spread();
+        milliseconds.extend(times.last().map(|last| last.as_secs_f64() * 1000.0));
+        count_informed(&mut informed, times, round);
+    }
+    Some(Prediction {
+        milliseconds,
+        informed,
+    })
+}
+
+/// The receivers of one push.
+#[derive(Clone, Copy)]
+struct Push {
+    random: usize,
+    ring: usize,
+    /// The successors that are skipped.
+    offset: usize,
+}
+
+/// rumord's push schedule.
+fn pushes(environment: &Environment, trial: &Trial) -> Vec<Push> {
+    let acked = (1.0 - trial.loss) * (1.0 - trial.loss);
+    let mut schedule = if 1.0 - acked >= LOSSY {
+        vec![(4, 4, 0), (2, 4, 4)]
+    } else if trial.nodes > NARROW_MAX {
+        vec![(3, 4, 0), (0, 2, 4), (0, 2, 6)]
+    } else {
+        vec![(2, 3, 0), (1, 2, 3), (0, 2, 5)]
+    };
+    if let Some(fanout) = environment.spec.fanout {
+        let fanout = usize::from(fanout.get());
+        let random = (fanout / 2).max(1);
+        schedule[0] = (random, fanout - random, 0);
+    }
+    let push = |(random, ring, offset)| Push {
+        random,
+        ring,
+        offset,
+    };
+    schedule.into_iter().map(push).collect()
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Receive,
+    /// The push with this index in the schedule.
+    Push(usize),
+    Probe,
+}
+
+/// A cluster whose members are numbered by their place on the ring.
+struct Model<'a> {
+    environment: &'a Environment,
+    trial: &'a Trial,
+    pushes: Vec<Push>,
+    topology: Topology,
+    rng: Xoshiro256PlusPlus,
+    /// The pending steps, with their times and members.
+    steps: BinaryHeap<Reverse<(Duration, usize, Step)>>,
+}
+
+impl Model<'_> {
+    /// Spreads one change, and returns the ascending times at which members learn it.
+    fn spread(&mut self) -> Vec<Duration> {
+        let (config, nodes) = (&self.environment.config, self.trial.nodes);
+        self.topology.zones.shuffle(&mut self.rng);
+        self.steps.clear();
+        self.plan(Duration::ZERO, 0, Step::Receive);
+        for member in 0..nodes {
+            let phase = config.probe_period.mul_f64(self.rng.random());
+            self.plan(phase, member, Step::Probe);
+        }
+        let (mut informed, mut times) = (vec![false; nodes], Vec::new());
+        while times.len() < nodes
+            && let Some(Reverse((now, member, step))) = self.steps.pop()
+        {
+            match step {
+                Step::Receive if informed[member] => {}
+                Step::Receive => {
+                    informed[member] = true;
+                    times.push(now);
+                    self.plan(now + config.push_delay, member, Step::Push(0));
+                }
+                Step::Push(index) if index == self.pushes.len() => {}
+                Step::Push(index) => {
+                    let peers = self.peers(member, self.pushes[index]);
+                    for peer in peers.into_iter().filter(|&peer| !informed[peer]) {
+                        self.tell(now, member, peer);
+                    }
+                    self.plan(now + config.push_gap, member, Step::Push(index + 1));
+                }
+                Step::Probe => {
+                    self.probe(now, member, &informed);
+                    self.plan(now + config.probe_period, member, Step::Probe);
+                }
+            }
+        }
+        times
+    }
+
+    fn probe(&mut self, now: Duration, member: usize, informed: &[bool]) {
+        let target = (member + self.rng.random_range(1..informed.len())) % informed.len();
+        if informed[member] {
+            self.tell(now, member, target);
+        } else if informed[target]
+            && let Some(delay) = self.transit(member, target)
+        {
+            self.tell(now + delay, target, member);
+        }
+    }
+
+    fn peers(&mut self, member: usize, push: Push) -> Vec<usize> {
+        let (nodes, others) = (self.trial.nodes, self.trial.nodes - 1);
+        let peer = |distance: usize| (member + 1 + distance % others) % nodes;
+        let ring = push.offset..push.offset + push.ring.min(others);
+        let mut peers: Vec<usize> = ring.map(peer).collect();
+        while peers.len() < others.min(push.ring + push.random) {
+            let random = peer(self.rng.random_range(0..others));
+            if !peers.contains(&random) {
+                peers.push(random);
+            }
+        }
+        peers
+    }
+
+    fn tell(&mut self, now: Duration, from: usize, to: usize) {
+        if let Some(delay) = self.transit(from, to) {
+            self.plan(now + delay, to, Step::Receive);
+        }
+    }
+
+    /// The delay of one datagram, or `None` if it is lost.
+    fn transit(&mut self, from: usize, to: usize) -> Option<Duration> {
+        let zone = |member: usize| self.topology.zones.get(member).copied().unwrap_or(0);
+        let latency = self.topology.latencies[zone(from)][zone(to)];
+        (!self.rng.random_bool(self.trial.loss)).then(|| latency.draw(&mut self.rng))
+    }
+
+    fn plan(&mut self, at: Duration, member: usize, step: Step) {
+        self.steps.push(Reverse((at, member, step)));
+    }
+}

@@ -1,0 +1,32 @@
+//! Textbook push gossip: in every round, each informed member tells one random other member.
+//!
+//! The informed members double per round while they are few, which takes log2 N rounds. Once most
+//! are informed, each of the rest is missed with probability 1/e per round, which takes ln N more.
+//! The mean is their sum plus a constant. Rounds are synchronous, and no message is lost.
+
+use rand::RngExt;
+
+use crate::rng::{Consumer, fork};
+
+/// log2 N + ln N.
+pub fn predicted_rounds(nodes: usize) -> f64 {
+    libm::log2(nodes as f64) + libm::log(nodes as f64)
+}
+
+/// Spreads one change, and returns the rounds until all members have it.
+pub fn rounds(nodes: usize, seed: u64) -> u32 {
+    let mut rng = fork(seed ^ (nodes as u64).rotate_left(32), Consumer::Scenario);
+    let mut knows = vec![false; nodes];
+    knows[0] = true;
+    let (mut informed, mut rounds) = (vec![0], 0);
+    while informed.len() < nodes {
+        rounds += 1;
+        for sender in 0..informed.len() {
+            let peer = (informed[sender] + rng.random_range(1..nodes)) % nodes;
+            if !std::mem::replace(&mut knows[peer], true) {
+                informed.push(peer);
+            }
+        }
+    }
+    rounds
+}
