@@ -1,4 +1,4 @@
-//! Work shared among instances: each works on the shards that it owns on the ring.
+//! Work shared among instances: each works on the shards that it owns, and publishes its progress.
 //!
 //! ```text
 //! cargo run --example shards --features runtime -- n1 127.0.0.1:7480
@@ -6,115 +6,102 @@
 //! ```
 //!
 //! There is no coordinator: instances with the same table compute the same owners. While tables
-//! differ, usually for milliseconds after a change, a shard may have two owners or none. The work
-//! must tolerate that, or take a lock per shard. A new instance takes only its own share of the
-//! shards; no others move.
+//! differ, for milliseconds after a change or throughout a partition, a shard may have two owners or
+//! none. The work must tolerate that, or take a lock per shard.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::net::SocketAddr;
+use std::time::Duration;
 
-use rumord::node::{Node, Notice, Selection, Subscription};
+use rumord::node::{DescribeError, TagChange};
+use rumord::{Node, RingChange, Selection};
 
 /// The number of shards, much larger than the number of instances.
 pub const SHARDS: u32 = 1000;
 /// The service that instances of this program offer.
 pub const SERVICE: &str = "worker";
+/// The tag `shard:N` holds the number of steps done in shard N. It stays when the shard moves, so that
+/// the next owner can read it.
+const PREFIX: &str = "shard:";
+const STEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The shards of one instance.
-pub struct Worker {
-    node: Node,
-    subscription: Subscription,
+#[derive(Default)]
+struct Worker {
     held: BTreeSet<u32>,
+    /// The furthest progress that any instance has published, from which a new owner continues.
+    steps: BTreeMap<u32, u64>,
 }
 
-/// A change in an instance's shards.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Moves {
-    /// Newly acquired shards.
-    pub taken: BTreeSet<u32>,
-    /// Released shards.
-    pub given: BTreeSet<u32>,
+/// Works on the shards of `node` until it stops. A node that is not ready has none.
+pub async fn work(node: &Node) -> Result<(), DescribeError> {
+    let mut rings = node.follow_ring(&Selection::all().with_service(SERVICE));
+    let mut progress = node.follow_tags(PREFIX);
+    let mut timer = tokio::time::interval(STEP_INTERVAL);
+    let mut worker = Worker::default();
+    loop {
+        tokio::select! {
+            biased;
+            Some(tag) = progress.next() => worker.note_progress(&tag),
+            change = rings.next() => match change {
+                Some(change) => worker.rebalance(&change),
+                None => return Ok(()),
+            },
+            _ = timer.tick() => worker.step(node).await?,
+        }
+    }
 }
 
 impl Worker {
-    /// Follows the members of `node`.
-    pub fn new(node: Node) -> Self {
-        Worker {
-            subscription: node.subscribe(),
-            node,
-            held: BTreeSet::new(),
+    fn note_progress(&mut self, tag: &TagChange) {
+        if let Ok(shard) = tag.key[PREFIX.len()..].parse()
+            && let Some(Ok(steps)) = tag.value.as_deref().map(str::parse)
+        {
+            self.steps.insert(shard, self.steps_in(shard).max(steps));
         }
     }
 
-    /// The shards that this instance owns, as of the last [`next`](Worker::next).
-    pub fn held(&self) -> &BTreeSet<u32> {
-        &self.held
+    fn rebalance(&mut self, change: &RingChange) {
+        let before = self.held.len();
+        self.held.retain(|shard| !change.lost(shard.to_be_bytes()));
+        let kept = self.held.len();
+        self.held
+            .extend((0..SHARDS).filter(|shard| change.gained(shard.to_be_bytes())));
+        let held = self.held.len();
+        println!(
+            "{held} shards: {} acquired, {} released",
+            held - kept,
+            before - kept
+        );
     }
 
-    /// Waits for the next ownership change. Returns `None` once the node has stopped.
-    pub async fn next(&mut self) -> Option<Moves> {
-        loop {
-            match self.subscription.next().await? {
-                // Recompute after any notice, since membership may have changed.
-                Notice::Table(_) | Notice::Event(_) | Notice::Gap { .. } => {}
-                _ => continue,
-            }
-            let moves = self.compare();
-            if moves != Moves::default() {
-                return Some(moves);
-            }
+    /// Advances the shard that is furthest behind.
+    async fn step(&mut self, node: &Node) -> Result<(), DescribeError> {
+        if let Some(&shard) = self.held.iter().min_by_key(|&&it| self.steps_in(it)) {
+            let steps = self.steps_in(shard) + 1;
+            self.steps.insert(shard, steps);
+            node.set_tag(format!("{PREFIX}{shard}"), steps.to_string())
+                .await?;
         }
+        Ok(())
     }
 
-    fn compare(&mut self) -> Moves {
-        let now = owned(&self.node);
-        let moves = Moves {
-            taken: now.difference(&self.held).copied().collect(),
-            given: self.held.difference(&now).copied().collect(),
-        };
-        self.held = now;
-        moves
+    fn steps_in(&self, shard: u32) -> u64 {
+        self.steps.get(&shard).copied().unwrap_or(0)
     }
-}
-
-/// The shards that `node` owns now.
-pub fn owned(node: &Node) -> BTreeSet<u32> {
-    let snapshot = node.snapshot();
-    let ring = snapshot.ring(&Selection::all().with_service(SERVICE));
-    let owns = |shard: &u32| ring.owner(shard.to_be_bytes()) == Some(&snapshot.local);
-    (0..SHARDS).filter(owns).collect()
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut words = std::env::args().skip(1);
     let name = words.next().unwrap_or_else(|| "n1".to_owned());
-    let gossip: std::net::SocketAddr = match words.next() {
-        Some(address) => address.parse()?,
-        None => ([127, 0, 0, 1], 0).into(),
-    };
-    let node = Node::builder()
-        .name(name)
-        .bind(gossip)
-        .join(words)
-        .service(SERVICE, 1)
-        .spawn()
-        .await?;
+    let gossip: SocketAddr = words.next().as_deref().unwrap_or("127.0.0.1:0").parse()?;
+    let builder = Node::builder().name(name).bind(gossip).join(words);
+    let node = builder.service(SERVICE, 1).spawn().await?;
     println!("gossiping on {}", node.snapshot().node.bound);
-    let mut worker = Worker::new(node.clone());
-    loop {
-        tokio::select! {
-            moves = worker.next() => match moves {
-                Some(moves) => println!(
-                    "{} shards: {} acquired, {} released",
-                    worker.held().len(), moves.taken.len(), moves.given.len()
-                ),
-                None => return Ok(()),
-            },
-            _ = tokio::signal::ctrl_c() => {
-                node.leave().await?;
-                return Ok(());
-            }
-        }
+    tokio::select! {
+        outcome = work(&node) => outcome?,
+        _ = tokio::signal::ctrl_c() => node.leave().await.map(drop)?,
     }
+    Ok(())
 }

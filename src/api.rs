@@ -19,6 +19,10 @@ mod event;
 mod evidence;
 #[cfg(feature = "status")]
 mod explain;
+#[cfg(feature = "status")]
+mod findings;
+#[cfg(feature = "status")]
+mod history;
 #[cfg(feature = "daemon")]
 mod keys;
 #[cfg(feature = "status")]
@@ -57,7 +61,8 @@ pub(crate) use self::member::*;
 pub(crate) use self::table::*;
 #[cfg(feature = "status")]
 pub(crate) use self::{
-    agreement::*, explain::*, local::*, log::*, problem::*, reachability::*, ring::*, services::*,
+    agreement::*, explain::*, findings::*, history::*, local::*, log::*, problem::*,
+    reachability::*, ring::*, services::*,
 };
 #[cfg(feature = "daemon")]
 pub(crate) use self::{control::*, coordinates::*, keys::*, outbox::*, paths::*, queries::*};

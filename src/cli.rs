@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line. Needs the feature `daemon`.
 
 mod agent;
 mod api;
@@ -13,14 +13,18 @@ mod doctor;
 mod event;
 mod explain;
 mod forget;
+mod history;
 mod info;
 mod input;
 mod interrupts;
 mod join;
 mod keys;
 mod leave;
+mod local;
 #[cfg(feature = "locks")]
 mod locks;
+mod problems;
+mod unit;
 #[cfg(not(feature = "locks"))]
 mod locks {
     /// A build without locks has no commands for them.
@@ -151,6 +155,8 @@ enum Command {
     Locks(locks::Command),
     /// Stream membership changes and user events
     Watch(watch::Arguments),
+    /// Show what has happened: failures, health changes and changes made through the API
+    History(history::Arguments),
     /// Monitor the cluster in an interactive terminal view
     Top(top::Arguments),
     /// List and rotate gossip encryption keys
@@ -337,6 +343,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Keys(command) => keys::run(&command),
         Command::Keygen => keys::generate(),
         Command::Bench(command) => bench::run(&command),
+        Command::History(arguments) => history::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),
         Command::Outbox(command) => outbox::run(&command),

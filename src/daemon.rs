@@ -31,6 +31,8 @@ mod embedded;
 mod files;
 #[cfg(feature = "store")]
 pub mod handlers;
+#[cfg(feature = "daemon")]
+mod history;
 #[cfg(feature = "status")]
 pub mod http;
 mod json;
@@ -38,8 +40,12 @@ mod json;
 pub mod keyring;
 #[cfg(feature = "locks")]
 pub(crate) mod locks;
+#[cfg(feature = "status")]
+pub(crate) mod moment;
 #[cfg(feature = "store")]
 mod mutex;
+#[cfg(feature = "status")]
+pub(crate) mod problems;
 #[cfg(feature = "daemon")]
 mod process;
 #[cfg(feature = "daemon")]

@@ -1,4 +1,4 @@
-//! Following a cluster without being one of its members.
+//! Following a cluster without being one of its members. Needs the feature `follower`.
 //!
 //! A [`Follower`] long-polls the member table of one agent at a time over HTTP. It sends no gossip
 //! and is not probed, listed or waited for, so a thousand short-lived programs can follow a cluster
@@ -212,7 +212,7 @@ impl Follower {
     }
 
     /// Tracks the endpoints of the selected service for a load balancer, like
-    /// [`Node::endpoints`](crate::node::Node::endpoints).
+    /// [`Node::endpoints`](crate::node::Node::endpoints). Needs the feature `tower`.
     #[cfg(feature = "tower")]
     pub fn endpoints<S, M: FnMut(&crate::node::Endpoint) -> S>(
         &self,

@@ -1,8 +1,5 @@
 //! Gossip-based cluster membership and failure detection.
 //!
-//! This page covers embedding a node in a Rust program: a tutorial, then an overview of the
-//! protocol and the crate. To run the daemon, see the README.
-//!
 #![cfg_attr(feature = "runtime", doc = include_str!("embedding.md"))]
 //! # How it works
 //!
@@ -77,7 +74,7 @@
 //! | Feature | Adds |
 //! |---|---|
 //! | none | the core: `time`, `member`, `wire`, `protocol` |
-//! | `runtime` | `node`: run a member inside a tokio program |
+//! | `runtime` | `node`: run a member inside a tokio program, and test it in virtual time |
 //! | `srv` | joining through DNS SRV records |
 //! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
 //! | `follower` | `follower`: follow a cluster over HTTP without being a member |
@@ -108,6 +105,7 @@
 //! The minimum supported Rust version is 1.89. It is raised only in minor versions.
 
 #![deny(missing_docs)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(any(feature = "follower", feature = "serde"))]
 mod api;
@@ -137,3 +135,15 @@ pub mod time;
 mod value;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod wire;
+
+#[cfg(feature = "runtime")]
+#[doc(inline)]
+pub use crate::node::{
+    Builder, Logged, MemberView, Node, Notice, Query, Readiness, RingChange, Selection, Snapshot,
+    TestNetwork,
+};
+#[doc(inline)]
+pub use crate::{
+    member::{Health, Key, NodeName, ServiceInstance, Status, ring::Ring},
+    protocol::{Config, EventKind},
+};

@@ -23,7 +23,9 @@ async fn node(number: usize, seed: Option<String>) -> Node {
         .name(format!("n{number}"))
         .bind(own_address());
     let builder = builder.config(Config::local()).join(seed);
-    builder.spawn().await.expect("start the node")
+    soon("the node starts", builder.spawn())
+        .await
+        .expect("start the node")
 }
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {

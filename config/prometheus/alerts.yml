@@ -20,8 +20,9 @@ groups:
             the unreachable pairs and the cause. A partition heals automatically once the network is
             repaired.
 
+      # Ephemeral members are exempt, and RumordPartitioned covers those that failed together.
       - alert: RumordMemberDead
-        expr: max by (job) (rumord_members{status="dead"}) > 0
+        expr: max by (job) (rumord_members{status="dead"} unless on (job, instance) max by (job, instance) (rumord_problems{kind=~"member-dead|isolated"}) == 0) > 0
         for: 1m
         labels:
           severity: warning
@@ -202,3 +203,63 @@ groups:
           description: >-
             Failure detection is unaffected, but the member may be unable to join after a restart.
           runbook: "Synchronise the clock (chrony, systemd-timesyncd) before the next restart."
+
+      - alert: RumordPartitioned
+        expr: max by (job) (rumord_problems{kind="partition"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Members of {{ $labels.job }} failed together"
+          description: "The cluster may be partitioned, and those members may still be running."
+          runbook: "`rumord doctor` names them. Check the network before you forget any of them."
+
+      - alert: RumordServiceDown
+        expr: max by (job, service) (rumord_service_down) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Service {{ $labels.service }} has no healthy instance"
+          description: "An alert without a name stands for the services beyond the first 20."
+          runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+
+      - alert: RumordServiceDegraded
+        expr: max by (job) (rumord_problems{kind="service-degraded"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Services of {{ $labels.job }} have failing instances"
+          description: "Other instances still receive their traffic."
+          runbook: "`rumord service summary` names the services and their failing checks."
+
+      - alert: RumordMemberUnstable
+        expr: max by (job, kind) (rumord_problems{kind=~"member-flapping|member-crashing"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} is unstable ({{ $labels.kind }})"
+          description: "It has paused or crashed at least three times in 30 minutes."
+          runbook: "`rumord doctor` names it, and `rumord history --member NAME` shows when."
+
+      - alert: RumordHostImpaired
+        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The host of {{ $labels.instance }} impairs its agent ({{ $labels.kind }})"
+          description: "Other members may suspect it or declare it dead."
+          runbook: "`rumord doctor` on the host shows the error and what to check."
+
+      - alert: RumordCertificateExpiring
+        expr: max by (job, instance) (last_over_time(rumord_problems{kind=~"certificate-.*"}[1d])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An HTTP certificate of {{ $labels.instance }} is about to expire, or has expired"
+          description: "Clients, including Prometheus, cannot connect after the expiry."
+          runbook: "`rumord config check` names the file. Renew it and reload the agent."

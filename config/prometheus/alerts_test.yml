@@ -307,3 +307,102 @@ tests:
               summary: a has a stalled fetch of events
               description: Later events of the same origin wait, and may be lost in the end.
               runbook: "`rumord doctor` on the member names the peers and tests the paths to them."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="partition"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordPartitioned
+      - eval_time: 14m
+        alertname: RumordPartitioned
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord}
+            exp_annotations:
+              summary: "Members of rumord failed together"
+              description: "The cluster may be partitioned, and those members may still be running."
+              runbook: "`rumord doctor` names them. Check the network before you forget any of them."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_service_down{job="rumord", instance="a", service="db"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordServiceDown
+      - eval_time: 14m
+        alertname: RumordServiceDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, service: db}
+            exp_annotations:
+              summary: "Service db has no healthy instance"
+              description: "An alert without a name stands for the services beyond the first 20."
+              runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="service-degraded"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordServiceDegraded
+      - eval_time: 14m
+        alertname: RumordServiceDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "Services of rumord have failing instances"
+              description: "Other instances still receive their traffic."
+              runbook: "`rumord service summary` names the services and their failing checks."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="member-crashing"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordMemberUnstable
+      - eval_time: 14m
+        alertname: RumordMemberUnstable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, kind: member-crashing}
+            exp_annotations:
+              summary: "A member of rumord is unstable (member-crashing)"
+              description: "It has paused or crashed at least three times in 30 minutes."
+              runbook: "`rumord doctor` names it, and `rumord history --member NAME` shows when."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="udp-sends-failing"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordHostImpaired
+      - eval_time: 14m
+        alertname: RumordHostImpaired
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a, kind: udp-sends-failing}
+            exp_annotations:
+              summary: "The host of a impairs its agent (udp-sends-failing)"
+              description: "Other members may suspect it or declare it dead."
+              runbook: "`rumord doctor` on the host shows the error and what to check."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="certificate-expiring"}', values: 0 1 0 0 1x4}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordCertificateExpiring
+      - eval_time: 14m
+        alertname: RumordCertificateExpiring
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a}
+            exp_annotations:
+              summary: "An HTTP certificate of a is about to expire, or has expired"
+              description: "Clients, including Prometheus, cannot connect after the expiry."
+              runbook: "`rumord config check` names the file. Renew it and reload the agent."
+
+  - name: a dead ephemeral member raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'rumord_members{job="rumord", instance="a", status="dead"}', values: 1x5}
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="member-dead"}', values: 0x5}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RumordMemberDead

@@ -140,6 +140,11 @@ pub(crate) struct HealthEvent {
     pub(crate) reason: String,
 }
 
+/// The kinds of all entries.
+pub(crate) fn event_kinds() -> impl Iterator<Item = &'static str> {
+    labels!(protocol::EventKind).chain([USER_KIND, GAP_KIND, HEALTH_KIND])
+}
+
 schemas! {
-    EventKind = one_of(labels!(protocol::EventKind).chain([USER_KIND, GAP_KIND, HEALTH_KIND]));
+    EventKind = one_of(event_kinds());
 }

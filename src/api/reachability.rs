@@ -12,6 +12,9 @@ pub(crate) struct Reachability {
     pub(crate) pairs: Vec<UnreachablePair>,
     /// Whether this node is isolated, in which case it receives no reports.
     pub(crate) isolated: bool,
+    /// The dead members that failed at about the same time, and may be behind a partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) failed_together: Vec<String>,
 }
 
 /// An observer that cannot fully reach a subject, although both are alive.

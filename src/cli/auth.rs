@@ -8,6 +8,7 @@ use rustls::ClientConfig;
 use super::{EXIT_CONFIG, EXIT_USAGE, Failure};
 use crate::daemon::credentials::secret::Secret;
 use crate::daemon::credentials::{CredentialError, tls, tokens};
+use crate::daemon::settings::HttpSecurity;
 
 /// The help section of the flags that all client commands share.
 pub(super) const HEADING: &str = "Connection options";
@@ -36,14 +37,20 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    /// Reads the token, if a token file is configured.
+    /// Reads the token from the given file, or else from that of the `server`.
     ///
     /// # Errors
     /// The file is unreadable or contains no token.
-    pub(super) fn token(&self) -> Result<Option<Secret>, Failure> {
+    pub(super) fn token(&self, server: Option<&HttpSecurity>) -> Result<Option<Secret>, Failure> {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
-        token.map_err(|error| config_error(&error))
+        // A token would take precedence over the certificate that the user has chosen.
+        let server =
+            server.filter(|_| flag_or_variable(&self.client_cert, CERT_VARIABLE).is_none());
+        let of_server = || tokens::of_operator(server?.tokens.as_ref().filter(|it| it.is_file())?);
+        Ok(token
+            .map_err(|error| config_error(&error))?
+            .or_else(of_server))
     }
 
     /// Whether the files can be read again, which a pipe or a terminal does not allow.
@@ -65,7 +72,7 @@ impl Auth {
     ///
     /// # Errors
     /// A file is unusable, or only one of the certificate and its key is set.
-    pub(super) fn tls(&self) -> Result<ClientConfig, Failure> {
+    pub(super) fn tls(&self, server: Option<&HttpSecurity>) -> Result<ClientConfig, Failure> {
         let ca = flag_or_variable(&self.ca_file, CA_VARIABLE);
         let certificate = flag_or_variable(&self.client_cert, CERT_VARIABLE);
         let key = flag_or_variable(&self.client_key, KEY_VARIABLE);
@@ -80,7 +87,7 @@ impl Auth {
             }
         };
         let ca = ca.as_deref().map(Path::new);
-        tls::client(tls::ClientFiles { ca, own }).map_err(|error| config_error(&error))
+        tls::client(tls::ClientFiles { ca, server, own }).map_err(|error| config_error(&error))
     }
 }
 

@@ -3,10 +3,11 @@
 mod tls;
 
 use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Args, ValueHint};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
@@ -16,6 +17,7 @@ use ureq::{Agent, Body};
 use zeroize::Zeroizing;
 
 use super::auth::{Auth, HEADING};
+use super::local::LocalAgent;
 use super::output::print_stderr;
 use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
@@ -44,6 +46,10 @@ pub(super) struct Target {
     /// Agent to contact, as HOST:PORT or a URL [default: 127.0.0.1:7481] [env: RUMORD_HTTP]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
     http: Option<String>,
+    /// Take the address, certificate and token from the local agent's settings [default:
+    /// /etc/rumord/rumord.toml, if no address is given] [env: RUMORD_CONFIG]
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = HEADING)]
+    config: Vec<PathBuf>,
     #[command(flatten)]
     auth: Auth,
 }
@@ -147,12 +153,19 @@ impl Target {
     /// # Errors
     /// The address is invalid, or a token, certificate or key file is unusable.
     pub(super) fn client(&self) -> Result<Client, Failure> {
-        let base = select_base(self.url()?);
+        let local = self.local_agent()?;
+        let base = match (&self.http, &local) {
+            (None, Some(local)) => local.url(),
+            _ => select_base(self.url()?),
+        };
+        let files = local.as_ref().map(|local| &local.files);
+        // The token of an agent with TLS is never sent without it.
+        let files = files.filter(|it| it.certificate.is_none() || base.starts_with(HTTPS));
         let tls = match base.starts_with(HTTPS) {
-            true => Some(self.auth.tls()?),
+            true => Some(self.auth.tls(files)?),
             false => None,
         };
-        let token = self.auth.token()?.map(Arc::new);
+        let token = self.auth.token(files)?.map(Arc::new);
         Ok(Client {
             token,
             ..Client::with_tls(base, tls)
@@ -162,7 +175,21 @@ impl Target {
     /// Whether [`Target::client`] can be called again.
     #[cfg(feature = "locks")]
     pub(super) fn can_reread(&self) -> bool {
-        self.auth.can_reread()
+        self.auth.can_reread() && self.config.iter().all(|it| it.is_file() || it.is_dir())
+    }
+
+    /// The local agent's token goes to another address only if `--config` asks for it.
+    fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
+        if !self.config.is_empty() {
+            return LocalAgent::read(&self.config).map(Some);
+        }
+        let has_address = self.http.is_some()
+            || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty());
+        Ok(if has_address {
+            None
+        } else {
+            LocalAgent::find()
+        })
     }
 
     fn url(&self) -> Result<AgentUrl, Failure> {
@@ -417,8 +444,8 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let base = &self.base;
         if let Some(reason) = tls_error(error) {
-            let remedy = "use --ca-file to trust the agent's CA, and --client-cert if it requires a \
-                          client certificate";
+            let remedy = "use --ca-file to trust the agent's CA or, on its host, --config, and \
+                          --client-cert if it requires a client certificate";
             let message = format!("TLS connection to {base} failed ({reason}); {remedy}");
             return Failure::new(EXIT_UNREACHABLE, message);
         }
@@ -486,6 +513,9 @@ fn tls_error(error: &ureq::Error) -> Option<String> {
     };
     Some(match error.get_ref()?.downcast_ref()? {
         rustls::Error::General(problem) => problem.clone(),
+        rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { .. }) => {
+            "the certificate has expired; renew it and send the agent SIGHUP".into()
+        }
         other => other.to_string(),
     })
 }

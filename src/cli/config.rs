@@ -1,7 +1,6 @@
 //! `rumord config`: validates and imports configuration files, and prints the defaults.
 
 mod check;
-mod unit;
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `rumord doctor`: checks this node and its paths to every peer.
+//! `rumord doctor`: shows the agent's problems, and tests its paths to every peer.
 //!
 //! [`facts`] queries the agent. The checks in the other modules are pure functions of the result.
 
@@ -15,6 +15,7 @@ mod locks {
 }
 mod node;
 mod paths;
+mod problems;
 mod report;
 mod settings;
 
@@ -73,12 +74,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// All checks, those of this node first.
+/// The tests of this run, then the agent's problems.
 fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = node::checks(facts);
     all.extend(address::checks(facts));
     all.extend(settings::checks(facts));
     all.extend(paths::checks(facts));
+    all.extend(problems::checks(facts, &all));
     all
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::api::read;
 use super::client::{Patience, Target};
-use super::names::{FullNames, natural_order};
+use super::names::{self, FullNames, natural_order};
 use super::output::{ListFormat, escape, refresh, show};
 use super::reconnect::Reconnect;
 use super::table::align;
@@ -18,6 +18,8 @@ use crate::api::Reachability;
 const NO_PROBLEMS: &str = "no UDP or TCP connectivity problems detected\n";
 const ISOLATED: &str = "this node is isolated from all other members; check its network\n";
 
+/// Maximum unreachable members that are named.
+const NAMED_MAX: usize = 10;
 /// The agent refreshes the report once a second.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -72,14 +74,26 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn text(report: &Reachability) -> String {
-    if report.pairs.is_empty() {
-        let message = if report.isolated {
-            ISOLATED
-        } else {
-            NO_PROBLEMS
-        };
-        return message.to_owned();
+    let mut text = String::new();
+    if !report.pairs.is_empty() {
+        text += &pairs(report);
+    } else if report.isolated {
+        text += ISOLATED;
     }
+    if !report.failed_together.is_empty() {
+        let names = names::list(&report.failed_together, NAMED_MAX);
+        text += &format!(
+            "{names} became unreachable together, which may be a partition; check the network\n"
+        );
+    }
+    if text.is_empty() {
+        NO_PROBLEMS.into()
+    } else {
+        text
+    }
+}
+
+fn pairs(report: &Reachability) -> String {
     let heading = ["OBSERVER", "SUBJECT", "UDP", "TCP", "SINCE", "LIKELY CAUSE"];
     let mut rows = vec![heading.map(str::to_owned)];
     let mut pairs: Vec<_> = report.pairs.iter().collect();

@@ -11,8 +11,7 @@ use super::names::FullNames;
 use super::output::{Format, escape};
 use super::reconnect::Reconnect;
 use super::{EXIT_FAILED, Failure, print};
-use crate::api::{Events, GAP_KIND, HEALTH_KIND, USER_KIND};
-use crate::protocol::EventKind;
+use crate::api::{self, Events, GAP_KIND};
 
 /// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(30);
@@ -32,7 +31,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
     /// Filter by event kind; separate several with commas
-    #[arg(long, value_delimiter = ',', value_parser = kind_parser())]
+    #[arg(long, value_delimiter = ',', value_parser = kind_parser(&[]))]
     kind: Vec<String>,
     /// Show only user events with this name
     #[arg(long)]
@@ -42,10 +41,9 @@ pub(super) struct Arguments {
     format: Format,
 }
 
-/// The event kinds. Aliases cover Serf's names and omitting the `member-` prefix.
-fn kinds() -> impl Iterator<Item = PossibleValue> {
-    let names = EventKind::ALL.iter().map(|kind| kind.as_str());
-    names.chain([USER_KIND, GAP_KIND, HEALTH_KIND]).map(|name| {
+/// The event kinds and `more`. Aliases cover Serf's names and omitting the `member-` prefix.
+fn kinds(more: &'static [&str]) -> impl Iterator<Item = PossibleValue> {
+    api::event_kinds().chain(more.iter().copied()).map(|name| {
         let serf = match name {
             "member-up" => "member-join",
             "member-dead" => "member-failed",
@@ -59,9 +57,9 @@ fn kinds() -> impl Iterator<Item = PossibleValue> {
     })
 }
 
-fn kind_parser() -> impl TypedValueParser<Value = String> {
-    PossibleValuesParser::new(kinds()).map(|text| {
-        let kind = kinds().find(|kind| kind.matches(&text, true));
+pub(super) fn kind_parser(more: &'static [&str]) -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(kinds(more)).map(move |text| {
+        let kind = kinds(more).find(|kind| kind.matches(&text, true));
         kind.map_or(text, |kind| kind.get_name().into())
     })
 }

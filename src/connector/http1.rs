@@ -31,14 +31,12 @@ impl Connection {
         endpoint: &Endpoint,
         tls: Option<&dyn Encryption>,
     ) -> Result<Self, Error> {
-        let stream = TokioIo::new(WriteFirst {
+        let stream = TokioIo::new(Lenient {
             stream: endpoint.open(tls, "http/1.1").await?,
             request: Progress::Unsent,
         });
         let handshake = Builder::new()
             .allow_obsolete_multiline_headers_in_responses(true)
-            .allow_spaces_after_header_name_in_responses(true)
-            .ignore_invalid_headers_in_responses(true)
             .max_headers(HEADERS_MAX)
             .max_buf_size(BUFFER_BYTES_MAX)
             .handshake(stream);
@@ -58,9 +56,11 @@ impl Connection {
     }
 }
 
+/// Adapts the responses of careless servers to hyper.
+///
 /// Delays reads until the request has been sent whole. Some servers respond sooner. hyper rejects a
 /// response that precedes its request, and dropping a response would cut off the request's body.
-struct WriteFirst {
+struct Lenient {
     stream: Box<dyn Stream>,
     request: Progress,
 }
@@ -69,23 +69,55 @@ struct WriteFirst {
 enum Progress {
     Unsent,
     Sending,
-    Sent,
+    Sent(Position),
 }
 
-impl AsyncRead for WriteFirst {
+/// A position in a response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    LineStart,
+    HeaderName,
+    RestOfLine,
+    Body,
+}
+
+impl Position {
+    /// Advances over `bytes`, and replaces spaces in header names. Go accepts those, whereas hyper
+    /// can only ignore all malformed lines or none.
+    fn repair_names(&mut self, bytes: &mut [u8]) {
+        use Position::{Body, HeaderName, LineStart, RestOfLine};
+        for byte in bytes {
+            match (*self, *byte) {
+                (Body, _) => return,
+                (LineStart, b'\r' | b'\n') => *self = Body,
+                (_, b'\n') => *self = LineStart,
+                (LineStart, b' ' | b'\t') | (_, b':') => *self = RestOfLine,
+                (LineStart, _) => *self = HeaderName,
+                (HeaderName, b' ') => *byte = b'_',
+                (HeaderName | RestOfLine, _) => {}
+            }
+        }
+    }
+}
+
+impl AsyncRead for Lenient {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.request != Progress::Sent {
+        let Lenient { stream, request } = &mut *self;
+        let Progress::Sent(position) = request else {
             return Poll::Pending;
-        }
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        };
+        let start = buffer.filled().len();
+        ready!(Pin::new(stream).poll_read(cx, buffer))?;
+        position.repair_names(&mut buffer.filled_mut()[start..]);
+        Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for WriteFirst {
+impl AsyncWrite for Lenient {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -98,7 +130,7 @@ impl AsyncWrite for WriteFirst {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         if self.request == Progress::Sending {
-            self.request = Progress::Sent;
+            self.request = Progress::Sent(Position::RestOfLine);
             // The same task reads, and its delayed read registered no waker.
             cx.waker().wake_by_ref();
         }

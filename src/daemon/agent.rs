@@ -19,12 +19,13 @@ use super::catalog::Views;
 use super::descriptors;
 use super::dns;
 use super::handlers::{Callers, Recipient};
+use super::history::History;
 use super::http::{self, Membership, State};
 use super::process::ready::Ready;
 use super::process::reload::{self, Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
-use super::registry::{Registry, Restored, Window};
+use super::registry::{Registry, Restored};
 use super::seeds::{self, Sources};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::startup::check::Running;
@@ -70,8 +71,7 @@ pub(crate) async fn run_configured(
     let listener = startup::bind_http(settings.http).await?;
     let names = startup::bind_dns(settings.dns).await?;
     let (telemetry, metrics) = start_telemetry(&store)?;
-    let window = restored.window.as_ref();
-    let node = start_node(&settings, &store, metadata, window, keyring, telemetry).await?;
+    let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
     let (seeds, _following) = follow_seeds(&node, &settings);
     // Started at once, so that the first queries find their handlers.
@@ -97,7 +97,9 @@ pub(crate) async fn run_configured(
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_reload_socket(&requests, &reloads);
+    let (history, _background) = start_background(&node, &views, &state);
     let subsystems = http::Subsystems {
+        history,
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
@@ -108,8 +110,7 @@ pub(crate) async fn run_configured(
     };
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings));
     let server = listener.map(|(listener, _)| Server::start(listener, state, subsystems));
-    announce(&node, http, dns, &supervisor);
-    let _background = start_background(&node, views, &metrics, &supervisor);
+    let _supervised = announce(&node, http, dns, &supervisor);
     let reloader = Reloader {
         running,
         seeds,
@@ -157,23 +158,22 @@ fn serve_reload_socket(requests: &Requests, reloads: &http::Reloads) -> JoinSet<
     tasks
 }
 
-/// Runs the tasks for the catalog, metrics and the service manager until the set is dropped.
-fn start_background(
-    node: &Node,
-    views: Arc<Views>,
-    metrics: &Arc<Metrics>,
-    supervisor: &Arc<Supervisor>,
-) -> JoinSet<()> {
-    let mut tasks = JoinSet::new();
-    tasks.spawn(http::follow_catalog(views, Arc::new(node.clone())));
+/// Runs the tasks for the history, catalog and metrics until the set is dropped.
+fn start_background(node: &Node, views: &Arc<Views>, state: &State) -> (History, JoinSet<()>) {
+    let (mut tasks, metrics) = (JoinSet::new(), &state.metrics);
+    let (history, recording) =
+        History::start(node, &state.store, metrics, state.credentials.clone());
+    tasks.spawn(recording);
+    tasks.spawn(http::follow_catalog(
+        Arc::clone(views),
+        Arc::clone(&state.node),
+    ));
     tasks.spawn(telemetry::upkeep(Arc::clone(metrics)));
     tasks.spawn(telemetry::measure_convergence(
         node.converged(),
         Arc::clone(metrics),
     ));
-    tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
-    tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
-    tasks
+    (history, tasks)
 }
 
 /// A running HTTP server.
@@ -252,7 +252,7 @@ async fn start_node(
     settings: &AgentConfig,
     store: &Arc<SqliteStore>,
     mut metadata: Metadata,
-    window: Option<&Window>,
+    restored: &Restored,
     keyring: Option<Keyring>,
     observer: Arc<Telemetry>,
 ) -> Result<Node, StartError> {
@@ -277,11 +277,12 @@ async fn start_node(
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
         dedicated_thread: true,
-        maintenance: window.map(|window| Lease {
+        maintenance: restored.window.as_ref().map(|window| Lease {
             length: window.remaining,
             reason: window.reason.clone(),
         }),
         expects_seeds: settings.join_command.is_some(),
+        host: None,
     };
     store.tell(Recipient::targets(&settings.recipients));
     config.start().await
@@ -293,13 +294,14 @@ fn registry(restored: Restored, node: Node) -> Registry {
     })
 }
 
-/// Prints the ready line and notifies the service manager. A closed stdout is not fatal.
+/// Prints the ready line and keeps the service manager informed until the set is dropped. A closed
+/// stdout is not fatal.
 fn announce(
     node: &Node,
     http: Option<SocketAddr>,
     dns: Option<SocketAddr>,
-    supervisor: &Supervisor,
-) {
+    supervisor: &Arc<Supervisor>,
+) -> JoinSet<()> {
     let snapshot = node.snapshot();
     let ready = Ready {
         name: snapshot.local.clone(),
@@ -318,4 +320,8 @@ fn announce(
         dns = ready.dns.map(tracing::field::display), "agent started"
     );
     supervisor.ready();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
+    tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
+    tasks
 }

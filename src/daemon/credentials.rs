@@ -1,9 +1,12 @@
 //! Bearer tokens and TLS certificates for the HTTP API, loaded from files and reloaded on SIGHUP.
+//! Needs the feature `store`.
 //!
 //! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
 #[cfg(feature = "daemon")]
 mod client_verifier;
+#[cfg(feature = "daemon")]
+pub(crate) mod expiry;
 pub(crate) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;

@@ -1,4 +1,4 @@
-//! An authoritative DNS server for members and services.
+//! An authoritative DNS server for members and services. Needs the feature `daemon`.
 //!
 //! The zone, `rumord.` by default, contains:
 //!

@@ -1,4 +1,4 @@
-//! Leader election for programs that embed a node.
+//! Leader election for programs that embed a node. Needs the feature `locks`.
 //!
 //! An election is a cluster-wide lock, granted by the agents that run as voters. The leader is the
 //! lock's holder, so `rumord locks` lists it, and `rumord lock` competes for the same names.

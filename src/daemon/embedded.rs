@@ -45,6 +45,7 @@ pub enum OpenError {
 }
 
 /// A [`Node`] with the agent's store and metrics. It dereferences to the node and is cheap to clone.
+/// Needs the feature `store`.
 #[derive(Clone)]
 pub struct EmbeddedAgent {
     node: Node,
@@ -109,7 +110,7 @@ impl EmbeddedAgent {
 
     /// Returns a router that serves the web page at `prefix`, such as `/cluster` or `/`. Below it
     /// are `metrics`, `livez`, `readyz` and the read-only API for members and events. Add it to
-    /// your own router with [`merge`](axum::Router::merge).
+    /// your own router with [`merge`](axum::Router::merge). Needs the feature `status`.
     ///
     /// The router checks neither credentials nor the `Host` header, and it shows tags and event
     /// payloads. Protect it with your own middleware. It keeps the node running, like any handle.

@@ -1,4 +1,4 @@
-//! Delivers events to handler programs and webhooks.
+//! Delivers events to handler programs and webhooks. Needs the feature `store`.
 //!
 //! A delivery (a [`Call`]) is added to the outbox in the transaction that logs its event. One task
 //! per target performs the deliveries sequentially, except that all Serf handlers share one. A

@@ -1,4 +1,4 @@
-//! The HTTP API and the web page.
+//! The HTTP API and the web page. Needs the feature `status`.
 //!
 //! Reads are served from the node's latest snapshot. Only those that show sampled values wait for
 //! the protocol task. Writes go through the node's handle.

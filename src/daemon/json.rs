@@ -6,6 +6,8 @@ mod evidence;
 mod format;
 mod library;
 mod member;
+#[cfg(feature = "status")]
+mod path;
 #[cfg(feature = "metrics")]
 mod refusal;
 #[cfg(feature = "daemon")]

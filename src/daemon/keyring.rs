@@ -1,4 +1,5 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
+//! Needs the feature `store`.
 
 pub(crate) mod key_file;
 mod ring_file;

@@ -10,6 +10,7 @@
 //! disk is full or hangs, so that an instance can always be drained.
 
 mod authority;
+mod changes;
 mod damping;
 mod definition;
 mod edit;

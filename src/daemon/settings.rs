@@ -1,4 +1,4 @@
-//! The agent's settings.
+//! The agent's settings. Needs the feature `daemon`.
 //!
 //! One table ([`keys()`]) defines every setting. The flags, environment variables, file keys,
 //! default file and `--help` text are all derived from it. Flags override environment variables,

@@ -16,7 +16,7 @@ pub use self::error::RunError;
 use super::credentials::Credentials;
 use super::dns;
 use super::http::Writes;
-use super::keyring::{self, RingFile};
+use super::keyring::{self, KeyringError, RingFile};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
@@ -109,9 +109,35 @@ fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
     })
 }
 
+/// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
+/// primary key that only came from an earlier file, if no member is known that could be using it.
+fn choose_keys(settings: &AgentConfig) -> Result<(Option<Keyring>, Option<RingFile>), RunError> {
+    let (given, dir) = (settings.key_file.as_deref(), settings.data_dir.as_deref());
+    let kept = dir.map(RingFile::of);
+    let is_unrotated =
+        |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
+    match keyring::load(given, kept.as_ref()) {
+        Err(KeyringError::Conflict { .. })
+            if kept.as_ref().is_some_and(is_unrotated)
+                && dir.is_some_and(SqliteStore::knows_no_member) =>
+        {
+            Ok((keyring::load(given, None)?, kept))
+        }
+        loaded => Ok((loaded?, None)),
+    }
+}
+
 pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
-    let kept = settings.data_dir.as_deref().map(RingFile::of);
-    Ok(keyring::load(settings.key_file.as_deref(), kept.as_ref())?)
+    let (ring, obsolete) = choose_keys(settings)?;
+    if let Some(file) = obsolete {
+        let aside = file.path().with_extension("json.unused");
+        std::fs::rename(file.path(), &aside).map_err(RunError::System)?;
+        tracing::warn!(
+            kept = %aside.display(),
+            "the key file replaces the saved keyring, which no known member uses"
+        );
+    }
+    Ok(ring)
 }
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the

@@ -1,4 +1,5 @@
 //! The agent's SQLite store, in the data directory or, without one, in memory.
+//! Needs the feature `store`.
 //!
 //! The generation must increase at every start, or peers would discard the new process's messages
 //! as stale. It is therefore committed before the first packet is sent. A lock on the directory
@@ -31,6 +32,8 @@ mod key_rows;
 mod keyring_writer;
 mod keys;
 mod lock;
+#[cfg(feature = "status")]
+mod notes;
 #[cfg(feature = "daemon")]
 mod ordered_rows;
 #[cfg(feature = "status")]
@@ -68,7 +71,7 @@ use crate::protocol::Renumbering;
 pub use error::StoreError;
 pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Verdict};
 #[cfg(feature = "status")]
-pub(in crate::daemon) use pages::Unreadable;
+pub(in crate::daemon) use {inbox::FailingCalls, pages::Unreadable};
 
 use batch::{Incoming, Job, Task, Waiting};
 use error::WriteError;
@@ -89,6 +92,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct SqliteStore {
     /// The highest generation of the earlier runs.
     pub(super) previous_generation: Option<Generation>,
+    /// Whether the previous run ended without a shutdown.
+    pub(super) has_crashed: bool,
     node_id: NodeId,
     generation: Generation,
     first_second: FirstSecond,
@@ -153,10 +158,12 @@ impl SqliteStore {
             }
         };
         rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
+        let has_crashed = last.is_some() && restored.next_event_id.is_none();
         let medium = Medium::File(path.clone());
         let mut store =
             Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
         store.previous_generation = last.map(|last| Generation(last.generation));
+        store.has_crashed = has_crashed;
         Ok(store)
     }
 
@@ -199,6 +206,12 @@ impl SqliteStore {
             shared.retention().bytes = Some(retention::DISK_BYTES_DEFAULT);
         }
         shared.progress().oldest = retention::oldest_id(&connection)?;
+        #[cfg(feature = "status")]
+        {
+            // Damaged notes must not prevent a start.
+            *super::mutex::locked(&shared.notes) =
+                notes::Notes::read(&connection).unwrap_or_default();
+        }
         let gaps = event_rows::read_gaps(&connection)?;
         let origins = event_rows::read_origins(&connection)?;
         let handed_over = handover_row::read(&connection)?;
@@ -211,6 +224,7 @@ impl SqliteStore {
             .spawn(move || writer.run(&received))?;
         Ok(SqliteStore {
             previous_generation: None,
+            has_crashed: false,
             node_id: NodeId(node_id),
             generation: Generation(generation),
             first_second,

@@ -1,10 +1,11 @@
-//! Logging and Prometheus metrics.
+//! Logging and Prometheus metrics. Needs the feature `metrics`.
 
 mod convergence;
 pub(super) mod counters;
 mod embedded;
 #[cfg(feature = "daemon")]
 mod fields;
+pub(super) mod incidents;
 mod journal;
 pub(super) mod locks;
 #[cfg(feature = "daemon")]
@@ -23,7 +24,7 @@ pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;
 
 use self::journal::Journal;
-use crate::node::Observer;
+use crate::node::{Observer, SendFailures};
 use crate::protocol::{Event, Notification};
 
 /// How often histogram samples are aggregated, which bounds their memory between scrapes.
@@ -64,6 +65,10 @@ impl Observer for Telemetry {
 
     fn notification(&self, notification: &Notification) {
         self.metrics.observe_notification(notification);
+    }
+
+    fn send_failures(&self, failures: &SendFailures) {
+        self.metrics.observe_send_failures(failures);
     }
 }
 

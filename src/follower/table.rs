@@ -82,7 +82,11 @@ impl View {
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         let present = |it: &&FollowedMember| it.status.is_active() || it.isolated_verdict;
-        let selected = self.members.iter().filter(present);
+        // The address arrives with the tags.
+        let selected = self
+            .members
+            .iter()
+            .filter(|it| present(it) && it.address.is_some());
         let selected = selected.filter(|it| selection.fits(&it.tags, &it.services));
         Ring::new(selected.map(|it| selection.place(&it.name, &it.tags, &it.services)))
     }
@@ -189,8 +193,16 @@ mod tests {
         let place = ring.members().next().expect("n1");
         assert_eq!((place.zone.as_deref(), place.weight), (Some("a"), 3));
         assert!(view.is_of_an_isolated_agent());
-        assert_eq!(view.ring(&Selection::all()).len(), 2);
         assert!(view.member("N2").is_some_and(|it| it.in_maintenance));
+    }
+
+    #[test]
+    fn an_isolated_agent_keeps_a_member_in_the_ring_if_it_has_its_metadata() {
+        for (address, members) in [("null", 1), ("\"127.0.0.2:7480\"", 2)] {
+            let body = BODY.replace("\"address\": null", &format!("\"address\": {address}"));
+            let view = read(body.as_bytes(), "here").expect("a table");
+            assert_eq!(view.ring(&Selection::all()).len(), members);
+        }
     }
 
     #[test]

@@ -19,6 +19,7 @@ struct MockAgent {
 
 impl MockAgent {
     async fn new() -> Self {
+        support::watchdog::watch();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
         MockAgent { listener, address }

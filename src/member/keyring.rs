@@ -330,6 +330,12 @@ impl Keyring {
         Ok(true)
     }
 
+    /// Whether the primary key was set by a [`KeyringChange::Use`] rather than by a key file.
+    #[must_use]
+    pub fn is_rotated(&self) -> bool {
+        self.primary_at.count > 1
+    }
+
     /// Turns the key file's keys into replicated entries.
     fn take_over(&mut self, author: NameHash) {
         if self.is_of_file() {

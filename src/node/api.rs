@@ -13,11 +13,14 @@ pub(super) mod keys;
 mod local;
 #[cfg(feature = "locks")]
 mod locks;
+pub(super) mod network;
 pub(super) mod peer;
 mod queries;
+pub(super) mod ring_changes;
 mod samples;
 mod services;
 pub(super) mod start;
 pub(super) mod subscription;
 pub(super) mod tag_changes;
 mod thread;
+mod wakeup;

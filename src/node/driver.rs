@@ -1,5 +1,8 @@
 //! The event loop: one task that owns the core and feeds it.
 //!
+//! Readers load a snapshot without blocking, and requests arrive through a channel. On each wake-up
+//! the driver handles received messages before it fires timers.
+//!
 //! | Part | Owns |
 //! |---|---|
 //! | [`Core`] | The protocol core, and its output until the next flush |
@@ -12,11 +15,12 @@
 //! No part knows the [`Driver`], which only routes between them: inputs here, the handles' calls in
 //! `requests`, and the core's output in `output`.
 
-pub(super) mod clock;
 mod core;
 pub(super) mod events;
+mod introductions;
 mod metadata;
 mod output;
+mod panics;
 mod peers;
 pub(super) mod publisher;
 pub(super) mod queries;
@@ -36,8 +40,10 @@ use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 use self::core::Core;
+use crate::node::clock::{Clock, WallClock};
 use crate::node::discovery::joins::{Joined, Joins, Lookup};
 use crate::node::discovery::resolve::Family;
+use crate::node::error::StopCause;
 use crate::node::events::store::{Durable, Store};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::stream::StreamInput;
@@ -45,7 +51,6 @@ use crate::node::options::{NodeConfig, Observer};
 use crate::node::queries::responder::{Answer, Responders};
 use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumbering};
 use crate::time::Instant;
-use clock::{Clock, WallClock};
 use events::{EventPipeline, EventsRead, StoreInput};
 use publisher::Publisher;
 use queries::QueryRouter;
@@ -115,7 +120,8 @@ pub(super) struct Driver {
     leave_timeout: Duration,
     /// The renumbering to persist with the generation that the core has just taken.
     renumbering: Option<Renumbering>,
-    stopped: bool,
+    /// Ends the loop after the next flush.
+    stopped: Option<StopCause>,
 }
 
 impl Driver {
@@ -126,7 +132,7 @@ impl Driver {
             clock: parts.clock,
             transport: parts.transport,
             advertised: parts.advertised,
-            joins: Joins::new(options.join, parts.family),
+            joins: Joins::new(options.join, parts.family, options.host),
             publisher: parts.publisher,
             coordinates: parts.coordinates,
             events: parts.events,
@@ -138,13 +144,21 @@ impl Driver {
             probe_period: options.config.probe_period,
             leave_timeout: options.leave_timeout,
             renumbering: None,
-            stopped: false,
+            stopped: None,
         }
     }
 
-    /// Runs until the node has left, or every handle is gone.
+    /// Runs the node. Its tasks end and its sockets close before handles see it as stopped.
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
-        let since_epoch = self.clock.since_epoch();
+        let cause = panics::catch(self.serve(&mut requests)).await;
+        self.publisher.close(cause);
+        self.transport.end().await;
+        self.joins.end().await;
+    }
+
+    /// Runs until the node has left, or every handle is gone.
+    async fn serve(&mut self, requests: &mut mpsc::Receiver<Request>) -> StopCause {
+        let since_epoch = self.clock.source.since_epoch();
         self.execute(Input::WallClock { since_epoch });
         self.execute(Command::AttachEventStore {
             gaps: &self.store.load_gaps(),
@@ -159,15 +173,16 @@ impl Driver {
         loop {
             self.run_due();
             self.flush();
-            if self.stopped {
-                return self.end().await;
+            if let Some(cause) = self.stopped.take() {
+                self.events.save_handover(self.core.node());
+                return cause;
             }
             // A loop that never waits would keep its thread from polling the sockets and from
             // running the connections' tasks.
             if is_flooded || !requests.is_empty() {
                 yield_now().await;
             }
-            let wake = self.wait(&mut requests).await;
+            let wake = self.wait(requests).await;
             // Input that was queued during a long suspend may predate expired tombstones.
             if self.core.node().has_overslept(self.clock.now()) {
                 self.transport.discard_queued();
@@ -178,13 +193,6 @@ impl Driver {
             is_flooded |= self.receive_stream_inputs();
             self.take_queued();
         }
-    }
-
-    /// Ends all tasks and closes their sockets before handles see the node as stopped.
-    async fn end(mut self) {
-        self.events.save_handover(self.core.node());
-        self.transport.end().await;
-        self.joins.end().await;
     }
 
     /// Runs `command` in the core. Its events and transmissions wait for the next flush.
@@ -198,6 +206,9 @@ impl Driver {
         let now = self.clock.now();
         if now >= self.wall_clock_at {
             self.check_wall_clock(now);
+            if let Some(failures) = self.transport.take_send_failures(now) {
+                self.observer.send_failures(&failures);
+            }
         }
         if self.advertised.is_review_due(now) {
             self.review_address(now);
@@ -227,7 +238,7 @@ impl Driver {
     fn check_wall_clock(&mut self, now: Instant) {
         if self.clock.check_wall_clock() == WallClock::Stepped {
             tracing::info!("the system clock was stepped");
-            let since_epoch = self.clock.since_epoch();
+            let since_epoch = self.clock.source.since_epoch();
             let notifications = self.core.call(now, Input::WallClock { since_epoch });
             self.route(notifications);
         }

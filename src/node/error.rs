@@ -13,6 +13,24 @@ use crate::protocol::ConfigError;
 #[error("the node has stopped")]
 pub struct Stopped;
 
+/// Why a node has stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StopCause {
+    /// It has left, or announced a restart.
+    #[error("the node has left or announced a restart")]
+    Departed,
+    /// The program has stopped it.
+    #[error("the node was stopped")]
+    Requested,
+    /// Its task has panicked with this message, for example in an observer or a store.
+    #[error("the node's task panicked: {0}")]
+    Panicked(String),
+    /// Its runtime has shut down.
+    #[error("the node's runtime has shut down")]
+    RuntimeEnded,
+}
+
 /// An address is malformed or cannot be resolved. The message has the cause and a remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0}")]

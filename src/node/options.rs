@@ -4,9 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt;
+
 use crate::member::{Generation, Keyring, Lease, NodeId, NodeName, Service, Tags};
+use crate::node::clock::TimeSource;
+use crate::node::error::StartError;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
+use crate::node::net::memory::VirtualHost;
+use crate::node::net::send_failures::SendFailures;
 use crate::protocol::{Config, Event, Notification};
 use crate::wire::SealingMode;
 
@@ -33,6 +39,23 @@ pub(crate) struct NodeConfig {
     pub(crate) maintenance: Option<Lease>,
     /// Whether join addresses will be set later, so that an empty list starts no cluster.
     pub(crate) expects_seeds: bool,
+    /// Replaces the system's network, clocks and random numbers.
+    pub(crate) host: Option<VirtualHost>,
+}
+
+impl NodeConfig {
+    pub(super) fn time(&self) -> TimeSource {
+        self.host
+            .as_ref()
+            .map_or(TimeSource::System, |it| it.switch.time)
+    }
+
+    pub(super) fn random(&self) -> Result<u64, StartError> {
+        match &self.host {
+            Some(host) => Ok(host.switch.fabric().rng.random()),
+            None => getrandom::u64().map_err(|error| StartError::Random(error.to_string())),
+        }
+    }
 }
 
 /// The bind and advertise settings as written.
@@ -58,6 +81,9 @@ pub trait Observer: Send + Sync {
 
     /// Like [`event`](Self::event), for notifications. Does nothing by default.
     fn notification(&self, _notification: &Notification) {}
+
+    /// Called every few seconds while the kernel refuses UDP sends. Does nothing by default.
+    fn send_failures(&self, _failures: &SendFailures) {}
 }
 
 impl Observer for () {

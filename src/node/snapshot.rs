@@ -77,6 +77,12 @@ impl Snapshot {
         self.node.readiness == Readiness::Ready && !self.node.returning
     }
 
+    /// Whether the table lists another member that this run has learned of.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn has_met_members(&self) -> bool {
+        self.members.iter().any(|it| !it.local && !it.stored)
+    }
+
     /// Number of pairs for which UDP fails, entirely or for large datagrams.
     #[must_use]
     pub fn unreached_by_datagram(&self) -> usize {
@@ -100,7 +106,7 @@ impl Snapshot {
     /// Time since this node's table last changed.
     #[must_use]
     pub fn stable_for(&self) -> Duration {
-        self.agreement.stable_for + self.made.elapsed()
+        self.agreement.stable_for + tokio::time::Instant::from_std(self.made).elapsed()
     }
 
     /// The member of this name, ignoring case. A long name may be given in full or
@@ -158,6 +164,21 @@ pub struct MemberView {
     pub stored: bool,
 }
 
+impl MemberView {
+    /// Whether the member is running, but its metadata is still on the way.
+    pub(super) fn awaits_metadata(&self) -> bool {
+        self.status.is_active() && self.metadata.is_none()
+    }
+
+    #[cfg(feature = "status")]
+    pub(crate) fn is_ephemeral(&self) -> bool {
+        self.metadata
+            .as_deref()
+            .and_then(Metadata::ephemeral_retention)
+            .is_some()
+    }
+}
+
 /// A broken path to a member that is alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreachedView {
@@ -188,7 +209,8 @@ pub struct NodeView {
     /// Whether the node is ready, or why not.
     pub readiness: Readiness,
     /// Whether the node is still looking for the members of its cluster, as after a restart. That
-    /// lasts at most 30 s, during which `members` may be incomplete.
+    /// lasts at most 30 s, and up to 5 s more for their metadata. Meanwhile
+    /// `members` may be incomplete. Also set once the node has stopped without leaving.
     pub returning: bool,
     /// Another process that is known to run under this node's name.
     pub rival: Option<Rival>,
@@ -231,7 +253,7 @@ pub enum Readiness {
     Conflict,
     /// The node is a working member.
     Ready,
-    /// The node is leaving or has left.
+    /// The node is leaving, or has [stopped](crate::node::Node::stop_cause) for any reason.
     Leaving,
     /// Never occurs: a running node that is forgotten takes a new generation and stays ready.
     Forgotten,

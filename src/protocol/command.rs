@@ -198,6 +198,8 @@ pub enum Notification {
     Reverted(Renumbering),
     /// The waits of [`Command::AwaitCheckpoint`] with this mark or a lower one have succeeded.
     CheckpointReached(u64),
+    /// This member has announced that it will restart. It may be reported more than once.
+    RestartAnnounced(NodeName),
 }
 
 /// New identities for the last at-least-once events of a local generation.

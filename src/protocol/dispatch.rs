@@ -183,7 +183,10 @@ impl Subsystems {
                 piggyback.events.note_remembered(cx, members);
                 lifecycle.restore_peers(cx, members);
             }
-            Input::Leave { timeout } => lifecycle.begin_handover(cx, Departure::Leave, timeout),
+            Input::Leave { timeout } => {
+                piggyback.gossip.flush_local(cx);
+                lifecycle.begin_handover(cx, Departure::Leave, timeout);
+            }
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),
             Input::Stored { events } => piggyback.events.on_stored(cx, events),

@@ -1,12 +1,11 @@
 //! Runs chromedriver, with one browser per test.
 
-use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 use support::cpu::{Slot, Slots};
 use support::http::Client;
-use support::{Dir, Process, tools};
+use support::{Dir, Lines, Process, tools};
 
 /// Browsers run one at a time, because each has several busy processes.
 static BROWSERS: Slots = Slots::new(1);
@@ -78,9 +77,7 @@ impl Drop for Driver {
 
 /// Reads the driver's port from its output. `None` if it has exited.
 fn port_of(child: &mut Child) -> Option<u16> {
-    let stdout = child.stdout.take().unwrap();
-    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    lines.find_map(|line| {
+    Lines::of(&mut child.stdout).find_map(|line| {
         let (_, port) = line.split_once("started successfully on port ")?;
         port.trim_end_matches('.').parse().ok()
     })

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::mock::{AT, MockApi, instance, member};
+use crate::mock::{AT, MockApi, instance, member, problem};
 
 const MARKUP: &str =
     "<img src=/stolen onerror=\"window.obeyed=1\"><script>window.obeyed=1</script>";
@@ -44,7 +44,11 @@ fn hostile() -> MockApi {
         answers.calls = vec![json!({
             "id": 1, "target": MARKUP, "state": "parked", "attempts": 3, "error": MARKUP,
         })];
-        answers.readiness = format!("[-]store {MARKUP}\n");
+        let detail = format!("{MARKUP}\u{202e}");
+        let kinds = [MARKUP, "service-down", "member-dead", "events-stalled"];
+        answers.problems = kinds
+            .map(|kind| problem(kind, MARKUP, MARKUP, &detail))
+            .into();
         let explanation = &mut answers.explanation;
         for field in ["address", "status", "summary", "rule", "told_by"] {
             explanation[field] = MARKUP.into();

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::browser::{Browser, END};
-use crate::mock::{AT, Answers, MockApi, instance, member};
+use crate::mock::{AT, Answers, MockApi, instance, member, problem};
 
 const MEMBERS: usize = 1_000;
 /// Maximum rows in the DOM, on a screen that shows about 15.
@@ -124,6 +124,10 @@ fn churn(answers: &mut Answers, round: usize) {
         instance
     });
     answers.instances = instances.collect();
+    let many = |kind, count| {
+        Vec::from_iter((0..count).map(|n| problem(kind, "node-1", &format!("{kind} {n}"), &marker)))
+    };
+    answers.problems = [many("member-dead", 250), many("service-degraded", SERVICES)].concat();
     answers.events.extend((1..=500).map(|number| {
         json!({
             "time": AT, "kind": "service-health", "member": format!("node-{number}"),
@@ -140,8 +144,8 @@ fn the_work_of_an_update_is_bounded_in_every_view() {
     let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
-    browser.wait_for_text("#problems", "197 more services are degraded");
-    browser.wait_for_text("#problems", "247 more members are dead");
+    browser.wait_for_text("#problems", "197 more of the kind service-degraded");
+    browser.wait_for_text("#problems", "247 more of the kind member-dead");
     browser.eval(RECORD_BURSTS);
     let mut round = 0;
     for (view, place) in [

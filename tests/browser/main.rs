@@ -10,6 +10,7 @@ mod cluster;
 mod colours;
 mod driver;
 mod hostile;
+mod incidents;
 mod keyboard;
 mod large;
 mod layout;

@@ -34,10 +34,7 @@ pub struct Answers {
     pub locks: Vec<Value>,
     /// The deliveries of `/v1/outbox`.
     pub calls: Vec<Value>,
-    /// The text of `/readyz?verbose`.
-    pub readiness: String,
-    /// The text of `/metrics`.
-    pub metrics: String,
+    pub problems: Vec<Value>,
     /// A path that answers with an error.
     pub broken: Option<&'static str>,
     over: bool,
@@ -73,8 +70,7 @@ impl MockApi {
                 group: Value::Null,
                 locks: Vec::new(),
                 calls: Vec::new(),
-                readiness: agent.get("/readyz?verbose").unwrap().body,
-                metrics: agent.get("/metrics").unwrap().body,
+                problems: Vec::new(),
                 broken: None,
                 over: false,
             }),
@@ -145,6 +141,15 @@ pub fn instance(service: &str, member: &str, health: &str) -> Value {
     })
 }
 
+/// An entry of `/v1/problems` about the member or service `subject`.
+pub fn problem(kind: &str, subject: &str, title: &str, detail: &str) -> Value {
+    let is_critical = ["store-failing", "service-down", "member-dead"].contains(&kind);
+    json!({
+        "kind": kind, "severity": if is_critical { "critical" } else { "warning" }, "title": title,
+        "detail": detail, "remedy": "", "members": [subject], "service": subject,
+    })
+}
+
 fn explanation() -> Value {
     let parts = json!({"own_misses": 3.0, "witnesses": 3.0, "heartbeats": 0.2});
     let thresholds = json!({
@@ -184,15 +189,7 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
         "/v1/voters" => send(&mut stream, &held().group),
         "/v1/locks" => send(&mut stream, &json!({"locks": held().locks})),
         "/v1/outbox" => send(&mut stream, &json!({"calls": held().calls})),
-        "/metrics" => respond(&mut stream, "200 OK", "text/plain", &held().metrics),
-        "/readyz" => {
-            let text = held().readiness.clone();
-            let status = match text.contains("check failed") {
-                true => "503 Service Unavailable",
-                false => "200 OK",
-            };
-            respond(&mut stream, status, "text/plain", &text)
-        }
+        "/v1/problems" => send(&mut stream, &json!({"problems": held().problems})),
         "/v1/members" => {
             let index = parameter("index").and_then(|text| text.parse().ok());
             let wait = parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::mock::{AT, instance};
+use crate::mock::{AT, instance, problem};
 use crate::scenes;
 
 const CURRENT_TAB: &str = "#tabs [aria-current=page]";
@@ -12,7 +12,12 @@ const CURRENT_TAB: &str = "#tabs [aria-current=page]";
 fn the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
     let name = "a/b?q=100% #c";
     let mock = scenes::calm();
-    mock.change(|answers| answers.instances.push(instance(name, "n7", "critical")));
+    mock.change(|answers| {
+        answers.instances.push(instance(name, "n7", "critical"));
+        answers
+            .problems
+            .push(problem("service-down", name, name, ""));
+    });
     let Some(browser) = Browser::open(&mock.address) else {
         return;
     };

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
-use crate::mock::{AT, instance};
+use crate::mock::{AT, instance, problem};
 use crate::scenes;
 
 #[test]
@@ -21,15 +21,12 @@ fn every_problem_is_listed_by_severity_with_a_link_to_its_view() {
         ["This node cannot write its data directory", ""],
         ["db has no healthy instance", "#/services/db"],
         ["n3 is dead", "#/members/n3"],
-        [
-            "web has 1 failing instance and 1 with a warning",
-            "#/services/web"
-        ],
+        ["web has 2 failing instances", "#/services/web"],
         ["Lock voter n2 has a problem", "#/locks"],
         ["Lock voter n3 is unreachable", "#/locks"],
         ["n4 is suspect", "#/members/n4"],
         ["n5 cannot fully reach n6", "#/members/n6"],
-        ["Event delivery to 2 members is stalled", "#/events"],
+        ["Event delivery to n7 is stalled", "#/events"],
         ["1 handler delivery is parked", "#/events"],
         ["1 handler delivery is being retried", "#/events"],
     ]);
@@ -46,7 +43,7 @@ fn every_problem_is_listed_by_severity_with_a_link_to_its_view() {
 }
 
 #[test]
-fn maintenance_is_no_problem_unless_it_takes_a_service_down() {
+fn only_the_agents_list_decides_whether_all_is_well() {
     let mock = scenes::calm();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -65,6 +62,12 @@ fn maintenance_is_no_problem_unless_it_takes_a_service_down() {
     mock.change(|answers| {
         answers.members[2]["maintenance"] = window;
         answers.instances[1] = instance("db", "n3", "critical");
+        answers.problems = vec![problem(
+            "service-down",
+            "db",
+            "db has no healthy instance",
+            "",
+        )];
     });
     browser.wait_for_texts("#problems b", &["db has no healthy instance"]);
     browser.wait_for_texts("#said", &["db has no healthy instance"]);
@@ -89,7 +92,12 @@ fn an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
     mock.change(|answers| {
         answers.group = Value::Null;
         answers.broken = Some("/v1/services");
-        answers.readiness = "[-]join check the addresses\nreadyz check failed\n".into();
+        answers.problems = vec![problem(
+            "not-joined",
+            "",
+            "This node has not joined a cluster",
+            "",
+        )];
     });
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -103,7 +111,7 @@ fn an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
     browser.wait_for_text("#notice", "the store is unavailable");
     mock.change(|answers| {
         answers.broken = None;
-        answers.readiness.clear();
+        answers.problems.clear();
     });
     browser.visit("#/overview");
     browser.wait_for_text("#verdict", "All is well");

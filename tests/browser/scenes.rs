@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
-use crate::mock::{AT, MockApi, instance, member};
+use crate::mock::{AT, MockApi, instance, member, problem};
 
 /// A view of the [`troubled`] cluster.
 pub struct View {
@@ -60,6 +60,20 @@ impl View {
         browser.settle();
     }
 }
+
+/// The problems of the [`troubled`] cluster: kind, subject, title and detail.
+const PROBLEMS: &str = "\
+store-failing||This node cannot write its data directory|the disk is full
+service-down|db|db has no healthy instance|db on n3: the member is dead
+member-dead|n3|n3 is dead|dead since 2026-11-30T15:20:04.512Z
+service-degraded|web|web has 2 failing instances|2 of 3 healthy
+voter-impaired|n2|Lock voter n2 has a problem|its disk is too slow
+voter-unreachable|n3|Lock voter n3 is unreachable|does not answer
+member-suspect|n4|n4 is suspect|suspect since 2026-11-30T15:20:04.512Z
+path-broken|n6|n5 cannot fully reach n6|UDP from n5 to n6 is lost
+events-stalled|n7|Event delivery to n7 is stalled|it does not acknowledge events
+deliveries-failing||1 handler delivery is parked|pager: LONG
+deliveries-failing||1 handler delivery is being retried|audit: exit code 1";
 
 fn voter(name: &str, role: &str) -> Value {
     json!({"name": name, "id": "1c6e2f90a4d7b835", "role": role, "applied": 44})
@@ -121,11 +135,10 @@ pub fn troubled() -> MockApi {
                 "error": "exit code 1"}),
             json!({"id": 3, "target": "audit", "state": "waiting", "attempts": 0, "due": AT}),
         ];
-        let stalls = r#"rumord_event_stalls{transfer="delivery"}"#;
-        let metrics = &answers.metrics;
-        answers.metrics = metrics.replace(&format!("{stalls} 0"), &format!("{stalls} 2"));
-        let readiness = &answers.readiness;
-        answers.readiness = readiness.replace("[+]store ok", "[-]store the disk is full");
+        let rows = PROBLEMS.lines().map(|line| Vec::from_iter(line.split('|')));
+        answers.problems = rows
+            .map(|it| problem(it[0], it[1], it[2], &it[3].replace("LONG", &long)))
+            .collect();
         answers.explanation["phi"] = 60.into();
         answers.events = vec![
             json!({"time": AT, "kind": "user", "uid": "1", "name": "deploy", "payload": long,

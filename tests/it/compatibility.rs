@@ -3,6 +3,7 @@
 //! `cargo-semver-checks` covers the Rust API; see `.ci/check-api`.
 
 mod busy_cluster;
+mod doctor;
 mod events;
 mod exits;
 mod forget;

@@ -4,16 +4,20 @@ mod consumer;
 mod embedded_agent;
 mod embedding;
 mod examples;
-mod fixtures;
+pub mod fixtures;
 #[cfg(feature = "follower")]
 mod follower;
 mod local_member;
 mod nodes;
+mod notices;
 mod queries;
 mod resources;
+mod rings;
 mod serialization;
 #[cfg(feature = "follower")]
 mod services;
 mod slow_peers;
 mod startup;
+mod stopping;
 mod tag_changes;
+mod test_network;

@@ -10,6 +10,7 @@ mod cluster;
 mod compatibility;
 mod core;
 mod examples;
+mod generated;
 mod http;
 mod isolation;
 mod library;

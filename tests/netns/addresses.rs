@@ -9,7 +9,7 @@ use rumord::wire::{
 };
 use serde_json::Value;
 use support::netns::{Host, Lab, v4, v6};
-use support::{binary, member, poll};
+use support::{Run, binary, member, poll};
 
 use crate::cluster::{all_alive, nobody_dies};
 
@@ -23,8 +23,7 @@ fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
         binary::command()
             .args(["agent", "--name", "n1", "--http", "off"])
             .args(arguments)
-            .output()
-            .unwrap()
+            .run()
     });
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status.code(), said)

@@ -3,12 +3,12 @@
 use std::io::Read;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use socket2::{Domain, Protocol, Socket, Type};
 use support::netns::{Host, Lab, Namespace, v4};
-use support::{BOUND, Dir, count, keygen, member, write_keys};
+use support::{Dir, SetOnDrop, count, keygen, member, poll, write_keys};
 
 /// `ETH_P_ALL` in network byte order.
 const ALL_PROTOCOLS: i32 = (3_u16.to_be()) as i32;
@@ -53,15 +53,6 @@ fn capture(hub: &Namespace, ready: &AtomicBool, is_over: &AtomicBool) -> Vec<u8>
     })
 }
 
-/// Stops the capture on drop, including after a panic.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Gossips all secrets among three agents and returns the capture.
 fn gossip_secrets(arguments: &[&str]) -> Vec<u8> {
     let mut lab = Lab::new(3);
@@ -73,10 +64,10 @@ fn gossip_secrets(arguments: &[&str]) -> Vec<u8> {
     thread::scope(|scope| {
         let (hub, ready, is_over) = (&lab.hub, &ready, &is_over);
         let captured = scope.spawn(move || capture(hub, ready, is_over));
-        let ending = Ending(is_over);
-        while !ready.load(Ordering::Relaxed) {
-            thread::sleep(Duration::from_millis(1));
-        }
+        let ending = SetOnDrop(is_over);
+        poll("the capture to start", || {
+            ready.load(Ordering::Relaxed).then_some(())
+        });
         let [tag, service] = [
             format!("small={}", SECRETS[1]),
             format!("{}=80", SECRETS[3]),
@@ -109,11 +100,10 @@ fn speak(hearer: &Host, speaker: &Host) {
     hearer.wait_for("its tags", |table| {
         member(table, SECRETS[0])["tags"]["large"].is_string()
     });
-    let begun = Instant::now();
-    while !hearer.get("/v1/events?kind=user").body.contains(SECRETS[6]) {
-        assert!(begun.elapsed() < BOUND, "the events never arrived");
-        thread::sleep(Duration::from_millis(20));
-    }
+    poll("the events", || {
+        let events = hearer.get("/v1/events?kind=user");
+        events.body.contains(SECRETS[6]).then_some(())
+    });
     thread::sleep(LISTENED_FOR);
 }
 

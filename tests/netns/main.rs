@@ -24,6 +24,7 @@ mod locks;
 mod losses;
 mod name_server;
 mod names;
+mod problems;
 mod proxy;
 mod reachability;
 mod restarts;
@@ -75,6 +76,9 @@ fn slow_cases() -> Vec<Case> {
         reachability::blocked_udp_is_reported_until_repaired,
         reachability::a_one_way_block_is_reported_by_both_sides,
         cuts::a_partition_of_30_s_heals,
+        problems::both_sides_of_a_partition_are_told_so,
+        problems::a_broken_path_and_its_repair_are_in_the_history,
+        problems::failed_udp_sends_are_a_problem,
         exits::rejects_and_stalls_are_not_exits,
         exits::a_kill_is_found_even_if_its_signs_are_lost,
         exits::a_proxy_causes_at_most_a_refuted_suspicion,

@@ -5,6 +5,7 @@ use std::process::{Command, ExitCode};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use support::cpu::Slots;
+use support::watchdog::Watched;
 use support::{Dir, netns, tools};
 
 /// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
@@ -36,6 +37,7 @@ pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
             match prepared {
                 Ok(()) if captures => run_captured(&case.name),
                 Ok(()) => {
+                    let _watched = Watched::new(&case.name);
                     (case.run)();
                     Ok(Completion::Completed)
                 }
@@ -57,7 +59,7 @@ pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
 }
 
 /// Runs one test in a child process, because this harness cannot capture output. The error is
-/// everything that the test and its agents printed.
+/// everything that the test and its agents printed. The child's watchdog limits the wait.
 fn run_captured(name: &str) -> Result<Completion, Failed> {
     let dir = Dir::new();
     let output = File::create(dir.path("output"))?;

@@ -179,13 +179,17 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
 ///
 /// - A member loses its own age when its host reboots or is reverted.
 /// - A peer cannot tell a member whose generation precedes that of the node it replaces from a
-///   reverted one.
+///   reverted one. Such members are in `taken_for_reverted`.
 /// - A restarted holder counts an event's age from when it stored it, or from the reboot.
 /// - The time that an event spends in transit is not counted, even if one of the `faults` holds it up.
 ///
 /// # Errors
 /// Names such an event.
-pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), String> {
+pub fn none_predates_a_member(
+    world: &World,
+    faults: &[Planned],
+    taken_for_reverted: &BTreeSet<NodeId>,
+) -> Result<(), String> {
     for process in world.processes().filter(|it| !it.store.has_lost_age) {
         let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
         for (at, event) in &process.events {
@@ -200,7 +204,7 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
             let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
             let transit = TRANSIT * if is_large { HOPS } else { 1 };
             if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start
-                && !is_taken_for_reverted(world, process)
+                && !taken_for_reverted.contains(&process.node_id)
             {
                 let name = &process.name;
                 return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
@@ -211,8 +215,9 @@ pub fn none_predates_a_member(world: &World, faults: &[Planned]) -> Result<(), S
 }
 
 /// Whether the node of `member` has run with a generation before that of another node of its name,
-/// and a peer therefore takes it to be older than the simulation.
-fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
+/// and a peer therefore takes it to be older than the simulation. The peer drops that age when it
+/// meets the next node of the name, so this must be observed during the run.
+pub fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
     let generations = |is_own: bool| {
         let namesakes = world.processes().filter(|it| it.name == member.name);
         namesakes
@@ -250,9 +255,14 @@ fn held_up(faults: &[Planned], from: Duration, to: Duration) -> Duration {
 pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
     let is_completion = |(_, event): &(_, Event)| matches!(event, Event::LeaveCompleted { .. });
     for origin in world.processes() {
-        if !origin.events.iter().any(is_completion) {
+        let Some(completion) = origin.events.iter().position(is_completion) else {
             continue;
-        }
+        };
+        // An agent exits at this point, whereas a simulated process goes on learning of members.
+        let was_met = |process: &&Process| {
+            let mut later = origin.events[completion..].iter();
+            !later.any(|(_, it)| matches!(it, Event::Member(it) if it.member == process.name && it.from.is_none()))
+        };
         let others = || world.processes().filter(|it| it.name != origin.name);
         let is_listed = |process: &&Process| {
             let standing = origin.node.record_of(&process.name).map(|it| it.standing);
@@ -261,7 +271,7 @@ pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
             })
         };
         let is_owed = |sending: &&Sent| {
-            let mut listed = others().filter(is_listed).peekable();
+            let mut listed = others().filter(is_listed).filter(was_met).peekable();
             listed.peek().is_some() && listed.all(|it| sending.is_owed_to(it))
         };
         let own = sent.iter().filter(|it| it.sender == origin.id);

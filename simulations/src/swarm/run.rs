@@ -1,10 +1,10 @@
 //! Executes a plan, checking safety during the faults and liveness afterwards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::Delivery;
+use rumord::member::{Delivery, NodeId};
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
@@ -101,6 +101,8 @@ pub(super) struct Run<'a> {
     judge: Judge,
     /// Events that were sent at least once.
     sent: Vec<Sent>,
+    /// The nodes whose age a peer could not know.
+    taken_for_reverted: BTreeSet<NodeId>,
 }
 
 /// Carries out `plan`.
@@ -170,6 +172,7 @@ impl<'a> Run<'a> {
             planned: 0,
             judge: Judge::default(),
             sent: Vec::new(),
+            taken_for_reverted: BTreeSet::new(),
         };
         run.vary_settings();
         for (slot, start) in plan.starts.iter().enumerate() {
@@ -327,6 +330,11 @@ impl<'a> Run<'a> {
         if self.plan.is_damaging() {
             return Ok(());
         }
+        for process in self.world.processes() {
+            if events::is_taken_for_reverted(&self.world, process) {
+                self.taken_for_reverted.insert(process.node_id);
+            }
+        }
         self.judge
             .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.plan.config)
     }
@@ -380,7 +388,11 @@ impl<'a> Run<'a> {
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
         self.check_applications(&demand.core)?;
-        let replays = events::none_predates_a_member(&self.world, &self.plan.faults);
+        let replays = events::none_predates_a_member(
+            &self.world,
+            &self.plan.faults,
+            &self.taken_for_reverted,
+        );
         self.require("new-members-get-no-old-events", replays)?;
         let handed_over = events::leavers_hand_over(&self.world, &self.sent);
         self.require("leaving-hands-over-events", handed_over)?;

@@ -198,3 +198,49 @@ fn a_renumbered_event_in_transit_is_not_handed_back_to_its_origin() {
 fn a_member_that_fails_before_its_metadata_is_fetched_gets_a_verdict() {
     assert_passes(&Plan::draw(272_304_211).keeping(&[0, 6, 10, 11].into()));
 }
+
+#[test]
+fn an_earlier_generation_learns_of_an_unlisted_tombstone() {
+    assert_passes(&Plan::draw(272_404_578).keeping(&[3, 6, 8].into()));
+}
+
+#[test]
+fn an_original_keeps_its_name_while_its_raises_back_off() {
+    assert_passes(&Plan::draw(272_405_487).keeping(&[].into()));
+}
+
+#[test]
+fn every_series_before_an_overtaken_one_gets_a_gap() {
+    assert_passes(&Plan::draw(272_500_528).keeping(&[2, 6, 9, 12, 13, 14].into()));
+}
+
+#[test]
+fn a_short_outage_during_a_loss_test_evicts_nobody() {
+    assert_passes(&Plan::draw(272_600_301).keeping(&[0, 1, 2, 3, 4, 5].into()));
+}
+
+#[test]
+fn a_lost_series_does_not_hold_up_one_that_peers_have() {
+    assert_passes(&Plan::draw(272_707_569).keeping(&[4, 11].into()));
+}
+
+#[test]
+fn a_stale_record_of_the_origin_does_not_hide_the_ages_of_fetched_events() {
+    assert_passes(&Plan::draw(272_701_708).keeping(&(1..=8).collect()));
+}
+
+#[test]
+fn members_that_were_all_reverted_admit_each_other() {
+    assert_passes(&Plan::draw(272_906_009).keeping(&[1, 2].into()));
+}
+
+#[test]
+fn a_node_that_leaves_before_meeting_anybody_owes_no_events() {
+    assert_passes(&Plan::draw(272_905_969).keeping(&[18, 20, 21, 23, 24].into()));
+}
+
+#[test]
+fn a_member_of_unknown_age_may_get_old_events_before_it_is_replaced() {
+    assert_passes(&Plan::draw(273_006_215));
+    assert_passes(&Plan::draw(273_007_496));
+}

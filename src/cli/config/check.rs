@@ -1,9 +1,10 @@
 //! Checks configuration files in the environment in which the agent will read them.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::unit::Unit;
+use crate::cli::unit::Unit;
+use crate::daemon::credentials::expiry::Expiry;
 use crate::daemon::credentials::file::exposure;
 use crate::daemon::keyring::key_file::foreign_start_problem;
 use crate::daemon::settings::{AgentConfig, Flags, SettingsError, Skipped, is_location_variable};
@@ -35,6 +36,8 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), Sett
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
+    let expiry = Expiry::of(&unit.with_sources(config.http_security)).and_then(|it| it.finding());
+    warnings.extend(expiry.map(|it| it.to_string()));
     Ok((warnings, config.skipped))
 }
 
@@ -84,7 +87,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
         }
     }
     for file in secrets(config).chain(paths) {
-        if source_of(unit, file).is_none()
+        if unit.source_of(file).is_none()
             && let Some(user) = unit.user_who_cannot_read(file)
         {
             problems.push(format!(
@@ -98,19 +101,13 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
         .into_iter()
         .flatten()
     {
-        if source_of(unit, file).is_none() {
+        if unit.source_of(file).is_none() {
             problems.extend(exposure(file).map(|error| error.to_string()));
         }
     }
     if let Some(file) = &config.key_file {
-        let source = source_of(unit, file).unwrap_or(file);
+        let source = unit.source_of(file).unwrap_or(file);
         problems.extend(foreign_start_problem(source, config.data_dir.as_deref()));
     }
     problems
-}
-
-/// The file that systemd copies to `file`, if that is a credential.
-fn source_of<'a>(unit: &'a Unit, file: &Path) -> Option<&'a Path> {
-    let found = unit.credentials().find(|(copy, _)| file == Path::new(copy));
-    found.map(|(_, source)| source)
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::facts::Facts;
-use super::node::named;
+use super::facts::{Facts, should_answer};
 use super::report::Check;
+use crate::daemon::problems::named;
 
 /// Reports shared addresses, then this node's address unless it is one of them.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -19,12 +19,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
 /// Dead members count, because members that share an address declare each other dead.
 fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
     let mut names: BTreeMap<SocketAddr, Vec<&str>> = BTreeMap::new();
-    for member in facts
-        .table
-        .members
-        .iter()
-        .filter(|member| member.status != "left")
-    {
+    for member in facts.table.members.iter().filter(|it| should_answer(it)) {
         if let Some(address) = member.address {
             names.entry(address).or_default().push(&member.name);
         }

@@ -1,13 +1,16 @@
 //! Collects the agent's state and the results of its path diagnosis.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::super::Failure;
-use super::super::api::{AgentInfo, Table};
+use super::super::api::{AgentInfo, Member, Table};
 use super::super::client::Client;
+use super::super::problems;
 use super::super::progress::Progress;
-use crate::api::{Keys, Path, Paths, Reachability, UnreachablePair};
+use crate::api::{Finding, Keys, Path, Paths, Reachability, UnreachablePair};
+use crate::daemon::problems::events;
+use crate::protocol::EventStall;
 
 /// Timeout of one `/v1/paths` request.
 const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
@@ -23,8 +26,7 @@ pub(super) struct Facts {
     pub(super) own: AgentInfo,
     /// Messages rejected during the diagnosis, by reason.
     pub(super) newly_rejected: BTreeMap<String, u64>,
-    /// The lines of `/readyz?verbose`.
-    pub(super) conditions: String,
+    pub(super) problems: Vec<Finding>,
     /// The member table.
     pub(super) table: Table,
     /// Broken paths that members have reported.
@@ -41,7 +43,14 @@ impl Facts {
     /// The agent is unreachable or returned an error.
     pub(super) fn gather(client: &Client, progress: &Progress) -> Result<Self, Failure> {
         let before: AgentInfo = client.get("/v1/self")?;
-        let paths = examine(client, progress)?;
+        let earlier = client.table(0, Duration::ZERO)?;
+        let mut paths = examine(client, progress)?;
+        let table = client.table(0, Duration::ZERO)?;
+        drop_stopped(&mut paths, &earlier, &table);
+        let mut problems = problems::fetch(client)?;
+        problems.extend(Vec::from_iter(
+            stalls(&paths).filter(|it| !problems.contains(it)),
+        ));
         let own: AgentInfo = client.get("/v1/self")?;
         let keys = match own.sealing.mode.as_str() {
             "off" => None,
@@ -50,8 +59,8 @@ impl Facts {
         Ok(Facts {
             url: client.address(),
             newly_rejected: new_rejections(&before, &own),
-            conditions: client.get_text("/readyz?verbose")?,
-            table: client.table(0, Duration::ZERO)?,
+            problems,
+            table,
             pairs: client.get::<Reachability>("/v1/reachability")?.pairs,
             keys,
             own,
@@ -78,6 +87,42 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
             return Ok(paths);
         }
     }
+}
+
+/// False for a member that has left, or is ephemeral and has failed.
+pub(super) fn should_answer(member: &Member) -> bool {
+    member.status == "alive" || (member.status != "left" && member.ephemeral_s.is_none())
+}
+
+/// Drops the results for members that have left or restarted during the test, or are ephemeral
+/// and have failed.
+fn drop_stopped(paths: &mut Paths, before: &Table, after: &Table) {
+    let runs = BTreeSet::from_iter(before.members.iter().map(|it| (&it.name, it.generation)));
+    let steady = after
+        .members
+        .iter()
+        .filter(|it| should_answer(it) && runs.contains(&(&it.name, it.generation)));
+    let steady = BTreeSet::from_iter(steady.map(|it| &*it.name));
+    let dropped = paths
+        .paths
+        .extract_if(.., |path| !steady.contains(&*path.member))
+        .count();
+    paths.others = paths.others.saturating_sub(dropped);
+}
+
+/// An agent before 0.4.0 names its stalled transfers only here.
+fn stalls(paths: &Paths) -> impl Iterator<Item = Finding> {
+    let deliveries = paths
+        .stalled_deliveries
+        .iter()
+        .flat_map(|it| it.parse().map(EventStall::Delivery));
+    let fetches = paths
+        .stalled_fetches
+        .iter()
+        .flat_map(|it| it.parse().map(EventStall::Fetch));
+    deliveries
+        .chain(fetches)
+        .map(|stall| events::stalled(&stall))
 }
 
 /// The increase of each rejection counter.

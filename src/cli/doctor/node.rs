@@ -1,19 +1,17 @@
 //! Checks of the agent's state, clock, version and keys.
 
 use super::facts::Facts;
+use super::problems::identify;
 use super::report::Check;
-use crate::api::{Keys, Path, RejectedSource};
-
-/// Clock offset in seconds that fails the check. The agent warns at the same offset.
-const CLOCK_OFF_FROM: u32 = 10;
-/// Members that are named in one line; the rest are counted.
-const NAMED_MAX: usize = 5;
+use crate::api::{Keys, Path};
+use crate::daemon::problems::named;
+use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY};
 
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
-    all.extend(conditions(facts));
+    all.extend(state(facts));
+    all.extend(agreement(facts));
     all.extend(reload(facts));
-    all.extend(skipped_definitions(facts));
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
@@ -38,59 +36,35 @@ fn daemon(facts: &Facts) -> Check {
     }
 }
 
-/// Converts the `[-]name problem; remedy` lines of `/readyz?verbose`.
-fn conditions(facts: &Facts) -> Vec<Check> {
-    let mut wrong = Vec::new();
-    for line in facts.conditions.lines() {
-        let Some((word, message)) = line
-            .strip_prefix("[-]")
-            .and_then(|rest| rest.split_once(' '))
-        else {
-            continue;
-        };
-        let (detail, remedy) = message.rsplit_once("; ").unwrap_or((message, ""));
-        match word {
-            // The path checks cover this.
-            "reachability" => {}
-            // Disagreement is transient, or a symptom of another failure.
-            "agreement" => wrong.push(Check::note("agreement", detail, remedy)),
-            _ => wrong.push(Check::fail(
-                "state",
-                "state",
-                format!("{word}: {detail}"),
-                remedy,
-            )),
-        }
-    }
-    let failed = wrong.iter().any(|check| check.check == "state");
-    if !failed {
-        let health = match facts.own.local_health {
-            0 => "good".to_owned(),
-            score => format!("degraded ({score}/8)"),
-        };
-        let detail = format!("{}, local health: {health}, store ok", facts.own.readiness);
-        wrong.insert(0, Check::ok("state", detail));
-    }
-    wrong
+fn state(facts: &Facts) -> Option<Check> {
+    let health = match facts.own.local_health {
+        0 => "good".to_owned(),
+        score => format!("degraded ({score}/8)"),
+    };
+    let detail = format!("{}, local health: {health}, store ok", facts.own.readiness);
+    let mut failed = facts
+        .problems
+        .iter()
+        .filter_map(|it| it.kind().map(identify));
+    failed
+        .all(|(check, _)| check != "state")
+        .then(|| Check::ok("state", detail))
 }
 
-/// Reports a last reload that failed, or that left settings waiting for a restart.
+/// Disagreement is transient, or a symptom of another failure.
+fn agreement(facts: &Facts) -> Option<Check> {
+    let it = &facts.own.agreement;
+    let detail = format!("{} of {} members have the same table", it.agree, it.alive);
+    (!it.converged).then(|| Check::note("agreement", detail, "/v1/agreement lists the rest"))
+}
+
+/// Reports the settings that a reload has left waiting for a restart.
 fn reload(facts: &Facts) -> Option<Check> {
     let last = facts.own.reload.as_ref()?;
-    if let Some(failure) = last.failure() {
-        let remedy = "correct this and run `rumord reload`; the next start may fail too";
-        return Some(Check::fail("reload", "reload", failure, remedy));
-    }
     (!last.needs_restart.is_empty()).then(|| {
         let detail = format!("not applied yet: {}", last.needs_restart.join(", "));
         Check::note("reload", detail, "restart the agent")
     })
-}
-
-fn skipped_definitions(facts: &Facts) -> impl Iterator<Item = Check> {
-    let remedy = "run `rumord reload` after editing, or convert with `rumord config import`";
-    let skipped = facts.own.skipped_definitions.iter();
-    skipped.map(move |detail| Check::fail("definitions", "definitions", detail, remedy))
 }
 
 /// Warns about a key file that would stop the next start.
@@ -103,7 +77,6 @@ fn key_file(facts: &Facts) -> Option<Check> {
 
 /// Compares clocks, and blames those that differ from the majority.
 fn clocks(facts: &Facts) -> Vec<Check> {
-    const REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
     let known: Vec<(&Path, i32)> = facts
         .paths
         .paths
@@ -126,7 +99,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
         // Two clocks have no majority.
         ([(peer, ahead)], [_]) => {
             let detail = format!("its clock is {} this node's", differs(*ahead));
-            let remedy = format!("check which of the two is wrong and {REMEDY}");
+            let remedy = format!("check which of the two is wrong and {CLOCK_REMEDY}");
             vec![Check::fail("clock", "clock", detail, remedy).about(&peer.member)]
         }
         _ if skew.unsigned_abs() >= CLOCK_OFF_FROM => {
@@ -136,13 +109,13 @@ fn clocks(facts: &Facts) -> Vec<Check> {
                 differs(skew),
                 named(&names)
             );
-            vec![Check::fail("clock", "clock", detail, REMEDY)]
+            vec![Check::fail("clock", "clock", detail, CLOCK_REMEDY)]
         }
         _ => wrong
             .into_iter()
             .map(|(path, ahead)| {
                 let detail = format!("its clock is {} this node's", differs(*ahead));
-                Check::fail("clock", "clock", detail, REMEDY).about(&path.member)
+                Check::fail("clock", "clock", detail, CLOCK_REMEDY).about(&path.member)
             })
             .collect(),
     }
@@ -159,15 +132,6 @@ fn counted(members: usize) -> String {
     match members {
         1 => "one other member".to_owned(),
         members => format!("{members} other members"),
-    }
-}
-
-/// Lists the first few names and counts the rest.
-pub(super) fn named(names: &[&str]) -> String {
-    let shown = names[..names.len().min(NAMED_MAX)].join(", ");
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
     }
 }
 
@@ -248,24 +212,23 @@ fn versions(facts: &Facts) -> Vec<Check> {
     all
 }
 
-/// Reports encryption mismatches and missing keys.
+/// Reports missing keys.
 fn keys(facts: &Facts) -> Vec<Check> {
     let sealing = &facts.own.sealing;
-    let mut all: Vec<Check> = sealing.strangers.iter().map(stranger).collect();
+    let mut all = Vec::new();
     match &facts.keys {
-        None if all.is_empty() => {
+        None => {
             let detail = "gossip is not encrypted";
             let remedy = "use --key-file unless the network is trusted";
             all.push(Check::note("key", detail, remedy));
         }
-        None => {}
         Some(Err(failure)) => {
             let detail = format!("cannot list the members' keys ({})", failure.message);
             all.push(Check::note("key", detail, "see `rumord keys list`"));
         }
         Some(Ok(ring)) => all.extend(missing_keys(ring)),
     }
-    if all.is_empty() {
+    if all.is_empty() && sealing.strangers.is_empty() {
         let primary = sealing.primary.as_deref().unwrap_or("-");
         let detail = format!(
             "encryption mode {}, all members have key {primary}",
@@ -274,27 +237,6 @@ fn keys(facts: &Facts) -> Vec<Check> {
         all.push(Check::ok("key", detail));
     }
     all
-}
-
-fn stranger(stranger: &RejectedSource) -> Check {
-    let address = stranger.address.to_string();
-    let (detail, remedy) = match stranger.reason.as_str() {
-        "key" => (
-            "is encrypted with a key that this node does not have",
-            "compare the key files; `rumord keys install` distributes a key to all members",
-        ),
-        "plain" => (
-            "is not encrypted, but this node requires encryption",
-            "start that node with --key-file, or run this one with --sealing accept until then",
-        ),
-        _ => (
-            "is encrypted, but this node has no key",
-            "start this node with --key-file",
-        ),
-    };
-    let detail = format!("gossip from {address} {detail}");
-    let check = Check::fail("key", "key", detail, remedy);
-    check.about(stranger.member.as_deref().unwrap_or(&address))
 }
 
 fn missing_keys(ring: &Keys) -> Vec<Check> {

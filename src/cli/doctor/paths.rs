@@ -2,11 +2,8 @@
 
 use super::super::api::Member;
 use super::facts::Facts;
-use super::report::{Check, Outcome};
+use super::report::Check;
 use crate::api::Path;
-
-const DEAD_MEMBERS_REMEDY: &str = "restart them, or run `rumord forget --status dead`; start \
-                                   hosts that never return with --ephemeral";
 
 /// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -32,23 +29,16 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         let detail = format!("{unasked} members were not probed");
         all.push(Check::note("path", detail, "run `rumord doctor` again"));
     }
-    all.extend(reported_paths(facts, &all));
-    all.extend(stalls(facts));
     all
 }
 
-/// Reports a suspect or dead member.
+/// Notes a suspect or dead member that is no problem.
 fn member_state(member: &Member) -> Option<Check> {
     let (name, since) = (&member.name, &member.since);
-    let why = format!("`rumord explain {name}` shows the evidence");
     let check = match (&*member.status, &member.maintenance) {
         ("suspect" | "dead", Some(lease)) => {
             let detail = format!("in maintenance until {}", lease.until);
             Check::note("member", detail, "")
-        }
-        ("suspect", None) => {
-            let detail = format!("suspect since {since}");
-            Check::fail("member", "suspect", detail, why)
         }
         ("dead", None) if member.isolated_verdict => {
             let detail = format!("unreachable since {since}, while this node is isolated");
@@ -60,11 +50,6 @@ fn member_state(member: &Member) -> Option<Check> {
             let detail = format!("ephemeral, and dead since {since}");
             Check::note("member", detail, "it will be forgotten")
                 .grouped("ephemeral and dead", "they will be forgotten")
-        }
-        ("dead", None) => {
-            let detail = format!("dead since {since}");
-            let remedy = format!("{why}; restart it, or run `rumord forget {name}`");
-            Check::fail("member", "dead", detail, remedy).grouped("dead", DEAD_MEMBERS_REMEDY)
         }
         _ => return None,
     };
@@ -245,51 +230,4 @@ fn small_segments(path: &Path) -> Check {
         "lower the interface's MTU, clamp the TCP MSS or allow ICMP on the path; \
          datagram_bytes_max does not affect TCP",
     )
-}
-
-/// Reports transfers of events that make no progress.
-fn stalls(facts: &Facts) -> Vec<Check> {
-    let deliveries = facts.paths.stalled_deliveries.iter().map(|member| {
-        let detail = "it is alive, but does not acknowledge this node's events";
-        let remedy = "run `rumord doctor` there, and check its disk and its TCP paths";
-        Check::fail("events", "stalled", detail, remedy).about(member)
-    });
-    let fetches = facts.paths.stalled_fetches.iter().map(|origin| {
-        let detail = "its events cannot be fetched, and its later ones wait for them";
-        let remedy = "check this node's TCP paths to the other members";
-        Check::fail("events", "stalled", detail, remedy).about(origin)
-    });
-    deliveries.chain(fetches).collect()
-}
-
-/// Notes broken paths that members reported but this run did not find.
-fn reported_paths(facts: &Facts, found: &[Check]) -> Vec<Check> {
-    let own = &facts.own.name;
-    let failed = |peer: &str| {
-        let mut found = found.iter();
-        found.any(|it| it.outcome == Outcome::Fail && it.peer.as_deref() == Some(peer))
-    };
-    let mut all = Vec::new();
-    let mut others = 0;
-    for pair in &facts.pairs {
-        let peer = match (pair.observer == *own, pair.subject == *own) {
-            (true, _) => &pair.subject,
-            (_, true) => &pair.observer,
-            _ => {
-                others += 1;
-                continue;
-            }
-        };
-        if !failed(peer) {
-            let detail = format!("{} was reported: {}", pair.cause, pair.detail);
-            let remedy = "the path works now; if this persists, see `rumord reachability`";
-            all.push(Check::note("reachability", detail, remedy).about(peer));
-        }
-    }
-    if others > 0 {
-        let detail = format!("broken paths between other members: {others}");
-        let remedy = "`rumord reachability` lists them; run `rumord doctor` on those members";
-        all.push(Check::note("reachability", detail, remedy));
-    }
-    all
 }

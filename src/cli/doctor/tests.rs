@@ -7,6 +7,7 @@ use super::report::{Outcome, Report};
 use super::*;
 use crate::api::Path;
 use crate::api::tests::example;
+use crate::daemon::problems as rules;
 
 fn path(changes: Value) -> Path {
     let mut path = json!({
@@ -47,7 +48,7 @@ fn healthy() -> Facts {
         url: "http://127.0.0.1:7481".into(),
         own: example("/getSelf", own),
         newly_rejected: Default::default(),
-        conditions: "[+]join ok\n[+]store ok\nreadyz check passed\n".into(),
+        problems: Vec::new(),
         table: example("/listMembers", table),
         pairs: Vec::new(),
         keys: Some(Ok(example("/listKeys", keys))),
@@ -70,9 +71,19 @@ fn member(changes: Value) -> super::super::api::Member {
 
 /// The check, peer and cause of each failure, and the text report.
 fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
+    let mut all = checks(facts);
+    let mut listed = healthy();
+    listed.problems = rules::node::find(&facts.own, "");
+    listed
+        .problems
+        .extend(rules::members::find(&facts.table.members));
+    listed
+        .problems
+        .extend(facts.pairs.iter().map(rules::members::broken_path));
+    all.extend(problems::checks(&listed, &all));
     let report = Report {
         node: "n1".into(),
-        checks: checks(facts),
+        checks: all,
     };
     let failed = report
         .checks
@@ -344,10 +355,10 @@ fn a_member_in_maintenance_need_not_respond() {
 #[test]
 fn conditions_of_the_node_fail_with_their_remedy() {
     let mut facts = healthy();
-    facts.conditions = "[-]join no join address has admitted this node yet; check them\n\
+    let readiness = "[-]join no join address has admitted this node yet; check them\n\
                         [-]agreement 1 of 2 hold this table; see /v1/agreement\n\
-                        [-]reachability 2 pairs\nreadyz check failed\n"
-        .into();
+                        [-]reachability 2 pairs\nreadyz check failed\n";
+    facts.problems = rules::node::find(&facts.own, readiness);
     let words = ["join: no join address has admitted this node yet; check them"];
     only_failure(&facts, ("state", "-", "state"), &words);
 }
@@ -365,14 +376,14 @@ fn remote_and_resolved_problems_are_notes() {
     let (failed, text) = failures(&facts);
     assert_eq!(failed, []);
     assert!(
-        text.contains("n2  mtu was reported: MTU: short ones pass"),
+        text.contains("n2 cannot fully reach n1: MTU: short ones pass"),
         "{text}"
     );
-    assert!(text.contains("between other members: 1"), "{text}");
+    assert!(text.contains("n7 cannot fully reach n8"), "{text}");
     // A current failure is not repeated as a note.
     facts.paths.paths = vec![path(json!({"largest_answered": false}))];
     let (_, text) = failures(&facts);
-    assert!(!text.contains("was reported"), "{text}");
+    assert!(!text.contains("n2 cannot fully reach"), "{text}");
 }
 
 #[test]
@@ -429,7 +440,7 @@ fn many_dead_members_take_one_line_and_ephemeral_ones_do_not_fail() {
     );
     assert!(text.contains("250 members (spot250, spot251, "), "{text}");
     assert!(
-        text.contains("spot259 and more; see --format json): dead; restart"),
+        text.contains("spot259 and more; see --format json): failed together"),
         "{text}"
     );
 }

@@ -15,7 +15,7 @@ use crate::cli::client::Client;
 use crate::cli::names::FullNames;
 use crate::cli::output::escape;
 use crate::cli::service::list;
-use crate::cli::{EXIT_FAILED, Failure, explain, watch};
+use crate::cli::{EXIT_FAILED, Failure, explain, problems, watch};
 
 /// The agent refreshes phi and RTT at this interval. Table changes arrive immediately.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ impl Feed {
     /// # Errors
     /// A thread cannot be spawned.
     pub(super) fn start(client: &Client, sender: &Sender<Message>) -> Result<Self, Failure> {
-        let [one, two, three, four] = std::array::from_fn(|_| client.clone());
+        let [one, two, three, four, five] = std::array::from_fn(|_| client.clone());
         let (wanted, selections) = channel();
         spawn("members", sender, move |sender| follow_table(&one, sender))?;
         spawn("events", sender, move |sender| follow_events(&two, sender))?;
@@ -67,6 +67,9 @@ impl Feed {
         })?;
         spawn("explanations", sender, move |sender| {
             follow_explanation(&four, &selections, sender);
+        })?;
+        spawn("problems", sender, move |sender| {
+            follow_problems(&five, sender)
         })?;
         Ok(Feed {
             wanted,
@@ -119,6 +122,18 @@ fn follow_table(client: &Client, sender: &Sender<Message>) {
             }
         }
         thread::sleep(pause);
+    }
+}
+
+/// Sends the problems once a second.
+fn follow_problems(client: &Client, sender: &Sender<Message>) {
+    while sender
+        .send(Message::Update(Update::Problems(
+            problems::fetch(client).ok(),
+        )))
+        .is_ok()
+    {
+        thread::sleep(SAMPLE_PERIOD);
     }
 }
 

@@ -10,6 +10,7 @@ use super::events::Event;
 use super::history::Histories;
 use super::rows::{self, Order};
 use super::services::{Catalog, Services};
+use crate::api::Finding;
 use crate::cli::api::{AgentInfo, Member, Table};
 
 /// Events kept.
@@ -26,6 +27,8 @@ pub(super) enum Update {
     AgentInfo(Box<AgentInfo>),
     /// The service instances, or an error message.
     Services(Result<Catalog, String>),
+    /// The agent's problems, or `None` if they cannot be read.
+    Problems(Option<Vec<Finding>>),
     /// New events.
     Events(Vec<Event>),
     /// The explanation of a member's status.
@@ -89,6 +92,8 @@ pub(super) struct Model {
     pub(super) own: Option<AgentInfo>,
     /// The services, and the selection among them.
     pub(super) services: Services,
+    /// `None` while they are unknown.
+    pub(super) problems: Option<Vec<Finding>>,
     /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
     /// Recent phi and RTT samples.
@@ -117,6 +122,7 @@ impl Model {
             table: None,
             own: None,
             services: Services::default(),
+            problems: None,
             lost: None,
             histories: Histories::default(),
             events: VecDeque::new(),
@@ -148,6 +154,7 @@ impl Model {
                 self.services.update(services);
                 self.keep_selection();
             }
+            Update::Problems(problems) => self.problems = problems,
             Update::Events(events) => {
                 self.events.extend(events);
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);

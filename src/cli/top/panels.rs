@@ -26,7 +26,7 @@ Example: rumord top --http http://10.0.0.7:7481 --sort phi";
 /// The screen area of each panel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Panels {
-    /// The cluster and the agent's node; one line, or three and one for services.
+    /// The cluster and the agent's node; one line, or three and more for services and problems.
     pub(super) header: Rect,
     /// The members.
     pub(super) members: Option<Rect>,
@@ -40,20 +40,15 @@ pub(super) struct Panels {
 
 impl Panels {
     /// Lays out `area`, or returns `None` if it is too small. `explaining` adds the explanation
-    /// panel, `typing` the filter prompt, and `has_services` a line of the header.
-    pub(super) fn new(
-        area: Rect,
-        explaining: bool,
-        typing: bool,
-        has_services: bool,
-    ) -> Option<Self> {
+    /// panel, `typing` the filter prompt, and `extra` lines to the header as far as they fit.
+    pub(super) fn new(area: Rect, explaining: bool, typing: bool, extra: usize) -> Option<Self> {
         if area.width < WIDTH_MIN || area.height < HEIGHT_MIN {
             return None;
         }
         let header = if area.height < HEIGHT_OF_LONG_HEAD {
             1
         } else {
-            3 + u16::from(has_services)
+            3 + (area.height / 4).min(extra.try_into().unwrap_or(u16::MAX))
         };
         let keys = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
         let middle = area.height - header - keys;
@@ -86,8 +81,7 @@ mod tests {
     use super::*;
 
     fn heights(height: u16, explaining: bool) -> [u16; 5] {
-        let panels =
-            Panels::new(Rect::new(0, 0, 80, height), explaining, false, false).expect("fits");
+        let panels = Panels::new(Rect::new(0, 0, 80, height), explaining, false, 0).expect("fits");
         let lines = |area: Option<Rect>| area.map_or(0, |area| area.height);
         [
             panels.header.height,
@@ -116,7 +110,7 @@ mod tests {
         }
         for (width, height) in [(WIDTH_MIN - 1, 50), (80, HEIGHT_MIN - 1), (0, 0)] {
             assert_eq!(
-                Panels::new(Rect::new(0, 0, width, height), false, false, false),
+                Panels::new(Rect::new(0, 0, width, height), false, false, 0),
                 None
             );
         }

@@ -40,13 +40,8 @@ const INSTANCE_KEYS: [&str; 2] = [
 /// Draws one frame.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     let area = frame.area();
-    let has_services = !model.services.groups().is_empty();
-    let Some(panels) = Panels::new(
-        area,
-        model.open.explanation,
-        model.open.filter,
-        has_services,
-    ) else {
+    let extra = header::extra_lines(model);
+    let Some(panels) = Panels::new(area, model.open.explanation, model.open.filter, extra) else {
         return draw_too_small(frame, area);
     };
     frame.render_widget(header::of(model, palette, panels.header), panels.header);

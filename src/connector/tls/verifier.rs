@@ -30,6 +30,7 @@ pub(crate) struct TrustStore {
     roots: RootCertStore,
     fingerprints: BTreeSet<[u8; 32]>,
     algorithms: WebPkiSupportedAlgorithms,
+    pinned: Option<CertificateDer<'static>>,
 }
 
 impl TrustStore {
@@ -39,11 +40,24 @@ impl TrustStore {
             roots: RootCertStore::empty(),
             fingerprints: certificates.iter().map(fingerprint).collect(),
             algorithms: algorithms(),
+            pinned: None,
         };
         store
             .roots
             .add_parsable_certificates(certificates.into_iter().filter(may_issue));
         store
+    }
+
+    /// Also accepts a server that has the key of `pinned`, or a valid certificate for its name.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn pinning(self, pinned: Option<CertificateDer<'static>>) -> Self {
+        TrustStore { pinned, ..self }
+    }
+
+    fn pinned_name(&self) -> Option<ServerName<'static>> {
+        let pinned = webpki::EndEntityCert::try_from(self.pinned.as_ref()?).ok()?;
+        let mut names = pinned.valid_dns_names();
+        names.find_map(|name| name.to_owned().try_into().ok())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -78,6 +92,11 @@ impl ServerCertVerifier for TrustStore {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if let Some(pinned) = &self.pinned
+            && public_key(pinned)? == public_key(der)?
+        {
+            return Ok(ServerCertVerified::assertion());
+        }
         if self.fingerprints.contains(&fingerprint(der))
             && let Ok(certificate) = Certificate::from_der(der)
         {
@@ -91,7 +110,8 @@ impl ServerCertVerifier for TrustStore {
         });
         let leaf =
             chained.map_err(|error| explain_chain(&error, der).map_or(error, Error::General))?;
-        verify_server_name(&leaf, name)?;
+        verify_server_name(&leaf, name)
+            .or_else(|error| verify_server_name(&leaf, &self.pinned_name().ok_or(error)?))?;
         Ok(ServerCertVerified::assertion())
     }
 

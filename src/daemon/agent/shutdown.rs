@@ -13,7 +13,7 @@ use crate::daemon::process::supervisor::Supervisor;
 use crate::daemon::registry::Registry;
 use crate::daemon::store::SqliteStore;
 use crate::member::Status;
-use crate::node::{LeaveReport, Node, Readiness, Stopped};
+use crate::node::{LeaveReport, Node, StopCause, Stopped};
 
 /// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
@@ -130,8 +130,8 @@ impl Serving {
 }
 
 fn has_stopped_gracefully(node: &Node) -> Result<(), RunError> {
-    match node.snapshot().node.readiness {
-        Readiness::Leaving => Ok(()),
+    match node.stop_cause() {
+        Some(StopCause::Departed) => Ok(()),
         _ => Err(RunError::NodeStopped),
     }
 }

@@ -22,6 +22,7 @@ use super::*;
 use crate::connector::Stream;
 
 fn spec(definition: Value) -> CheckSpec {
+    support::watchdog::watch();
     serde_json::from_value(definition).expect("a definition")
 }
 

@@ -47,11 +47,6 @@ pub(crate) fn entries(file: &mut Fields, mesh: Mesh) -> Result<Vec<Entry>, Strin
     for fields in file.one_and_many("service", "services")? {
         add_service(fields, mesh, &mut entries);
     }
-    checks.extend(file.search("ServiceID").map(|id| Entry {
-        label: format!("a check of service {id}"),
-        checks_of: Some(id.into()),
-        content: Err("service_id is in an unknown block; check the block's spelling".into()),
-    }));
     // An unusable check that names no instance counts for all of those in its file.
     if checks
         .iter()
@@ -105,7 +100,7 @@ fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
                     check
                         .spec
                         .id
-                        .get_or_insert_with(|| format!("service:{id}:{number}"));
+                        .get_or_insert_with(|| Definition::numbered_check_id(&id, number));
                 }
                 usable.push(check);
             }

@@ -120,18 +120,6 @@ impl Scopes {
         Err(MissingScope(format!("{}:{name}", scope.as_str())))
     }
 
-    /// Requires the scope for a new instance of `service`. In DNS, `a.b` is also the tag `a` of the
-    /// service `b`, so a prefix covers such a name only if it has a dot itself.
-    pub(crate) fn require_to_register(&self, service: &str) -> Result<(), MissingScope> {
-        let name = service.to_ascii_lowercase();
-        let covers = |pattern: &Pattern| {
-            pattern.matches(&name)
-                && (!name.contains('.') || pattern.0.contains('.') || pattern.0 == WILDCARD)
-        };
-        let found = self.patterns(Scope::Services).any(covers).then_some(());
-        found.ok_or_else(|| MissingScope(format!("services:{name}")))
-    }
-
     /// Requires `scope` for every name.
     pub(crate) fn require_for_all(&self, scope: Scope) -> Result<(), MissingScope> {
         // Only the empty prefix matches the wildcard itself.

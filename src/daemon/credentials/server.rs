@@ -8,6 +8,7 @@ use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
 use tokio::sync::Notify;
 
+use super::expiry::Expiry;
 use super::file::NOT_REGULAR;
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
@@ -18,6 +19,7 @@ use crate::daemon::files::is_special;
 pub(crate) struct Contents {
     tokens: Result<Option<Arc<Tokens>>, CredentialError>,
     tls: Result<Option<Arc<ServerConfig>>, CredentialError>,
+    expiry: Option<Expiry>,
 }
 
 /// The current tokens and TLS configuration. The default has neither.
@@ -26,6 +28,7 @@ pub struct Credentials {
     files: HttpSecurity,
     tokens: ArcSwapOption<Tokens>,
     tls: ArcSwapOption<ServerConfig>,
+    expiry: ArcSwapOption<Expiry>,
     /// Whether reads need authentication too.
     pub(crate) protect_reads: bool,
     /// Wakes the waiting requests when the tokens have been replaced.
@@ -55,6 +58,7 @@ impl Credentials {
             files: files.clone(),
             tokens: ArcSwapOption::new(tokens),
             tls: ArcSwapOption::new(tls),
+            expiry: ArcSwapOption::from_pointee(Expiry::of(files)),
             protect_reads: false,
             reloaded: Arc::default(),
         })
@@ -83,6 +87,7 @@ impl Credentials {
             .find(|path| is_special(path));
         Contents {
             tokens: read_tokens(files),
+            expiry: Expiry::of(files),
             tls: match pipe {
                 Some(path) => Err(CredentialError::new(path.as_path(), NOT_REGULAR)),
                 None => tls::server(files),
@@ -111,6 +116,7 @@ impl Credentials {
             Ok(Some(config)) => {
                 tracing::info!("reloaded the TLS certificates for new connections");
                 self.tls.store(Some(config));
+                self.expiry.store(contents.expiry.map(Arc::new));
             }
             Ok(None) => {}
             Err(error) => keep("TLS certificates", error),
@@ -131,6 +137,11 @@ impl Credentials {
     /// Returns the TLS configuration, or `None` if TLS is off.
     pub fn tls(&self) -> Option<Arc<ServerConfig>> {
         self.tls.load_full()
+    }
+
+    /// The expiry of the certificates in use.
+    pub(crate) fn expiry(&self) -> Option<Arc<Expiry>> {
+        self.expiry.load_full()
     }
 
     /// Returns whether client certificates are accepted.

@@ -23,6 +23,8 @@ const SYSTEM: &str = "/etc/ssl/certs";
 pub(crate) struct ClientFiles<'a> {
     /// The trusted CA certificates; `None` uses the system's.
     pub(crate) ca: Option<&'a Path>,
+    /// The settings of the server, whose certificate is then trusted under any address.
+    pub(crate) server: Option<&'a HttpSecurity>,
     /// The client certificate and its private key.
     pub(crate) own: Option<(&'a Path, &'a Path)>,
 }
@@ -64,11 +66,7 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
 /// # Errors
 /// Fails if a file is unusable or no CA certificates are available.
 pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialError> {
-    let roots = match files.ca {
-        Some(path) => certificates(path)?,
-        None => of_system()?,
-    };
-    let builder = tls::client(Arc::new(TrustStore::new(roots)))
+    let builder = tls::client(Arc::new(trust_store(files)?))
         .map_err(|error| unusable(files.ca.unwrap_or(Path::new(SYSTEM)), &error.to_string()))?;
     let Some((certificate, key)) = files.own else {
         return Ok(builder.with_no_client_auth());
@@ -76,6 +74,19 @@ pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialE
     builder
         .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
         .map_err(|error| mismatch(key, certificate, &error))
+}
+
+fn trust_store(files: ClientFiles<'_>) -> Result<TrustStore, CredentialError> {
+    let chain = files.server.and_then(|it| it.certificate.as_deref());
+    let chain = chain.filter(|path| path.is_file()).map(certificates);
+    let chain = chain.and_then(Result::ok).unwrap_or_default();
+    let roots = match files.ca {
+        Some(path) => certificates(path)?,
+        None if chain.is_empty() => of_system()?,
+        // Until it is reloaded, the server still presents the certificate from before a renewal.
+        None => [of_system().unwrap_or_default(), chain.clone()].concat(),
+    };
+    Ok(TrustStore::new(roots).pinning(chain.into_iter().next()))
 }
 
 /// Loads the system's CA certificates, or those in `SSL_CERT_FILE`.
@@ -90,7 +101,7 @@ fn of_system() -> Result<Vec<CertificateDer<'static>>, CredentialError> {
 }
 
 /// The certificates of a PEM file, at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialError> {
+pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialError> {
     let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     // The parser's error could quote a private key in the same file.

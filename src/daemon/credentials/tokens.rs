@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::CredentialError;
 use super::file::{Access, read};
-use super::scope::{Pattern, Scopes};
+use super::scope::{Pattern, Scope, Scopes};
 use super::secret::{FILE_BYTES_MAX, Secret};
 use crate::member::NodeName;
 
@@ -127,6 +127,16 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
     };
     let token = token.map_err(|problem| CredentialError::new(path, problem).at(number))?;
     Ok(Secret::new(token))
+}
+
+/// Reads the first token with full rights in an agent's token file, or else its first token.
+pub(crate) fn of_operator(path: &Path) -> Option<Secret> {
+    let bytes = read(path, Access::Any, FILE_BYTES_MAX).ok()?;
+    let entries = lines(&bytes).filter_map(|(_, line)| entry(line).ok());
+    let is_limited = |scopes: &Scopes| scopes.require(Scope::Admin).is_err();
+    let (_, token, _) =
+        entries.min_by_key(|(.., scopes)| scopes.as_ref().is_some_and(is_limited))?;
+    Some(Secret::new(token))
 }
 
 const EMPTY: &str =

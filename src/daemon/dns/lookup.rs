@@ -341,12 +341,13 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
-/// Tags and service names may contain dots, so every split between them is tried.
+/// Tags and service names may contain dots, so every split between them is tried. The shortest name
+/// wins, or else whoever may register `eu.db` could take over the tag `eu` of `db`.
 fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     if let Some(found) = by_port(catalog, labels) {
         return Target::Port(found);
     }
-    for begin in 0..labels.len() {
+    for begin in (0..labels.len()).rev() {
         let name = labels[begin..].join(".");
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);

@@ -268,9 +268,14 @@ mod tests {
         let stays = target("stays", "sleep 1000", 2);
         let shared: Arc<dyn Calls> = calls.clone();
         let mut callers = Callers::start(&[stays.clone(), target("gone", "true", 2)], shared);
-        while calls.due.lock().expect("no panic").len() > 1 {
-            tokio::task::yield_now().await;
-        }
+        let taken = async {
+            while calls.due.lock().expect("no panic").len() > 1 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(support::BOUND, taken)
+            .await
+            .expect("the first call starts");
         callers.serve(&[stays.clone(), target("new", "true", 2)]);
         let mut changed = calls.calls_changed();
         let one = changed.wait_for(|&settled| settled >= 1);

@@ -90,12 +90,10 @@ impl<'a> Subject<'a> {
         Subject {
             kind: json::kind(what),
             name: match what {
-                Logged::Member(event) => event.member.as_str(),
-                Logged::Update(update) => update.event.member.as_str(),
                 Logged::User(event) => event.name.as_str(),
                 Logged::Conflict(conflict) => conflict.event.name.as_str(),
                 Logged::Health(event) => &event.service,
-                Logged::Gap(gap) => gap.origin.as_str(),
+                _ => what.member().as_str(),
             },
             tags: None,
         }

@@ -211,7 +211,7 @@ mod tests {
             let runtime = runtime.enable_all().build().expect("a runtime");
             runtime.block_on(request.send())
         });
-        (client, listener.accept().expect("accept").0)
+        (client, support::accept(&listener))
     }
 
     fn post_within(

@@ -11,6 +11,7 @@ use super::access::Hosts;
 use super::state::{App, ConfigState, Writes};
 use crate::api;
 use crate::daemon::credentials::Credentials;
+use crate::daemon::history::History;
 use crate::daemon::locks::Gateway;
 use crate::daemon::registry::Registry;
 use crate::node::LeaveReport;
@@ -50,6 +51,7 @@ pub(crate) struct AgentParts {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) hosts: Hosts,
     pub(crate) registry: Registry,
+    pub(crate) history: History,
     pub(crate) locks: Locks,
     /// `None` if the agent is part of another program.
     pub(crate) restarts: Option<RestartRequests>,

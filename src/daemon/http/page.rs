@@ -64,6 +64,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "filter.js": SCRIPT,
     "format.js": SCRIPT,
     "frame.js": SCRIPT,
+    "history.js": SCRIPT,
     "icon.svg": SVG,
     "list.js": SCRIPT,
     "lists.css": CSS,

@@ -9,6 +9,7 @@ pub(super) mod explain;
 #[cfg(feature = "daemon")]
 pub(super) mod forget;
 pub(super) mod health;
+pub(super) mod history;
 #[cfg(feature = "daemon")]
 pub(super) mod keys;
 #[cfg(feature = "daemon")]
@@ -25,6 +26,7 @@ pub(super) mod metadata;
 pub(super) mod outbox;
 #[cfg(feature = "daemon")]
 pub(super) mod paths;
+pub(super) mod problems;
 #[cfg(feature = "daemon")]
 pub(super) mod queries;
 pub(super) mod reachability;

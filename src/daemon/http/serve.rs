@@ -18,6 +18,7 @@ use super::server::connection::{Listener, connections_max};
 use super::state::{App, Membership, Process, Writes};
 use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
+use crate::daemon::history::History;
 use crate::daemon::registry::{Registry, Restored};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -46,6 +47,7 @@ pub struct State {
 pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
+    pub(crate) history: History,
     pub(crate) locks: Locks,
     pub(crate) restarts: Option<RestartRequests>,
     pub(crate) reloads: Option<Reloads>,
@@ -109,6 +111,7 @@ pub(super) async fn serve_on(
     let subsystems = Subsystems {
         registry,
         views,
+        history: History::default(),
         locks: None,
         restarts: None,
         reloads: None,
@@ -129,6 +132,9 @@ async fn run(
     let process = Process {
         dns: state.dns,
         config: subsystems.reloads.clone().map(|reloads| reloads.state),
+        credentials: Arc::clone(&state.credentials),
+        #[cfg(feature = "locks")]
+        locks: subsystems.locks.clone(),
     };
     let app = App::new(
         state.node,
@@ -149,6 +155,7 @@ async fn run(
             .local_addr()
             .map_or(Hosts::Loopback, Hosts::of),
         registry: subsystems.registry,
+        history: subsystems.history,
         locks: subsystems.locks,
         restarts: subsystems.restarts,
         reloads: subsystems.reloads,

@@ -280,11 +280,15 @@ pub enum Writes {
     Off,
 }
 
-/// The agent's DNS address and the state of its configuration. An embedded node has the default.
+/// The parts of an agent that the read-only routes report on. An embedded node has the default.
 #[derive(Default)]
 pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) config: Option<watch::Receiver<ConfigState>>,
+    #[cfg(feature = "daemon")]
+    pub(crate) credentials: Arc<crate::daemon::credentials::Credentials>,
+    #[cfg(feature = "locks")]
+    pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
 }
 
 /// The outcome of reading the configuration.

@@ -14,7 +14,8 @@ use super::openapi::{Operation, document};
 use super::page;
 use super::problem::Problem;
 use super::routes::{
-    events, explain, health, local, members, reachability, ring, scrape, services,
+    events, explain, health, history, local, members, problems, reachability, ring, scrape,
+    services,
 };
 use super::state::{App, Process};
 use crate::daemon::catalog::Views;
@@ -66,6 +67,8 @@ where
             events::list_doc,
         ),
         read("/v1/events/{id}", events::one, events::one_doc),
+        read("/v1/history", history::list, history::list_doc),
+        read("/v1/problems", problems::list, problems::list_doc),
         read("/v1/self", local::show, local::show_doc),
         read(
             "/v1/reachability",

@@ -126,7 +126,7 @@ impl Reloader {
             Ok(read) => {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
-                keys.reread(&self.node, &mut report).await;
+                keys.reread(&self.node, settings, &mut report).await;
                 if !report.0.needs_restart.is_empty()
                     && let Err(error) = self.running.next_start().await
                 {

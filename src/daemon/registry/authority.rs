@@ -13,7 +13,7 @@ type Verdict = Result<(), MissingScope>;
 impl State {
     /// Covers both the new instance and the one that it replaces.
     pub(super) fn may_register(&self, scopes: &Scopes, definition: &Definition) -> Verdict {
-        scopes.require_to_register(&definition.instance.name)?;
+        scopes.require_for(Scope::Services, &definition.instance.name)?;
         self.may_change(scopes, Some(&definition.instance.id))
     }
 

@@ -116,6 +116,11 @@ impl Definition {
             })
     }
 
+    /// The default ID of one of several checks of `instance`.
+    pub(crate) fn numbered_check_id(instance: &str, number: usize) -> String {
+        format!("service:{instance}:{number}")
+    }
+
     /// The checks with their IDs, which default to `service:ID`, or `service:ID:N` for several.
     pub(crate) fn identified_checks(&self) -> impl Iterator<Item = (String, &Check)> {
         self.checks.iter().zip(1..).map(|(check, number)| {
@@ -125,7 +130,7 @@ impl Definition {
                 .clone()
                 .unwrap_or_else(|| match self.checks.len() {
                     1 => format!("service:{}", self.instance.id),
-                    _ => format!("service:{}:{number}", self.instance.id),
+                    _ => Self::numbered_check_id(&self.instance.id, number),
                 });
             (id, check)
         })

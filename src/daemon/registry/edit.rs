@@ -1,5 +1,6 @@
 //! A requested change of the registry, and its precondition.
 
+use super::changes::Author;
 use super::error::RegistryError;
 use super::state::State;
 use crate::node::{DescribeError, Described, Expected, RegisterError};
@@ -27,6 +28,8 @@ pub(super) struct Edit {
     /// The ID of the instance that the request is about, with its precondition.
     pub(super) subject: Option<(String, Precondition)>,
     pub(super) apply: Apply,
+    /// `None` unless a client has asked for it.
+    pub(super) author: Option<Author>,
 }
 
 /// The result of an edit.
@@ -38,10 +41,12 @@ pub(crate) struct Edited {
 
 impl Edit {
     pub(super) fn new(
+        author: Option<Author>,
         apply: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Self {
         Edit {
             subject: None,
+            author,
             apply: Box::new(apply),
         }
     }

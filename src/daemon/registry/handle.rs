@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::changes::Author;
 use super::definition::{Definition, Definitions, standalone_id};
 use super::edit::{Edit, Edited, Precondition};
 use super::error::RegistryError;
@@ -33,6 +34,7 @@ pub(crate) struct Registry {
     updates: Mailbox,
     /// Limits the instances and checks that this handle may change.
     scopes: Scopes,
+    author: Option<Author>,
 }
 
 /// The options of [`Registry::register`].
@@ -58,12 +60,14 @@ impl Registry {
             additions,
             updates,
             scopes: Scopes::all(),
+            author: None,
         }
     }
 
     /// A handle for a client with these scopes.
-    pub(crate) fn limited_to(&self, scopes: Scopes) -> Self {
+    pub(crate) fn for_client(&self, scopes: Scopes, author: Author) -> Self {
         Registry {
+            author: Some(author),
             scopes,
             ..self.clone()
         }
@@ -112,7 +116,7 @@ impl Registry {
     ) -> Result<Edited, RegistryError> {
         let (bytes, scopes) = (definition_bytes(&definition), self.scopes.clone());
         let subject = Some((definition.instance.id.clone(), options.precondition));
-        let edit = Edit::new(move |state| {
+        let edit = Edit::new(self.author.clone(), move |state| {
             state.may_register(&scopes, &definition)?;
             let old = state
                 .instances
@@ -137,7 +141,7 @@ impl Registry {
     ) -> Result<Edited, RegistryError> {
         let (bytes, id, scopes) = (id.len(), id.to_owned(), self.scopes.clone());
         let subject = Some((id.clone(), precondition));
-        let edit = Edit::new(move |state| {
+        let edit = Edit::new(self.author.clone(), move |state| {
             state.may_change(&scopes, Some(&id))?;
             state.deregister(&id);
             Ok(())
@@ -155,7 +159,7 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let bytes = check.size + service.as_ref().map_or(0, String::len);
         let scopes = self.scopes.clone();
-        let edit = Edit::new(move |state| {
+        let edit = Edit::new(self.author.clone(), move |state| {
             state.may_put_check(&scopes, service.as_deref(), &check)?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
         });
@@ -224,7 +228,7 @@ impl Registry {
     /// Saves the differences between `tags` and the configured tags for the next start.
     pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
         let bytes = tags_bytes(&tags);
-        let edit = Edit::new(move |state| {
+        let edit = Edit::new(self.author.clone(), move |state| {
             let configured = &state.configured_tags;
             state.tag_overrides = (tags.keys().chain(configured.keys()))
                 .filter(|key| {
@@ -254,7 +258,7 @@ impl Registry {
         bytes: Option<usize>,
         edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Result<(), RegistryError> {
-        let request = |reply| Request::Update(Edit::new(edit), reply);
+        let request = |reply| Request::Update(Edit::new(self.author.clone(), edit), reply);
         self.updates.ask(bytes, request).await.map(drop)
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Instant, sleep_until};
 
+use super::changes;
 use super::edit::{Edit, Edited};
 use super::error::RegistryError;
 use super::mailbox::{Reply, Request, Saving};
@@ -160,6 +161,9 @@ impl Owner {
             described.outcome = MetadataOutcome::Changed;
         }
         next.mark_published();
+        if let Some(author) = &edit.author {
+            changes::report(&self.state, &next, author);
+        }
         self.state = next;
         self.runners.update(&self.state);
         self.publish_withheld().await;

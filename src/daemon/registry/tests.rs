@@ -20,6 +20,7 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
+        support::watchdog::watch();
         Host {
             dir: TempDir::new().unwrap(),
             published: Arc::default(),

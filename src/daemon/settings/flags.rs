@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::path::PathBuf;
 
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
@@ -17,6 +18,12 @@ use super::sources::{RawSettings, Value};
 pub struct Flags(BTreeMap<&'static str, Vec<String>>);
 
 impl Flags {
+    /// Nothing but `--config` for each of `paths`.
+    pub(crate) fn of_config(paths: &[PathBuf]) -> Self {
+        let paths = paths.iter().map(|path| path.display().to_string());
+        Flags([("config", paths.collect())].into())
+    }
+
     /// The values of `--config`.
     pub(crate) fn config_paths(&self) -> &[String] {
         self.0.get("config").map_or(&[], Vec::as_slice)

@@ -98,6 +98,9 @@ impl RawSettings {
 
     /// Validation encodes all definitions, so it runs for as many at once as possible.
     fn add_by_halves(&mut self, entries: &[(&Path, Entry)], splits: &mut usize) {
+        if entries.is_empty() {
+            return;
+        }
         let before = (self.definitions.clone(), self.last_definition.clone());
         let added = entries
             .iter()

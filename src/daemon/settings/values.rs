@@ -21,6 +21,10 @@ pub(crate) trait Text: Sized {
     fn read(text: &str) -> Result<Self, String>;
 }
 
+pub(super) fn on_or_off(flag: bool) -> String {
+    if flag { "on" } else { "off" }.into()
+}
+
 /// The standard message for a value that cannot be parsed.
 pub(super) fn invalid(what: &'static str, text: &str, expected: &str) -> String {
     InvalidValue::new(what, text, expected).into()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::{
-    RunError, bind_dns, bind_http, decide_writes, load_credentials, load_keys, unix_seconds,
+    RunError, bind_dns, bind_http, choose_keys, decide_writes, load_credentials, unix_seconds,
     unusable_services, valid_definitions,
 };
 use crate::daemon::registry::Restored;
@@ -25,7 +25,7 @@ pub(crate) fn problems(config: &AgentConfig) -> impl Iterator<Item = RunError> {
         |config| load_credentials(config).map(drop),
         check_stored_data,
         |config| Ok(valid_definitions(config).map(drop)?),
-        |config| load_keys(config).map(drop),
+        |config| choose_keys(config).map(drop),
     ];
     steps.into_iter().filter_map(|step| step(config).err())
 }

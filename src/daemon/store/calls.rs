@@ -7,6 +7,7 @@ use rusqlite::Transaction;
 use tokio::sync::{oneshot, watch};
 
 use super::batch::{Job, Task, Told, Waiting};
+use super::inbox::FailingCalls;
 use super::{SqliteStore, call_rows};
 use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
 
@@ -21,6 +22,12 @@ impl SqliteStore {
             }
         }
         self.shared.targets.store(targets.into());
+    }
+
+    /// The deliveries that were failing at the last sweep.
+    #[cfg(feature = "status")]
+    pub(in crate::daemon) fn failing_calls(&self) -> Vec<FailingCalls> {
+        self.shared.progress().failing_calls.clone()
     }
 
     /// Runs `work` in the next transaction and returns its result after the commit.
@@ -102,4 +109,20 @@ pub(super) fn sweep(
         );
     }
     call_rows::count(transaction)
+}
+
+/// The deliveries that have failed, grouped by whether they are parked.
+pub(super) fn failing(transaction: &Transaction<'_>) -> rusqlite::Result<Vec<FailingCalls>> {
+    let mut statement = transaction.prepare_cached(
+        "select parked, count(*), target || coalesce(': ' || error, '') from call
+         where parked or attempts > 0 group by parked order by parked desc",
+    )?;
+    let group = |row: &rusqlite::Row<'_>| {
+        Ok(FailingCalls {
+            are_parked: row.get(0)?,
+            count: row.get(1)?,
+            example: row.get(2)?,
+        })
+    };
+    statement.query_map([], group)?.collect()
 }

@@ -5,6 +5,7 @@
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use super::event_rows::unsigned;
+use super::rows::has_table;
 use crate::member::{Delivery, EventRef, Generation, NameHash};
 
 pub(super) fn write(transaction: &Transaction, upto: &EventRef) -> rusqlite::Result<()> {
@@ -27,7 +28,7 @@ pub(super) fn write(transaction: &Transaction, upto: &EventRef) -> rusqlite::Res
 }
 
 pub(super) fn read(connection: &Connection) -> rusqlite::Result<Option<EventRef>> {
-    if !connection.table_exists(None, "handover")? {
+    if !has_table(connection, "handover")? {
         return Ok(None);
     }
     let query = "select origin, generation, sequence from handover";

@@ -117,6 +117,16 @@ pub(super) struct Progress {
     pub(super) oldest: Option<u64>,
     /// Idempotency keys that are remembered.
     pub(super) keys: u64,
+    pub(super) failing_calls: Vec<FailingCalls>,
+}
+
+/// Deliveries to handlers and webhooks that have failed at least once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::daemon) struct FailingCalls {
+    pub(in crate::daemon) are_parked: bool,
+    pub(in crate::daemon) count: u32,
+    /// The target and the error of one of them.
+    pub(in crate::daemon) example: String,
 }
 
 impl Progress {
@@ -132,6 +142,8 @@ pub(super) struct Shared {
     progress: Mutex<Progress>,
     arrivals: Mutex<VecDeque<Incoming>>,
     retention: Mutex<Retention>,
+    #[cfg(feature = "status")]
+    pub(super) notes: Mutex<super::notes::Notes>,
     pub(super) metrics: OnceLock<Arc<Metrics>>,
     /// The keyring file, if any.
     pub(super) ring: OnceLock<Arc<KeyringWriter>>,

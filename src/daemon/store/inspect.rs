@@ -39,6 +39,15 @@ impl SqliteStore {
         }
     }
 
+    /// Whether the database in `dir` can be read, and lists no other member.
+    pub(in crate::daemon) fn knows_no_member(dir: &Path) -> bool {
+        let members = connect(&dir.join(database::FILE)).and_then(|connection| {
+            let (.., seen) = rows::read_node(&connection)?;
+            rows::read_members(&connection, seen)
+        });
+        members.is_ok_and(|members| members.is_empty())
+    }
+
     /// Fails if [`open`](Self::open) would refuse the database in `dir` for its contents. One that is
     /// missing or damaged would be replaced.
     pub(in crate::daemon) fn check_contents(

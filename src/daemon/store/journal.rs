@@ -93,16 +93,8 @@ impl<'a> Journal<'a> {
     }
 
     fn subject<'b>(&'b self, what: &'b Logged) -> Subject<'b> {
-        let member = match what {
-            Logged::Member(event) => &event.member,
-            Logged::Update(update) => &update.event.member,
-            Logged::User(event) => &event.origin,
-            Logged::Conflict(conflict) => &conflict.event.origin,
-            Logged::Health(event) => &event.member,
-            Logged::Gap(gap) => &gap.origin,
-        };
         Subject {
-            tags: self.tags(member.as_str()),
+            tags: self.tags(what.member().as_str()),
             ..Subject::of(what)
         }
     }

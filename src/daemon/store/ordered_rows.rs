@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use super::call_rows::{self, CALL_COLUMNS};
-use super::rows::{millis, time};
+use super::rows::{has_table, millis, time};
 use crate::daemon::handlers::{MemberCalls, NextCall};
 
 /// The members that Serf handlers know to be running. Earlier releases ignore this table, so it
@@ -71,7 +71,7 @@ pub(super) fn enqueue(
 }
 
 pub(super) fn running_members(connection: &Connection) -> rusqlite::Result<Vec<String>> {
-    if !connection.table_exists(None, "serf_member")? {
+    if !has_table(connection, "serf_member")? {
         return Ok(Vec::new());
     }
     let mut statement = connection.prepare("select body from serf_member")?;

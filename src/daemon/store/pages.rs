@@ -7,6 +7,7 @@ use rusqlite::{Connection, OptionalExtension};
 use tokio::sync::oneshot;
 
 use super::event_rows::{self, Budget, Order};
+use super::rows::has_table;
 use super::{SqliteStore, TIMEOUT};
 use crate::node::{EventLog, LogEntry, Lookup, Page, Reset};
 
@@ -63,7 +64,7 @@ impl SqliteStore {
 
     /// Merges the database with `log`. Their limits differ, so each may have entries that the other
     /// lacks.
-    async fn read_across_gaps(
+    pub(in crate::daemon) async fn read_across_gaps(
         &self,
         log: &EventLog,
         after: u64,
@@ -160,9 +161,7 @@ impl SqliteStore {
 
 /// Whether [`trim`](super::routine_rows::trim) deleted all of `ids`.
 fn was_trimmed(connection: &Connection, ids: &Range<u64>) -> rusqlite::Result<bool> {
-    let mut table =
-        connection.prepare("select 1 from sqlite_schema where name = 'event_trimmed'")?;
-    if !table.exists([])? {
+    if !has_table(connection, "event_trimmed")? {
         return Ok(false);
     }
     let covered = connection.query_row(

@@ -23,6 +23,7 @@ struct TestDir(TempDir);
 
 impl TestDir {
     fn new() -> Self {
+        support::watchdog::watch();
         TestDir(TempDir::new().expect("a temporary directory"))
     }
 
@@ -70,6 +71,15 @@ impl TestDir {
         names.sort();
         names
     }
+}
+
+/// Waits for an answer from the store's thread.
+#[track_caller]
+fn soon<T>(answer: impl Future<Output = T>) -> T {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().build().expect("a runtime");
+    let answer = runtime.block_on(async { tokio::time::timeout(support::BOUND, answer).await });
+    answer.expect("the store answers in time")
 }
 
 fn refusal(result: Result<SqliteStore, StoreError>) -> String {

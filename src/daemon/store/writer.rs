@@ -87,6 +87,8 @@ pub(super) struct Writer {
     retry_at: Instant,
     flush_at: Instant,
     sweep_at: Instant,
+    /// A note is saved at once, but further ones wait until this time.
+    notes_at: Instant,
 }
 
 impl Writer {
@@ -118,6 +120,7 @@ impl Writer {
             pruner: Pruner::default(),
             shared,
             failing: 0,
+            notes_at: Instant::now(),
             retry_at: Instant::now(),
             flush_at: Instant::now() + FLUSH_PERIOD,
             sweep_at: Instant::now() + SWEEP_PERIOD,
@@ -391,6 +394,13 @@ impl Writer {
             self.save_events(&kept)?;
             self.flush_at = Instant::now() + FLUSH_PERIOD;
         }
+        #[cfg(feature = "status")]
+        if let (Medium::File(_), Some(connection)) = (&self.medium, &mut self.connection)
+            && Instant::now() >= self.notes_at
+            && super::notes::save(connection, &self.shared.notes)?
+        {
+            self.notes_at = Instant::now() + FLUSH_PERIOD;
+        }
         self.prune(&kept)?;
         self.sweep()?;
         let snapshot = kept.snapshot.load();
@@ -457,7 +467,9 @@ impl Writer {
         key_rows::expire(&transaction, now)?;
         let count = key_rows::measure(&transaction)?;
         let calls = calls::sweep(&transaction, &self.shared.targets())?;
+        let failing = calls::failing(&transaction)?;
         transaction.commit()?;
+        self.shared.progress().failing_calls = failing;
         self.count = count;
         self.shared.measured(calls);
         self.shared.progress().keys = count.keys;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{Metrics, measure_convergence, upkeep};
-use crate::node::{Builder, Node, NodeConfig, Observer, StartError};
-use crate::protocol::Event;
+use crate::node::{Builder, Node, NodeConfig, Observer, SendFailures, StartError};
+use crate::protocol::{Event, Notification};
 
 /// Updates the metrics, then calls the host program's observer.
 struct Metered {
@@ -17,11 +17,21 @@ impl Observer for Metered {
         self.metrics.observe(event);
         self.next.event(event);
     }
+
+    fn notification(&self, notification: &Notification) {
+        self.metrics.observe_notification(notification);
+        self.next.notification(notification);
+    }
+
+    fn send_failures(&self, failures: &SendFailures) {
+        self.metrics.observe_send_failures(failures);
+        self.next.send_failures(failures);
+    }
 }
 
 impl Builder {
     /// Like [`spawn`](Self::spawn), but also collects the agent's metrics. Serve them with
-    /// [`Metrics::render`].
+    /// [`Metrics::render`]. Needs the feature `metrics`.
     ///
     /// # Errors
     /// As for [`spawn`](Self::spawn).

@@ -9,18 +9,20 @@ mod notifications;
 #[cfg(feature = "store")]
 mod store;
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use metrics::{Counter, Histogram, counter, gauge, histogram, with_local_recorder};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
+use tokio::sync::watch;
 
 use super::counters::{Counters, Label};
+use super::incidents::{self, Incident, Incidents};
 use super::locks::LockGauges;
 use super::process;
 use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
-use crate::node::Snapshot;
+use crate::node::{SendFailures, Snapshot};
 use crate::protocol::{
     Direction, Event, EventCount, EventKind, Notification, ProbeKind, ProbeOutcome, Queue,
     Rejection, Stats, SuspicionOutcome, Transport,
@@ -43,6 +45,7 @@ const REJECTED: &str = "rumord_rejected_total";
 const PLAIN_ACCEPTED: &str = "rumord_plain_accepted_total";
 const DROPPED: &str = "rumord_dropped_total";
 const STREAMS_FAILED: &str = "rumord_streams_failed_total";
+const SEND_FAILURES: &str = "rumord_udp_send_failures_total";
 const STREAM_ANSWERED: &str = "rumord_stream_answered_timestamp_seconds";
 const LATENESS: &str = "rumord_timer_lateness_seconds";
 const LOCAL_HEALTH: &str = "rumord_local_health";
@@ -102,6 +105,9 @@ pub struct Metrics {
     /// One for each kind of event.
     events: Vec<(&'static str, Counter)>,
     counters: Counters,
+    incidents: Mutex<Incidents>,
+    /// The length of the latest stall.
+    pub(in crate::daemon) stalls: watch::Sender<Duration>,
 }
 
 impl Metrics {
@@ -117,6 +123,7 @@ impl Metrics {
             }
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             gauge!(RELOAD_FAILING).set(0.0);
+            counter!(SEND_FAILURES).absolute(0);
             set_calls((0, 0));
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
@@ -132,6 +139,8 @@ impl Metrics {
                 mistake_dead: histogram!(MISTAKE, "status" => Status::Dead.as_str()),
                 events: events.collect(),
                 counters: Counters::new(),
+                incidents: Mutex::default(),
+                stalls: watch::Sender::default(),
             }
         });
         // A counter that is never touched would not be shown as 0.
@@ -144,10 +153,19 @@ impl Metrics {
 
     /// Updates the metrics that are derived from protocol events.
     pub fn observe(&self, event: &Event) {
+        if let Some(length) = incidents::stall(event) {
+            self.incidents().add(Instant::now(), Incident::Stall);
+            self.stalls.send_replace(length);
+        }
         match event {
             Event::ProbeAnswered(rtt) => self.probe_rtt.record(rtt.as_secs_f64()),
             Event::Late(lateness) => self.lateness.record(lateness.as_secs_f64()),
-            Event::Mistake { status, lasted, .. } => {
+            Event::Mistake {
+                member,
+                status,
+                lasted,
+            } => {
+                self.incidents().on_refutation(member, *lasted);
                 let lengths = match status {
                     Status::Dead => &self.mistake_dead,
                     _ => &self.mistake_suspect,
@@ -155,6 +173,7 @@ impl Metrics {
                 lengths.record(lasted.as_secs_f64());
             }
             Event::Member(change) => {
+                self.incidents().on_member(change);
                 self.logged(change.kind.as_str());
                 let verdict = change
                     .evidence
@@ -182,6 +201,21 @@ impl Metrics {
     /// Updates the metrics of queries and coordinates.
     pub fn observe_notification(&self, notification: &Notification) {
         self.recording(|| notifications::record(notification));
+        if let Notification::RestartAnnounced(member) = notification {
+            self.incidents().on_departure(member);
+        }
+    }
+
+    pub(super) fn observe_send_failures(&self, failures: &SendFailures) {
+        self.recording(|| counter!(SEND_FAILURES).increment(failures.failed));
+        self.incidents().on_send_failures(failures);
+    }
+
+    /// The protocol task takes this lock too, so hold it only briefly.
+    pub(in crate::daemon) fn incidents(&self) -> MutexGuard<'_, Incidents> {
+        self.incidents
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Renders all metrics in the Prometheus text format, as of `snapshot`.
@@ -196,6 +230,7 @@ impl Metrics {
     /// Folds recorded samples into histograms.
     pub fn upkeep(&self) {
         self.recorder.handle().run_upkeep();
+        self.incidents().expire();
     }
 
     /// Runs `record` with this agent's recorder as the current one.

@@ -2,11 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use super::compat::Options;
 use super::handle::Node;
-use super::start::random;
 use crate::member::tags::needs_escaping;
 use crate::member::{
     Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, ServiceInstance, ServiceSet,
@@ -27,13 +26,13 @@ use crate::wire::SealingMode;
 #[derive(Clone)]
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct Builder {
-    name: Option<String>,
+    pub(super) name: Option<String>,
     services: Vec<(String, u16, Tags)>,
     instances: Vec<ServiceInstance>,
     keys: Vec<Key>,
     identity: Option<(Generation, NodeId)>,
     /// The settings that need no further work.
-    options: NodeConfig,
+    pub(super) options: NodeConfig,
 }
 
 impl Builder {
@@ -212,7 +211,7 @@ impl Builder {
     }
 
     /// Binds the sockets and starts the node. The current tokio runtime needs IO and time enabled.
-    /// Joining continues in the background; see [`Node::wait_for`].
+    /// Joining continues in the background; see [`Node::wait_ready`].
     ///
     /// # Errors
     /// A setting is invalid or a system call failed; [`StartError::fault`] says which. No task or
@@ -245,12 +244,15 @@ impl Builder {
             .collect();
         let services = encode_instances(&mut self.options.tags, services?, self.instances)?;
         let keyring = match self.keys.is_empty() {
-            true => self.options.keyring,
+            true => self.options.keyring.take(),
             false => Some(ring(&self.keys)?),
         };
         let (generation, node_id) = match self.identity.or_else(|| self.options.store.life()) {
             Some(life) => life,
-            None => (this_second(), NodeId(random()?)),
+            None => {
+                let second = self.options.time().since_epoch().as_secs();
+                (Generation(second), NodeId(self.options.random()?))
+            }
         };
         Ok(NodeConfig {
             name,
@@ -298,11 +300,6 @@ fn service_name(name: String) -> Result<NodeName, StartError> {
 fn ring(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
     let ring = Keyring::of_file(keys).map(Arc::new);
     ring.ok_or(StartError::Keys { given: keys.len() })
-}
-
-fn this_second() -> Generation {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    Generation(now.unwrap_or_default().as_secs())
 }
 
 #[cfg(unix)]

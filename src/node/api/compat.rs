@@ -95,6 +95,7 @@ impl From<Options> for NodeConfig {
             dedicated_thread: false,
             maintenance: None,
             expects_seeds: false,
+            host: None,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::node::driver::results::{DescribeError, Described, Expected};
 use crate::node::error::Stopped;
 use crate::node::events::store::{Accepted, Draft};
 use crate::node::snapshot::selection::Selection;
-use crate::node::snapshot::{Explained, MemberView, Snapshot};
+use crate::node::snapshot::{Explained, MemberView, Readiness, Snapshot};
 use crate::protocol::{AgreementState, MetadataChange};
 
 /// Duration of one request for faster convergence reports.
@@ -65,8 +65,8 @@ impl Node {
         self.snapshot().alive(selection).cloned().collect()
     }
 
-    /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`]. Rebuild
-    /// it when [`changes`](Node::changes) fires.
+    /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`].
+    /// [`follow_ring`](Node::follow_ring) reports its changes.
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         self.snapshot().ring(selection)
@@ -86,18 +86,35 @@ impl Node {
         Subscription::new(events, Arc::clone(&self.snapshot), self.changes(), cursor)
     }
 
-    /// Returns the first snapshot with at least `count` alive members, including this node. Use
-    /// `tokio::time::timeout` to limit the wait.
+    /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
+    /// name is taken or whose seeds are down keeps trying, so limit the wait with
+    /// `tokio::time::timeout`. The snapshot's [`Readiness`] then gives the reason.
+    ///
+    /// # Errors
+    /// [`Stopped`] when the node has stopped, or stops.
+    pub async fn wait_ready(&self) -> Result<Arc<Snapshot>, Stopped> {
+        self.wait_until(Snapshot::is_complete).await
+    }
+
+    /// Returns the first snapshot with at least `count` alive members, including this node. Others
+    /// count once this node has joined and has their metadata. Use `tokio::time::timeout` to limit
+    /// the wait.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_for(&self, count: usize) -> Result<Arc<Snapshot>, Stopped> {
-        self.wait_until(|snapshot| snapshot.count(Status::Alive) >= count)
-            .await
+        self.wait_until(|snapshot| {
+            let has_joined = snapshot.node.readiness != Readiness::Joining;
+            let counts = |it: &&MemberView| {
+                it.status == Status::Alive && it.metadata.is_some() && (it.local || has_joined)
+            };
+            snapshot.members.iter().filter(counts).count() >= count
+        })
+        .await
     }
 
-    /// Returns the first snapshot that satisfies `condition`. A change of sampled values alone,
-    /// such as phi, does not re-evaluate it.
+    /// Returns the first snapshot that satisfies `condition`. Any part of a snapshot can be awaited;
+    /// sampled values, such as phi, are refreshed once a second.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
@@ -105,7 +122,7 @@ impl Node {
         &self,
         mut condition: impl FnMut(&Snapshot) -> bool,
     ) -> Result<Arc<Snapshot>, Stopped> {
-        let mut changes = self.changes();
+        let mut changes = self.published.clone();
         loop {
             // Mark as seen first, so that a later change wakes this task.
             changes.borrow_and_update();

@@ -18,7 +18,7 @@ use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::service_cache::ServiceCache;
 
-/// One instance of a service.
+/// One instance of a service. Needs the feature `tower`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
     /// The member.
@@ -30,6 +30,7 @@ pub struct Endpoint {
 }
 
 /// The endpoints of a service, for a balancer: a `tower::discover::Discover`.
+/// Needs the feature `tower`.
 ///
 /// The key is the member's name, followed by a hash for an instance with an ID of its own.
 /// Instances with a critical check, a host name or no port are left out.
@@ -62,7 +63,7 @@ enum Difference {
 
 impl Node {
     /// Tracks the instances of the service that `selection` must name. `make` builds a balancer's
-    /// client for each endpoint.
+    /// client for each endpoint. Needs the feature `tower`.
     ///
     /// ```no_run
     /// # async fn run(node: rumord::node::Node) {

@@ -13,7 +13,7 @@ use crate::node::driver::publisher::sampling::Sampling;
 use crate::node::driver::results::{DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::traffic::Traffic;
 use crate::node::driver::{Driver, Request};
-use crate::node::error::Stopped;
+use crate::node::error::{StopCause, Stopped};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
@@ -71,6 +71,7 @@ pub struct Node {
     pub(crate) history: RowHistory,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
+    pub(super) published: watch::Receiver<Option<StopCause>>,
     pub(super) converged: watch::Receiver<bool>,
     pub(super) coordinates: watch::Receiver<Coordinates>,
     pub(super) responders: Weak<Responders>,
@@ -102,7 +103,8 @@ impl Node {
         self.snapshot.load_full()
     }
 
-    /// Watches the snapshot index. `changed` returns `Err` once the node has stopped.
+    /// Watches the snapshot index. `changed` also returns for a change of readiness, and returns
+    /// `Err` once the node has stopped.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
@@ -329,11 +331,18 @@ impl Node {
     }
 
     /// Waits until the node has stopped, its tasks have ended and its sockets are closed.
+    /// [`stop_cause`](Self::stop_cause) then says why.
     pub async fn stopped(&self) {
         // This first wait keeps the caller from waking at every change of the table.
         self.requests.closed().await;
         let mut changes = self.changes.clone();
         while changes.changed().await.is_ok() {}
+    }
+
+    /// Why the node has stopped, or `None` while it runs.
+    #[must_use]
+    pub fn stop_cause(&self) -> Option<StopCause> {
+        self.published.borrow().clone()
     }
 
     /// Queues `action` for the driver, without waiting for it to run.

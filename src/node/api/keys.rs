@@ -103,6 +103,14 @@ impl Node {
         }
     }
 
+    /// Continues as if the node had started with `ring`, unless it has met a member.
+    /// Returns whether it did.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn replace_unshared_keyring(&self, ring: crate::member::Keyring) -> bool {
+        let replaced = self.call(move |driver| driver.replace_unshared_keyring(ring));
+        replaced.await.unwrap_or(false)
+    }
+
     /// Sets the encryption mode. The change is not persisted.
     ///
     /// # Errors

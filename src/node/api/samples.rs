@@ -45,6 +45,7 @@ mod tests {
     use crate::protocol::MetadataChange;
 
     async fn spawn(id: u64, seed: Option<&Node>) -> Node {
+        support::watchdog::watch();
         let options = Options {
             bind: ([127, 0, 0, 1], 0).into(),
             join: Vec::from_iter(seed.map(|seed| seed.snapshot().node.bound.to_string())),

@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
 use super::thread;
+use crate::node::clock::Clock;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve::{self, Family};
-use crate::node::driver::clock::Clock;
 use crate::node::driver::events::EventPipeline;
 use crate::node::driver::publisher::Publisher;
 use crate::node::driver::traffic::Traffic;
@@ -38,7 +38,7 @@ impl NodeConfig {
     pub(crate) async fn start(self) -> Result<Node, StartError> {
         // Sockets, tasks and the handle's timeouts would panic without a runtime.
         tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
-        if self.dedicated_thread {
+        if self.dedicated_thread && self.host.is_none() {
             return thread::start(assemble(self)).await;
         }
         let (node, event_loop) = assemble(self).await?;
@@ -52,13 +52,13 @@ async fn assemble(
     options: NodeConfig,
 ) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
     resolve::check(&options.join)?;
-    let (sockets, advertised) = listen(options.addresses.clone(), &options.join).await?;
+    let (sockets, advertised) = listen(&options).await?;
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
-    let clock = Clock::start()?;
+    let clock = Clock::start(options.time())?;
     let identity = identity(&options, address);
     let restored = options.store.load();
-    let rng_seed = random()?;
+    let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
     let bootstrap = if options.join.is_empty() && !options.expects_seeds {
         Bootstrap::Alone
@@ -79,7 +79,7 @@ async fn assemble(
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
     let first_second = match options.store.life() {
         Some(_) => FirstSecond::passed(),
-        None => FirstSecond::of(options.generation),
+        None => FirstSecond::timed_by(options.time(), options.generation),
     };
     let (requests, request_queue) = mpsc::channel(REQUESTS_MAX);
     let coordinates = watch::Sender::new(core.coordinates().clone());
@@ -91,6 +91,7 @@ async fn assemble(
         history: publisher.history().clone(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),
+        published: publisher.published(),
         converged: publisher.converged(),
         coordinates: coordinates.subscribe(),
         responders: Arc::downgrade(&responders),
@@ -133,16 +134,18 @@ fn identity(options: &NodeConfig, address: SocketAddr) -> Identity {
 
 /// Binds the sockets and chooses the advertised address, off the runtime's threads if a name has
 /// to be looked up.
-async fn listen(
-    addresses: GossipAddresses,
-    join: &[String],
-) -> Result<(Sockets, Advertised), StartError> {
-    let GossipAddresses { bind, advertise } = addresses;
+async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartError> {
+    let GossipAddresses { bind, advertise } = options.addresses.clone();
+    if let Some(host) = &options.host {
+        let sockets = Sockets::in_memory(host, &bind)?;
+        let advertised = Advertised::in_memory(sockets.listening)?;
+        return Ok((sockets, advertised));
+    }
     let may_block = advertise
         .iter()
         .chain([&bind])
         .any(|spec| matches!(spec.host, Host::Name(_)));
-    let targets = resolve::literals(join);
+    let targets = resolve::literals(&options.join);
     let work = move || {
         let sockets = Sockets::bind(&bind)?;
         let advertised = Advertised::choose(advertise, sockets.listening, targets)?;
@@ -245,10 +248,4 @@ fn restore_ages(core: &mut protocol::Node, now: Instant, ages: &StoredAges, is_n
             effects,
         );
     }
-}
-
-pub(super) fn random() -> Result<u64, StartError> {
-    let mut bytes = [0; 8];
-    getrandom::fill(&mut bytes).map_err(|error| StartError::Random(error.to_string()))?;
-    Ok(u64::from_le_bytes(bytes))
 }

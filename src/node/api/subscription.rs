@@ -11,7 +11,7 @@ use futures_core::Stream;
 use tokio::sync::watch;
 
 use crate::node::events::log::{EventLog, LogEntry};
-use crate::node::snapshot::Snapshot;
+use crate::node::snapshot::{MemberView, Snapshot};
 
 /// Log entries read at a time.
 const PAGE_MAX: usize = 256;
@@ -21,7 +21,7 @@ const PAGE_MAX: usize = 256;
 #[non_exhaustive]
 pub enum Notice {
     /// The whole member table, sent first and after each gap. The following events may repeat
-    /// changes that it already contains.
+    /// changes that it already contains. A running member appears only with its metadata.
     Table(Arc<Snapshot>),
     /// An entry of the event log.
     Event(Arc<LogEntry>),
@@ -116,7 +116,13 @@ impl Subscription {
     fn read(&mut self) -> Option<Notice> {
         if self.table_is_due {
             self.table_is_due = false;
-            return Some(Notice::Table(self.snapshot.load_full()));
+            let mut table = self.snapshot.load_full();
+            if table.members.iter().any(MemberView::awaits_metadata) {
+                Arc::make_mut(&mut table)
+                    .members
+                    .retain(|it| !it.awaits_metadata());
+            }
+            return Some(Notice::Table(table));
         }
         if self.page.is_empty() {
             let page = self.events.read(self.cursor, PAGE_MAX);

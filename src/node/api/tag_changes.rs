@@ -4,13 +4,13 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use arc_swap::ArcSwap;
 use futures_core::Stream;
-use tokio::sync::watch;
 
 use super::handle::Node;
+use super::wakeup::Wakeup;
 use crate::member::{TagChange, TagTracker};
 use crate::node::driver::Driver;
 use crate::node::snapshot::row_history::RowCursor;
@@ -32,9 +32,7 @@ pub struct TagChanges {
     tracker: TagTracker,
     /// Supplies the changed keys, unless this reader has skipped versions.
     indexes: ServiceCache,
-    changes: watch::Receiver<u64>,
-    /// Resolves when the table has changed or the node has stopped.
-    changed: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+    wakeup: Wakeup,
 }
 
 impl Node {
@@ -53,8 +51,7 @@ impl Node {
             cursor: self.history.cursor(),
             tracker: TagTracker::new(prefix.into()),
             indexes: self.services.clone(),
-            changes: self.changes(),
-            changed: None,
+            wakeup: Wakeup::new(self.changes()),
         }
     }
 }
@@ -87,21 +84,8 @@ impl TagChanges {
 impl Stream for TagChanges {
     type Item = TagChange;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<TagChange>> {
-        loop {
-            // The channel is read before the snapshot, so that no change falls between the two.
-            let has_stopped = self.changes.has_changed().is_err();
-            self.changes.mark_unchanged();
-            let change = self.try_next();
-            if change.is_some() || has_stopped {
-                return Poll::Ready(change);
-            }
-            let mut changes = self.changes.clone();
-            let changed = self
-                .changed
-                .insert(Box::pin(async move { _ = changes.changed().await }));
-            ready!(changed.as_mut().poll(context));
-        }
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<TagChange>> {
+        Wakeup::poll(self.get_mut(), |it| &mut it.wakeup, Self::try_next, context)
     }
 }
 

@@ -7,7 +7,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::resolve::ResolveError;
-use super::resolve::{Family, JoinAddress, resolve};
+use super::resolve::{Family, JoinAddress, resolve, resolve_in_memory};
+use crate::node::net::memory::VirtualHost;
 use crate::protocol::JoinOutcome;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
@@ -70,6 +71,7 @@ struct Open {
 pub(in crate::node) struct Joins {
     list: SortedSet<String>,
     family: Family,
+    host: Option<VirtualHost>,
     renew_at: Option<Instant>,
     /// Number of lookups in progress for the list.
     listed: usize,
@@ -88,11 +90,16 @@ pub(in crate::node) struct Joins {
 }
 
 impl Joins {
-    pub(in crate::node) fn new(list: Vec<String>, family: Family) -> Self {
+    pub(in crate::node) fn new(
+        list: Vec<String>,
+        family: Family,
+        host: Option<VirtualHost>,
+    ) -> Self {
         let (lookups, results) = mpsc::channel(16);
         Joins {
             list: list.into_iter().collect(),
             family,
+            host,
             renew_at: Some(Instant::ORIGIN),
             listed: 0,
             submitted: SortedMap::new(),
@@ -184,9 +191,12 @@ impl Joins {
     /// Uses one task per name, so that a slow one does not delay the others.
     fn spawn_lookup(&mut self, address: String, requester: Requester) {
         while self.tasks.try_join_next().is_some() {}
-        let (lookups, family) = (self.lookups.clone(), self.family);
+        let (lookups, family, host) = (self.lookups.clone(), self.family, self.host.clone());
         self.tasks.spawn(async move {
-            let found = resolve(&address, family).await;
+            let found = match host {
+                Some(host) => resolve_in_memory(&address, &host),
+                None => resolve(&address, family).await,
+            };
             let lookup = Lookup {
                 address,
                 found,
@@ -410,7 +420,7 @@ mod tests {
     /// hid a later success.
     #[tokio::test]
     async fn every_address_gets_its_own_answer() {
-        let mut joins = Joins::new(Vec::new(), Family::V4);
+        let mut joins = Joins::new(Vec::new(), Family::V4, None);
         let (reply, mut answer) = oneshot::channel();
         let names = ["many", "dead", "x", "dead"];
         joins.look_up(names.map(str::to_owned).to_vec(), reply);
@@ -443,7 +453,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_address_is_passed_to_the_core_once() {
-        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4, None);
         let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         assert!(joins.take(found(list, "n1", &[1])).is_empty());
@@ -456,7 +466,7 @@ mod tests {
 
     #[tokio::test]
     async fn replacing_the_list_discards_late_results() {
-        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4, None);
         let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         joins.listed = 1;
@@ -469,7 +479,7 @@ mod tests {
 
     #[tokio::test]
     async fn seeds_are_the_latest_answers_and_the_commands_since_the_list_was_set() {
-        let mut joins = Joins::new(vec!["n1".into()], Family::V4);
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None);
         joins.take(found(Requester::List, "n1", &[1]));
         joins.take(found(Requester::List, "n1", &[2]));
         joins.take(failed(Requester::List, "n1"));
@@ -492,7 +502,7 @@ mod tests {
     async fn only_names_are_looked_up_again() {
         let again = |list: &[&str], joined| {
             let list = list.iter().map(|&text| text.to_owned()).collect();
-            Joins::new(list, Family::V4).look_up_again(joined)
+            Joins::new(list, Family::V4, None).look_up_again(joined)
         };
         assert_eq!(again(&["127.0.0.1:1", "[::1]:1"], Joined::NotYet), None);
         assert_eq!(again(&["n1"], Joined::NotYet), Some(RESOLVE_SOON));
@@ -502,7 +512,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_list_that_is_being_looked_up_is_not_looked_up_twice() {
-        let mut joins = Joins::new(vec!["127.0.0.1:1".into()], Family::V4);
+        let mut joins = Joins::new(vec!["127.0.0.1:1".into()], Family::V4, None);
         joins.look_up_list();
         joins.look_up_list();
         let lookup = joins.next_lookup().await.expect("looked up");

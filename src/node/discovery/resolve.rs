@@ -11,6 +11,7 @@ use super::srv;
 use crate::node::error::StartError;
 use crate::node::net::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
 use crate::node::net::interfaces::route_source;
+use crate::node::net::memory::VirtualHost;
 use crate::node::net::resolver::{Resolver, Stale};
 use crate::node::net::sockets::Listening;
 
@@ -139,6 +140,24 @@ pub(in crate::node) async fn resolve(
             address: text.to_owned(),
             reason,
         })
+}
+
+/// Resolves `text` among the hosts of an in-memory network.
+pub(super) fn resolve_in_memory(
+    text: &str,
+    host: &VirtualHost,
+) -> Result<Vec<SocketAddr>, ResolveError> {
+    let failed = |reason| ResolveError {
+        address: text.to_owned(),
+        reason,
+    };
+    match JoinAddress::parse(text).map_err(failed)? {
+        JoinAddress::Literal(address) => Ok(vec![address]),
+        JoinAddress::Hosts(name, port) => {
+            Ok(vec![(host.switch.fabric().address_of(&name), port).into()])
+        }
+        JoinAddress::Service(_) => Err(failed("an in-memory network has no SRV records".into())),
+    }
 }
 
 async fn look_up(text: &str) -> Result<Vec<SocketAddr>, String> {

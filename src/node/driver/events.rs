@@ -1,12 +1,13 @@
 //! Carries events between the core, the store and the log.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use super::introductions::Introductions;
 use super::publisher::Publisher;
 use crate::member::{ChangedKey, EventRange, EventRef, NodeName, UserEvent};
 use crate::node::events::backlog::Backlog;
@@ -42,6 +43,7 @@ pub(in crate::node) struct EventPipeline {
     snapshot: Arc<ArcSwap<Snapshot>>,
     store: Arc<dyn Store>,
     log: EventLog,
+    introductions: Introductions,
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
     /// Whether `member-updated` entries name their keys.
@@ -75,7 +77,12 @@ impl EventPipeline {
         let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
         let next_id = restored.next_event_id.unwrap_or(first_id);
         let is_new = !restored.has_known_others(&options.name);
-        let log = EventLog::new(options.generation, restored.events, Some(next_id));
+        let log = EventLog::timed_by(
+            options.time(),
+            options.generation,
+            restored.events,
+            Some(next_id),
+        );
         let (durable_sender, durable) = mpsc::unbounded_channel();
         options.store.follow(Kept {
             events: log.clone(),
@@ -92,6 +99,7 @@ impl EventPipeline {
             snapshot: Arc::clone(publisher.slot()),
             store: Arc::clone(&options.store),
             log,
+            introductions: Introductions::default(),
             log_grown: false,
             logs_keys: false,
             services,
@@ -149,7 +157,7 @@ impl EventPipeline {
 
     /// Expires old log entries and services, and has the marks reviewed. Call it periodically.
     pub(super) fn maintain(&mut self) {
-        self.log.expire(SystemTime::now());
+        self.log.expire(self.log.time().wall());
         // No event announces the end of a dead member's retention.
         let snapshot = self.snapshot.load();
         if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {
@@ -194,6 +202,12 @@ impl EventPipeline {
     }
 
     fn log_member(&mut self, event: MemberEvent) {
+        let [first, Some(event)] = self.introductions.pass(event, &self.snapshot.load()) else {
+            return;
+        };
+        if let Some(first) = first {
+            self.log.append_now(Logged::Member(first));
+        }
         let (keys, health) = self.reindex(&event.member).unwrap_or_default();
         let entry =
             match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
@@ -201,7 +215,7 @@ impl EventPipeline {
                 false => Logged::Member(event),
             };
         for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
-            self.log.append(SystemTime::now(), entry);
+            self.log.append_now(entry);
         }
         self.log_grown = true;
     }
@@ -242,7 +256,7 @@ impl EventPipeline {
             if self.store.receive_gap(&gap) {
                 return;
             }
-            self.log.append(SystemTime::now(), Logged::Gap(gap));
+            self.log.append_now(Logged::Gap(gap));
             self.store.wake();
         }
         self.arrivals.push(Arrival::Missed(upto));

@@ -1,9 +1,8 @@
 //! Routes the core's output: notifications at once, and events and transmissions at each flush.
 
-use std::time::SystemTime;
-
 use super::Driver;
 use super::events::log_stalls;
+use crate::node::error::StopCause;
 use crate::protocol::{Event, Notification};
 
 impl Driver {
@@ -60,7 +59,7 @@ impl Driver {
         let now = self.clock.now();
         self.publisher.count_refused(self.transport.refused());
         let encryption = self.transport.encryption();
-        let changed = self
+        let published = self
             .publisher
             .update(self.core.node(), now, &self.clock, encryption);
         self.transport
@@ -70,7 +69,7 @@ impl Driver {
         let mut outbox = self.core.take_output();
         for event in &outbox.events {
             self.observer.event(event);
-            self.publisher.note(event, SystemTime::now());
+            self.publisher.note(event, self.clock.source.wall());
             self.events.on_event(event, self.core.node());
             self.waiters.on_event(event);
             self.on_event(event);
@@ -83,8 +82,8 @@ impl Driver {
         self.events.flush(self.core.node());
         self.transport.flush(outbox.transmits.drain(..), now);
         self.core.recycle(outbox);
-        if changed {
-            self.publisher.announce_change();
+        if let Some(published) = published {
+            self.publisher.announce(published);
         }
         self.waiters.on_flushed();
     }
@@ -114,7 +113,7 @@ impl Driver {
                 tracing::info!(keys = ring.keys().count(), %primary, "keyring changed");
                 self.transport.set_ring(ring);
             }
-            Event::LeaveCompleted { .. } => self.stop(),
+            Event::LeaveCompleted { .. } => self.stopped = Some(StopCause::Departed),
             _ => {}
         }
     }

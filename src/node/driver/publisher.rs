@@ -3,6 +3,7 @@
 //! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
 //! only changed members are replaced. Readers learn which from the [`RowHistory`].
 
+mod filling;
 mod rows;
 pub(in crate::node) mod sampling;
 
@@ -14,9 +15,10 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use super::clock::Clock;
 use crate::member::{NameHash, NodeId, NodeName};
+use crate::node::clock::Clock;
 use crate::node::crypto::encryption::Encryption;
+use crate::node::error::StopCause;
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
@@ -30,6 +32,7 @@ use crate::protocol::{
     Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor, UnreachedPair,
 };
 use crate::time::Instant;
+use filling::Filling;
 use rows::Rows;
 use sampling::{SampleGuard, Sampling};
 
@@ -37,6 +40,15 @@ use sampling::{SampleGuard, Sampling};
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// Above this size the cache is rebuilt, to drop explanations that the core has discarded.
 const EXPLANATIONS_MAX: usize = 1024;
+
+/// What is new in a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) enum Published {
+    /// The table or the readiness.
+    Change,
+    /// Only other values, such as samples.
+    Refresh,
+}
 
 /// Builds a snapshot when the table has changed, and once a second for the samples.
 pub(in crate::node) struct Publisher {
@@ -49,7 +61,9 @@ pub(in crate::node) struct Publisher {
     index_base: u64,
     revision: u64,
     shown: NodeState,
+    filling: Filling,
     changes: watch::Sender<u64>,
+    published: watch::Sender<Option<StopCause>>,
     converged: watch::Sender<bool>,
     published_at: Instant,
     sampled_at: Option<Instant>,
@@ -97,7 +111,7 @@ impl Publisher {
             fingerprint: core.fingerprint(),
             agreement: core.agreement(now),
             unreached: Vec::new(),
-            made: std::time::Instant::now(),
+            made: tokio::time::Instant::now().into_std(),
             members: Vec::new(),
             remembered: Vec::new(),
             explanations: Arc::default(),
@@ -133,7 +147,9 @@ impl Publisher {
             index_base: base,
             revision: core.revision(),
             shown: core.state(),
+            filling: Filling::NoTable,
             changes: watch::Sender::new(base + core.revision()),
+            published: watch::Sender::new(None),
             converged: watch::channel(false).0,
             published_at: now,
             sampled_at: None,
@@ -176,14 +192,34 @@ impl Publisher {
         self.address_revision
     }
 
-    /// The index as of the latest [`announce_change`](Self::announce_change).
+    /// The index as of the latest [`announce`](Self::announce).
     pub(in crate::node) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Wakes the watchers of the index.
-    pub(in crate::node) fn announce_change(&self) {
-        self.changes.send_replace(self.index());
+    /// Changes with every snapshot, and holds the cause of the stop with the last one.
+    pub(in crate::node) fn published(&self) -> watch::Receiver<Option<StopCause>> {
+        self.published.subscribe()
+    }
+
+    /// Wakes the watchers that the latest snapshot concerns.
+    pub(in crate::node) fn announce(&self, published: Published) {
+        if published == Published::Change {
+            self.changes.send_replace(self.index());
+        }
+        self.published.send_replace(None);
+    }
+
+    /// Publishes the last snapshot, which is not ready. Later calls do nothing.
+    pub(in crate::node) fn close(&self, cause: StopCause) {
+        if self.published.borrow().is_none() {
+            let mut last = Snapshot::clone(&self.slot.load());
+            last.node.readiness = Readiness::Leaving;
+            // Unless the node has left, its table wrongly lists it as running.
+            last.node.returning |= last.members.iter().any(|it| it.local && it.is_present());
+            self.slot.store(Arc::new(last));
+            self.published.send_replace(Some(cause));
+        }
     }
 
     /// Whether the newest snapshot shows that all members agree.
@@ -210,30 +246,37 @@ impl Publisher {
         self.index_base + self.revision
     }
 
-    /// Publishes a snapshot if one is due. Returns whether the index has increased.
+    /// Publishes a snapshot if one is due.
     pub(in crate::node) fn update(
         &mut self,
         core: &Node,
         now: Instant,
         clock: &Clock,
         encryption: &Encryption,
-    ) -> bool {
+    ) -> Option<Published> {
         let state = core.state();
-        let changed = core.revision() != self.revision;
-        let turned = readiness(&state) != readiness(&self.shown)
-            || state.isolated != self.shown.isolated
-            || state.rival != self.shown.rival;
+        // The timeout changes what readers may assume, so it gets an index of its own.
+        let has_expired = self.filling.expire(now);
+        self.index_base += u64::from(has_expired);
+        let changed = has_expired
+            || core.revision() != self.revision
+            || readiness(&state) != readiness(&self.shown);
+        let turned = state.isolated != self.shown.isolated || state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
         let turned = turned || encryption.revision() != self.encryption_revision;
         let due = now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
         if !changed && !turned && !due {
-            return false;
+            return None;
         }
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
         self.publish(core, now, clock, encryption);
-        changed
+        Some(if changed {
+            Published::Change
+        } else {
+            Published::Refresh
+        })
     }
 
     /// Updates the detector statistics for the next snapshot.
@@ -357,6 +400,7 @@ impl Publisher {
         encryption: &Encryption,
         mut members: Vec<MemberView>,
     ) -> Snapshot {
+        let is_filling = self.filling.advance(&self.shown, &members, now);
         let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {
@@ -391,7 +435,7 @@ impl Publisher {
                 .into_iter()
                 .map(|pair| unreached(pair, clock))
                 .collect(),
-            made: std::time::Instant::now(),
+            made: tokio::time::Instant::now().into_std(),
             members,
             remembered,
             explanations: Arc::clone(&self.explanations),
@@ -399,7 +443,7 @@ impl Publisher {
                 node_id: self.node_id,
                 bound: self.bound,
                 readiness: readiness(&self.shown),
-                returning: self.shown.returning,
+                returning: self.shown.returning || is_filling,
                 rival: self.shown.rival,
                 clock_skew: self.shown.clock_skew,
                 isolated: self.shown.isolated,
@@ -416,6 +460,12 @@ impl Publisher {
                 stats: encryption.complete(self.stats(core)),
             },
         }
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.close(StopCause::RuntimeEnded);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Connects the core's queries to callers and responders.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -23,7 +23,7 @@ pub(in crate::node) struct Caller {
 pub(super) struct QueryRouter {
     /// The caller whose query the core is starting.
     starting: Option<Caller>,
-    open: HashMap<u64, ReplySender>,
+    open: BTreeMap<u64, ReplySender>,
     unread_budget: Arc<Semaphore>,
     responders: Arc<Responders>,
     answer_sender: mpsc::UnboundedSender<Answer>,
@@ -36,7 +36,7 @@ impl QueryRouter {
         let (answer_sender, answers) = mpsc::unbounded_channel();
         QueryRouter {
             starting: None,
-            open: HashMap::new(),
+            open: BTreeMap::new(),
             unread_budget: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
             responders,
             answer_sender,

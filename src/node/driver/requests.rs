@@ -7,6 +7,7 @@ use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterEr
 use super::{Driver, metadata};
 use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange, Tags};
 use crate::node::discovery::joins::JoinResult;
+use crate::node::error::StopCause;
 use crate::node::queries::query::Query;
 use crate::protocol::{
     Command, Event, Forgetting, Input, KeyringReport, MetadataChange, MetadataOutcome, Node,
@@ -57,7 +58,7 @@ impl Driver {
 
     /// Ends the loop after the next flush.
     pub(in crate::node) fn stop(&mut self) {
-        self.stopped = true;
+        self.stopped = Some(StopCause::Requested);
     }
 
     pub(in crate::node) fn forget(&mut self, name: &NodeName, force: bool) -> Forgetting {
@@ -133,6 +134,20 @@ impl Driver {
         });
         // A core with a keyring always reports a result.
         set.unwrap_or(Ok(false))
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn replace_unshared_keyring(
+        &mut self,
+        ring: crate::member::Keyring,
+    ) -> bool {
+        let is_alone = !self.publisher.slot().load().has_met_members();
+        if is_alone {
+            let ring = &ring.into();
+            self.execute(Input::Keyring { ring });
+            self.transport.set_ring(ring);
+        }
+        is_alone
     }
 
     pub(in crate::node) fn set_sealing(&mut self, mode: SealingMode) {

@@ -1,14 +1,14 @@
 //! The tasks of all TCP connections, and the channels to them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::node::net::stream::{Reply, StreamInput};
+use crate::node::net::tcp::{Dialer, Listener};
 use crate::node::net::{inbound, outbound, watch};
 use crate::protocol::{ExchangeId, StreamId};
 
@@ -21,12 +21,13 @@ const OUTBOUND_MAX: usize = 64;
 pub(super) struct Streams {
     inputs: mpsc::Receiver<StreamInput>,
     input_sender: mpsc::Sender<StreamInput>,
+    dialer: Dialer,
     acceptor: JoinHandle<()>,
     /// The inbound connections that await a reply.
-    replies: HashMap<StreamId, oneshot::Sender<Reply>>,
+    replies: BTreeMap<StreamId, oneshot::Sender<Reply>>,
     outbound_tasks: JoinSet<()>,
     outbound_permits: Arc<Semaphore>,
-    watches: HashMap<ExchangeId, OutgoingWatch>,
+    watches: BTreeMap<ExchangeId, OutgoingWatch>,
 }
 
 struct OutgoingWatch {
@@ -37,16 +38,17 @@ struct OutgoingWatch {
 
 impl Streams {
     /// Starts accepting connections on the current runtime.
-    pub(super) fn new(listener: TcpListener) -> Self {
+    pub(super) fn new(listener: Listener) -> Self {
         let (input_sender, inputs) = mpsc::channel(INPUTS_MAX);
         Streams {
+            dialer: listener.dialer(),
             acceptor: tokio::spawn(inbound::serve(listener, input_sender.clone())),
             inputs,
             input_sender,
-            replies: HashMap::new(),
+            replies: BTreeMap::new(),
             outbound_tasks: JoinSet::new(),
             outbound_permits: Arc::new(Semaphore::new(OUTBOUND_MAX)),
-            watches: HashMap::new(),
+            watches: BTreeMap::new(),
         }
     }
 
@@ -94,11 +96,11 @@ impl Streams {
 
     /// Sends `request` on a new connection.
     pub(super) fn open(&mut self, request: outbound::Request) {
-        let inputs = self.input_sender.clone();
+        let (dialer, inputs) = (self.dialer.clone(), self.input_sender.clone());
         let permits = Arc::clone(&self.outbound_permits);
         self.spawn(async move {
             match permits.try_acquire_owned() {
-                Ok(_permit) => outbound::run(request, inputs).await,
+                Ok(_permit) => outbound::run(dialer, request, inputs).await,
                 Err(_) => {
                     let exchange = request.exchange;
                     // An error means that the driver has stopped.
@@ -110,8 +112,8 @@ impl Streams {
 
     pub(super) fn connect_watch(&mut self, exchange: ExchangeId, to: SocketAddr) {
         let (frames, queue) = mpsc::unbounded_channel();
-        let inputs = self.input_sender.clone();
-        let task = self.spawn(watch::run_outgoing(exchange, to, queue, inputs));
+        let (dialer, inputs) = (self.dialer.clone(), self.input_sender.clone());
+        let task = self.spawn(watch::run_outgoing(dialer, exchange, to, queue, inputs));
         self.watches
             .insert(exchange, OutgoingWatch { frames, task });
     }

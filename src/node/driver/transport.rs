@@ -14,6 +14,7 @@ use crate::node::net::channels::Channels;
 use crate::node::net::checksums::Checksums;
 use crate::node::net::outbound;
 use crate::node::net::rate_limit::RateLimiter;
+use crate::node::net::send_failures::SendFailures;
 use crate::node::net::sockets::Sockets;
 use crate::node::net::stream::StreamInput;
 use crate::node::net::udp::{Received, Udp};
@@ -78,6 +79,11 @@ impl Transport {
         self.channels.sealer().set_mode(mode);
     }
 
+    /// The UDP sends since the last call, if any have failed.
+    pub(super) fn take_send_failures(&mut self, now: Instant) -> Option<SendFailures> {
+        self.udp.tally.take(now)
+    }
+
     /// Total datagrams dropped by the rate limit.
     pub(super) fn refused(&self) -> u64 {
         self.rate_limiter.refused()
@@ -111,7 +117,7 @@ impl Transport {
     pub(super) async fn next_input(&mut self) -> Option<StreamInput> {
         tokio::select! {
             biased;
-            _ = self.udp.readable() => None,
+            () = self.udp.readable() => None,
             Some(input) = self.streams.next_input() => Some(input),
         }
     }

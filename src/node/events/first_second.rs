@@ -1,8 +1,11 @@
 //! Delays the first event of a node that has no persistent store.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::member::Generation;
+use crate::node::clock::TimeSource;
 
 /// The second from which a node without a persistent store takes its generation. A process that
 /// crashed within that second had the same generation, and peers would drop the new process's
@@ -16,10 +19,13 @@ impl FirstSecond {
     /// The first second of a process that starts now, with `generation` taken from the clock.
     #[must_use]
     pub fn of(generation: Generation) -> Self {
+        Self::timed_by(TimeSource::System, generation)
+    }
+
+    pub(in crate::node) fn timed_by(time: TimeSource, generation: Generation) -> Self {
         let second = Duration::from_secs(1);
-        let gone = SystemTime::now().duration_since(UNIX_EPOCH);
         let next = Duration::from_secs(generation.0).saturating_add(second);
-        let left = next.saturating_sub(gone.unwrap_or_default());
+        let left = next.saturating_sub(time.since_epoch());
         FirstSecond {
             ends: Instant::now() + left.min(second),
         }
@@ -35,6 +41,6 @@ impl FirstSecond {
 
     /// Waits until the second has ended.
     pub async fn over(self) {
-        tokio::time::sleep_until(self.ends.into()).await;
+        tokio::time::sleep_until(self.ends).await;
     }
 }

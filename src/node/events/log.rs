@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::health::HealthEvent;
 use super::update::MemberUpdate;
 use crate::member::{EventRange, Generation, NodeName, UserEvent};
+use crate::node::clock::TimeSource;
 use crate::protocol::{EventKind, MemberEvent, Renumbering};
 use entries::Entries;
 
@@ -79,6 +80,19 @@ impl Logged {
             Logged::Member(event) => event.kind == EventKind::MemberUpdated,
             Logged::Health(_) | Logged::Update(_) => true,
             Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) => false,
+        }
+    }
+
+    /// The member that the entry is about, or the origin of a user event.
+    #[must_use]
+    pub fn member(&self) -> &NodeName {
+        match self {
+            Logged::Member(event) => &event.member,
+            Logged::Update(update) => &update.event.member,
+            Logged::User(event) => &event.origin,
+            Logged::Conflict(conflict) => &conflict.event.origin,
+            Logged::Health(event) => &event.member,
+            Logged::Gap(gap) => &gap.origin,
         }
     }
 
@@ -176,6 +190,7 @@ pub struct EventLog(Arc<Shared>);
 struct Shared {
     ring: Mutex<Ring>,
     head: watch::Sender<u64>,
+    time: TimeSource,
 }
 
 #[derive(Debug)]
@@ -207,6 +222,15 @@ impl EventLog {
     /// by default after `generation` times [`IDS_PER_GENERATION`].
     #[must_use]
     pub fn new(generation: Generation, held: Vec<LogEntry>, next: Option<u64>) -> Self {
+        Self::timed_by(TimeSource::System, generation, held, next)
+    }
+
+    pub(in crate::node) fn timed_by(
+        time: TimeSource,
+        generation: Generation,
+        held: Vec<LogEntry>,
+        next: Option<u64>,
+    ) -> Self {
         let first = generation.0.saturating_mul(IDS_PER_GENERATION) + 1;
         let after_held = held.last().map_or(0, |entry| entry.id + 1);
         let head = next.unwrap_or(first).max(after_held).max(1) - 1;
@@ -219,7 +243,18 @@ impl EventLog {
         EventLog(Arc::new(Shared {
             ring: Mutex::new(ring),
             head: watch::channel(head).0,
+            time,
         }))
+    }
+
+    /// The clock of the node that writes the log.
+    pub(in crate::node) fn time(&self) -> TimeSource {
+        self.0.time
+    }
+
+    /// Appends an entry with the current time.
+    pub(in crate::node) fn append_now(&self, what: Logged) -> Option<u64> {
+        self.append(self.time().wall(), what)
     }
 
     /// Appends an entry and returns its id. During a reservation the entry is deferred and has no

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::backlog::Place;
 use super::log::{EVENTS_MAX, KeyConflict, Logged};
@@ -97,7 +96,9 @@ impl Memory {
             .sequences
             .get_or_insert_with(draft.delivery, Default::default);
         let (local, generation) = (self.kept.local.clone(), self.generation);
-        let event = draft.into_event(local, generation, *sequence + 1, unix_ms());
+        let unix_ms = self.kept.events.time().since_epoch().as_millis();
+        let unix_ms = u64::try_from(unix_ms).unwrap_or(u64::MAX);
+        let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
         if let Some((held, id)) = event.key.and_then(|key| self.keyed.get(&key)) {
             return match held.says_the_same(&event) {
                 true => Ok(Accepted::new(*id, held)),
@@ -140,7 +141,7 @@ impl Memory {
 
     /// Appends an entry. This store makes no reservations, so the id is assigned immediately.
     fn log(&self, what: Logged) -> u64 {
-        let id = self.kept.events.append(SystemTime::now(), what);
+        let id = self.kept.events.append_now(what);
         id.unwrap_or_else(|| self.kept.events.head())
     }
 
@@ -159,11 +160,6 @@ impl Memory {
             self.keyed.remove(&oldest);
         }
     }
-}
-
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ pub(in crate::node) struct Advertised {
 enum Policy {
     /// Never changes.
     Fixed,
-    /// Never changes, and belongs to a NAT gateway or load balancer.
+    /// Never changes, and belongs to a NAT gateway, a load balancer or an in-memory host.
     Forwarded,
     /// Follows an interface or network.
     Interface(AddressSpec),
@@ -143,6 +143,14 @@ impl Advertised {
             targets,
             traffic: InboundTraffic::default(),
             review_at: Instant::ORIGIN,
+        })
+    }
+
+    /// Advertises the bound address without ever consulting the system.
+    pub(in crate::node) fn in_memory(listening: Listening) -> Result<Self, StartError> {
+        Ok(Advertised {
+            policy: Policy::Forwarded,
+            ..Self::choose(None, listening, Vec::new())?
         })
     }
 

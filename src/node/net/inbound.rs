@@ -8,13 +8,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::accept_errors::Refusals;
+use super::connection::Connection;
 use super::stream::{Handover, Reply, StreamInput, read_frame, write_frames};
+use super::tcp::Listener;
 use super::udp::canonical;
 use super::watch;
 use crate::protocol::StreamId;
@@ -69,11 +70,12 @@ impl IncompleteRequests {
 }
 
 /// Accepts connections until the driver stops, then closes them all.
-pub(in crate::node) async fn serve(listener: TcpListener, inputs: mpsc::Sender<StreamInput>) {
+pub(in crate::node) async fn serve(mut listener: Listener, inputs: mpsc::Sender<StreamInput>) {
     let mut streams = JoinSet::new();
     tokio::select! {
+        biased;
         () = inputs.closed() => {}
-        () = accept(&listener, &inputs, &mut streams) => {}
+        () = accept(&mut listener, &inputs, &mut streams) => {}
     }
     drop(listener);
     streams.shutdown().await;
@@ -81,7 +83,7 @@ pub(in crate::node) async fn serve(listener: TcpListener, inputs: mpsc::Sender<S
 
 /// Serves each accepted connection in a task of `streams`.
 async fn accept(
-    listener: &TcpListener,
+    listener: &mut Listener,
     inputs: &mpsc::Sender<StreamInput>,
     streams: &mut JoinSet<()>,
 ) {
@@ -113,7 +115,7 @@ async fn accept(
 
 async fn serve_stream(
     stream: StreamId,
-    socket: TcpStream,
+    socket: Box<dyn Connection>,
     from: SocketAddr,
     inputs: &mpsc::Sender<StreamInput>,
     incomplete: &IncompleteRequests,
@@ -141,12 +143,12 @@ async fn serve_stream(
 /// Serves one request. Returns the connection if it becomes a watch.
 async fn transfer(
     stream: StreamId,
-    mut socket: TcpStream,
+    mut socket: Box<dyn Connection>,
     from: SocketAddr,
     (inputs, incomplete): (&mpsc::Sender<StreamInput>, &IncompleteRequests),
     evicted: oneshot::Receiver<()>,
 ) -> io::Result<Option<watch::Incoming>> {
-    socket.set_nodelay(true)?;
+    socket.set_nodelay()?;
     let (reply, mut answer) = oneshot::channel();
     if inputs
         .send(StreamInput::Opened { stream, reply })
@@ -181,7 +183,9 @@ async fn transfer(
         return Ok(None);
     };
     if let Some(Handover(take)) = handover {
-        take(socket);
+        if let Some(socket) = socket.into_tcp() {
+            take(socket);
+        }
         return Ok(None);
     }
     match next {
@@ -197,7 +201,7 @@ async fn transfer(
 /// Forwards all request frames to the driver and returns their number.
 async fn read_requests(
     (stream, from): (StreamId, SocketAddr),
-    reader: &mut TcpStream,
+    reader: &mut Box<dyn Connection>,
     inputs: &mpsc::Sender<StreamInput>,
     incomplete: &IncompleteRequests,
 ) -> io::Result<usize> {

@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::stream::{StreamInput, read_frame, write_frames};
+use super::tcp::Dialer;
 use crate::protocol::ExchangeId;
 
 #[derive(Debug)]
@@ -20,14 +20,18 @@ pub(in crate::node) struct Request {
 }
 
 /// Connects, sends the request, forwards the reply frames, and reports the end to the driver.
-pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamInput>) {
+pub(in crate::node) async fn run(
+    dialer: Dialer,
+    request: Request,
+    inputs: mpsc::Sender<StreamInput>,
+) {
     let Request {
         exchange,
         to,
         frames,
         timeout: limit,
     } = request;
-    let outcome = timeout(limit, transfer(exchange, to, &frames, &inputs)).await;
+    let outcome = timeout(limit, transfer(&dialer, exchange, to, &frames, &inputs)).await;
     let end = match &outcome {
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
             StreamInput::Refused { exchange }
@@ -44,16 +48,16 @@ pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamIn
 }
 
 async fn transfer(
+    dialer: &Dialer,
     exchange: ExchangeId,
     to: SocketAddr,
     frames: &[Vec<u8>],
     inputs: &mpsc::Sender<StreamInput>,
 ) -> io::Result<()> {
-    let stream = TcpStream::connect(to).await?;
-    stream.set_nodelay(true)?;
-    let (mut reader, mut writer) = stream.into_split();
-    write_frames(&mut writer, frames).await?;
-    while let Some(frame) = read_frame(&mut reader).await? {
+    let mut stream = dialer.connect(to).await?;
+    stream.set_nodelay()?;
+    write_frames(&mut stream, frames).await?;
+    while let Some(frame) = read_frame(&mut stream).await? {
         if inputs
             .send(StreamInput::Reply {
                 exchange,

@@ -8,6 +8,8 @@ use tokio::net::{TcpListener, UdpSocket};
 
 use super::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
 use super::interfaces::wildcard_like;
+use super::memory::VirtualHost;
+use super::tcp::Listener;
 use super::udp::Udp;
 use crate::node::error::StartError;
 
@@ -45,11 +47,30 @@ impl Listening {
 #[derive(Debug)]
 pub(in crate::node) struct Sockets {
     pub(in crate::node) udp: Udp,
-    pub(in crate::node) tcp: TcpListener,
+    pub(in crate::node) tcp: Listener,
     pub(in crate::node) listening: Listening,
 }
 
 impl Sockets {
+    /// Binds both on an in-memory host, at the port of `spec` or else the default one.
+    pub(in crate::node) fn in_memory(
+        host: &VirtualHost,
+        spec: &AddressSpec,
+    ) -> Result<Self, StartError> {
+        let port = spec.port().filter(|&port| port != 0);
+        let address = SocketAddr::new(host.ip, port.unwrap_or(DEFAULT_GOSSIP_PORT));
+        let bound = host.bind(address.port());
+        let (udp, tcp) = bound.map_err(|source| StartError::Bind { address, source })?;
+        Ok(Sockets {
+            udp: Udp::in_memory(udp),
+            tcp: Listener::Memory(tcp),
+            listening: Listening {
+                address,
+                is_dual_stack: false,
+            },
+        })
+    }
+
     /// Binds both. Port 0 selects a port that is free for both. Blocks if `spec` is a host name.
     pub(in crate::node) fn bind(spec: &AddressSpec) -> Result<Self, StartError> {
         let address =
@@ -92,7 +113,7 @@ fn bind_pair(mut listening: Listening) -> io::Result<Sockets> {
     let udp = bind_udp(listening)?;
     listening.address = udp.local_addr()?;
     Ok(Sockets {
-        tcp: bind_tcp(listening)?,
+        tcp: Listener::System(bind_tcp(listening)?),
         udp: Udp::new(udp)?,
         listening,
     })
@@ -134,7 +155,7 @@ mod tests {
     async fn both_sockets_share_a_port_and_a_second_pair_is_refused() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let first = Sockets::bind(&any.into()).expect("a free port");
-        assert_eq!(first.tcp.local_addr().ok(), Some(first.listening.address));
+        assert!(std::net::TcpStream::connect(first.listening.address).is_ok());
         assert!(std::net::UdpSocket::bind(first.listening.address).is_err());
         let error = Sockets::bind(&first.listening.address.into())
             .expect_err("taken")

@@ -8,8 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use tokio::net::UdpSocket;
 
-use super::packet_info;
 use super::recent::Recent;
+use super::send_failures::SendTally;
+use super::{memory, packet_info};
 use crate::time::Instant;
 
 /// Maximum datagrams discarded at a time; more than the largest kernel buffer holds.
@@ -24,13 +25,33 @@ pub(in crate::node) struct Received {
     pub(in crate::node) to: Option<IpAddr>,
 }
 
+#[derive(Debug)]
+enum Socket {
+    System(UdpSocket),
+    Memory(memory::Socket),
+}
+
+impl Socket {
+    /// Returns the length, the sender, and the local address if it is known.
+    fn try_receive(
+        &mut self,
+        buffer: &mut [u8],
+    ) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
+        match self {
+            Socket::System(socket) => packet_info::try_receive(socket, buffer),
+            Socket::Memory(socket) => socket.try_receive(buffer).map(|it| (it.0, it.1, None)),
+        }
+    }
+}
+
 /// A non-blocking UDP socket. Callers never see IPv4-mapped addresses.
 #[derive(Debug)]
 pub(in crate::node) struct Udp {
-    socket: UdpSocket,
+    socket: Socket,
     is_ipv6: bool,
     /// The local address that each peer last contacted.
     contacted: Recent<IpAddr>,
+    pub(in crate::node) tally: SendTally,
 }
 
 impl Udp {
@@ -41,15 +62,28 @@ impl Udp {
         {
             tracing::warn!(%error, "cannot choose the source address of UDP replies");
         }
-        Ok(Udp {
-            socket,
-            is_ipv6: address.is_ipv6(),
-            contacted: Recent::new(),
-        })
+        Ok(Udp::around(Socket::System(socket), address.is_ipv6()))
     }
 
-    pub(in crate::node) async fn readable(&self) -> io::Result<()> {
-        self.socket.readable().await
+    pub(super) fn in_memory(socket: memory::Socket) -> Self {
+        Udp::around(Socket::Memory(socket), false)
+    }
+
+    fn around(socket: Socket, is_ipv6: bool) -> Self {
+        Udp {
+            socket,
+            is_ipv6,
+            contacted: Recent::new(),
+            tally: SendTally::default(),
+        }
+    }
+
+    /// Waits until a receive may return a datagram or an error.
+    pub(in crate::node) async fn readable(&mut self) {
+        match &mut self.socket {
+            Socket::System(socket) => drop(socket.readable().await),
+            Socket::Memory(socket) => socket.readable().await,
+        }
     }
 
     pub(in crate::node) fn try_receive(
@@ -57,7 +91,7 @@ impl Udp {
         buffer: &mut [u8],
         now: Instant,
     ) -> io::Result<Received> {
-        let (bytes, from, to) = packet_info::try_receive(&self.socket, buffer)?;
+        let (bytes, from, to) = self.socket.try_receive(buffer)?;
         let from = canonical(from);
         if let Some(to) = to {
             self.contacted.insert(from, to, now);
@@ -70,26 +104,30 @@ impl Udp {
     }
 
     /// Sends a datagram. A full buffer or a missing route counts as packet loss.
-    pub(in crate::node) fn send(&self, payload: &[u8], to: SocketAddr, now: Instant) {
+    pub(in crate::node) fn send(&mut self, payload: &[u8], to: SocketAddr, now: Instant) {
+        let socket = match &self.socket {
+            Socket::System(socket) => socket,
+            Socket::Memory(socket) => return socket.send(payload, to),
+        };
         let destination = match to {
             SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
             _ => to,
         };
         // This fails if the host has lost the address since; then the kernel chooses.
         if let Some(source) = self.contacted.get(to, now)
-            && packet_info::try_send(&self.socket, payload, source, destination).is_ok()
+            && packet_info::try_send(socket, payload, source, destination).is_ok()
         {
-            return;
+            return self.tally.count(Ok(payload.len()));
         }
-        if let Err(error) = self.socket.try_send_to(payload, destination) {
-            tracing::debug!(%to, %error, "UDP send failed");
-        }
+        let result = socket.try_send_to(payload, destination);
+        self.tally
+            .count(result.inspect_err(|error| tracing::debug!(%to, %error, "UDP send failed")));
     }
 
     /// Discards the datagrams queued in the kernel.
-    pub(in crate::node) fn discard_queued(&self, buffer: &mut [u8]) {
+    pub(in crate::node) fn discard_queued(&mut self, buffer: &mut [u8]) {
         for _ in 0..DISCARD_MAX {
-            match self.socket.try_recv_from(buffer) {
+            match self.socket.try_receive(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Ok(_) | Err(_) => {}
             }

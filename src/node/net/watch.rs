@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
+use super::connection::Connection;
 use super::stream::{Reply, StreamInput, read_frame, write_frame, write_frames};
+use super::tcp::Dialer;
 use crate::protocol::{ExchangeId, StreamId, WatchEnd};
 
 /// Keepalives preserve NAT and firewall state, and free the socket if the peer's host has failed.
@@ -18,12 +18,13 @@ const REPLIES_MAX: usize = 2;
 
 /// Connects to `to`, sends `frames` as they come, and reports replies and the end to the driver.
 pub(in crate::node) async fn run_outgoing(
+    dialer: Dialer,
     exchange: ExchangeId,
     to: SocketAddr,
     frames: mpsc::UnboundedReceiver<Vec<u8>>,
     inputs: mpsc::Sender<StreamInput>,
 ) {
-    let end = match TcpStream::connect(to).await {
+    let end = match dialer.connect(to).await {
         Ok(socket) => match transfer(socket, exchange, to, frames, &inputs).await {
             Ok(()) => WatchEnd::Closed,
             Err(_) => WatchEnd::Failed,
@@ -38,14 +39,14 @@ pub(in crate::node) async fn run_outgoing(
 
 /// Returns `Ok` only if the peer closes the connection in an orderly way.
 async fn transfer(
-    mut socket: TcpStream,
+    socket: Box<dyn Connection>,
     exchange: ExchangeId,
     from: SocketAddr,
     mut frames: mpsc::UnboundedReceiver<Vec<u8>>,
     inputs: &mpsc::Sender<StreamInput>,
 ) -> io::Result<()> {
-    configure(&socket)?;
-    let (mut reader, mut writer) = socket.split();
+    configure(&*socket)?;
+    let (mut reader, mut writer) = tokio::io::split(socket);
     let send = async {
         while let Some(frame) = frames.recv().await {
             write_frame(&mut writer, &frame).await?;
@@ -67,6 +68,7 @@ async fn transfer(
         Err(io::ErrorKind::InvalidData.into())
     };
     tokio::select! {
+        biased;
         result = send => result,
         result = receive => result,
     }
@@ -74,7 +76,7 @@ async fn transfer(
 
 /// An inbound connection that the core has accepted as a watch.
 pub(super) struct Incoming {
-    pub(super) socket: TcpStream,
+    pub(super) socket: Box<dyn Connection>,
     /// The answer to the handshake.
     pub(super) frames: Vec<Vec<u8>>,
     /// The reply with which the core ends the watch.
@@ -94,7 +96,7 @@ impl Incoming {
             frames,
             last,
         } = self;
-        configure(&socket)?;
+        configure(&*socket)?;
         for frame in &frames {
             write_frame(&mut socket, frame).await?;
         }
@@ -110,14 +112,13 @@ impl Incoming {
             Ok(())
         };
         let last = tokio::select! {
+            biased;
             last = last => last,
             result = receive => return result,
         };
         match last {
             // A reset tells the watcher that this is not an exit.
-            Ok(Reply { frames, .. }) if frames.is_empty() => {
-                SockRef::from(&socket).set_linger(Some(Duration::ZERO))
-            }
+            Ok(Reply { frames, .. }) if frames.is_empty() => socket.reset(),
             Ok(Reply { frames, .. }) => write_frames(&mut socket, &frames).await,
             // The node has stopped without leaving, which counts as an exit.
             Err(_) => Ok(()),
@@ -125,10 +126,7 @@ impl Incoming {
     }
 }
 
-fn configure(socket: &TcpStream) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE)
-        .with_interval(KEEPALIVE);
-    SockRef::from(socket).set_tcp_keepalive(&keepalive)
+fn configure(socket: &dyn Connection) -> io::Result<()> {
+    socket.set_nodelay()?;
+    socket.set_keepalive(KEEPALIVE)
 }

@@ -1,6 +1,6 @@
 //! Filters members by tag and service.
 
-use super::{MemberView, Snapshot};
+use super::{MemberView, Readiness, Snapshot};
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{
     Attribute, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, tags,
@@ -172,8 +172,11 @@ impl Snapshot {
         members.filter(|member| member.status == Status::Alive && selection.matches(member))
     }
 
-    /// The hash ring of the members that match `selection`. Nodes with equal fingerprints have
-    /// equal rings.
+    /// The hash ring of the members that match `selection`. Ready nodes with equal fingerprints
+    /// have equal rings.
+    ///
+    /// The ring is empty until the node [lists its cluster](Self::is_complete), and once it has
+    /// stopped without leaving. A member enters it with its metadata.
     ///
     /// Suspects and members in maintenance keep their keys: suspicions are local, brief and mostly
     /// false, and a planned absence should move no data. An isolated node keeps all members in its
@@ -181,12 +184,27 @@ impl Snapshot {
     /// a member's share; see [`ring`](crate::member::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
-        let members = self.members.iter();
-        let meant = members.filter(|member| member.is_present() && selection.matches(member));
-        Ring::new(meant.map(|member| match member.metadata.as_deref() {
-            Some(it) => selection.place(&member.name, &it.tags, &it.services),
-            None => RingMember::new(member.name.clone()),
-        }))
+        Ring::new(
+            self.members
+                .iter()
+                .filter_map(|it| self.ring_member(it, selection)),
+        )
+    }
+
+    /// Whether the table is fit to assign keys. A node that does not know its peers would claim all.
+    pub(crate) fn knows_owners(&self) -> bool {
+        matches!(self.node.readiness, Readiness::Ready | Readiness::Leaving) && !self.node.returning
+    }
+
+    /// The entry of `member` in the [ring](Self::ring), if it has one.
+    pub(in crate::node) fn ring_member(
+        &self,
+        member: &MemberView,
+        selection: &Selection,
+    ) -> Option<RingMember> {
+        let metadata = member.metadata.as_deref()?;
+        (self.knows_owners() && member.is_present() && selection.matches(member))
+            .then(|| selection.place(&member.name, &metadata.tags, &metadata.services))
     }
 }
 

@@ -16,6 +16,8 @@ pub struct Local {
     pub periods: u64,
     /// The heartbeat version.
     pub version: u64,
+    /// The time at which peers were sent the latest metadata, if there were any.
+    pub metadata_sent_at: Option<Instant>,
 }
 
 impl Local {
@@ -34,6 +36,7 @@ impl Local {
             first_period,
             periods: 0,
             version: 1,
+            metadata_sent_at: None,
         }
     }
 }

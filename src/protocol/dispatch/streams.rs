@@ -40,7 +40,7 @@ impl Subsystems {
                 probe::complete_stream_ack(cx, &ping, &mut answer);
                 cx.answer(stream, &[answer]);
             }
-            message if cx.is_silent() => {
+            message if cx.is_silent() && !self.lifecycle.serves_while_silent(cx, &message) => {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
                 if let Message::Join(join) = message {
                     self.lifecycle.join_through_joiner(cx, &join.record.record);

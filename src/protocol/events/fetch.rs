@@ -44,9 +44,9 @@ impl UserEvents {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
-            if self.is_overtaken(cx, series) {
-                self.skip(cx, series, upto.max(self.sequencer.known(series)));
-                return false;
+            // The origin's own copies go down with the earlier events, and return with them.
+            if source != series.origin && self.sequencer.is_blocked(series) {
+                self.sequencer.note_waiting(series, upto);
             }
             if has_ended(cx, series) {
                 self.sequencer.expect(series, upto);
@@ -218,7 +218,12 @@ impl UserEvents {
         }
         cx.close_exchange(exchange);
         for key in running {
-            let outcome = self.outcome_of(&key, &values.kept);
+            let mut outcome = self.outcome_of(&key, &values.kept);
+            // Only a real answer brings the link to earlier series.
+            let is_answered = key.single.is_none() && outcome != FetchOutcome::Busy;
+            if is_answered && self.skip_overtaken(cx, key.series, 0) {
+                outcome = FetchOutcome::Complete;
+            }
             self.finish_fetch(cx, &key, member, outcome);
         }
         self.start_fetches(cx);

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use super::UserEvents;
 use super::ages::Moment;
+use super::fetch_queue::FetchKey;
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Generation, NameHash, NodeName, Remembered};
@@ -171,7 +172,10 @@ impl UserEvents {
         }
         for it in stated.series.iter() {
             let series = Series::new(it.origin.hash(), it.generation);
-            if !may_exist(cx, series) || is_local(cx, series) || self.is_obsolete(cx, series) {
+            // Requested events are accepted whatever the table says by now, and so are their ages.
+            let key = FetchKey::of(&series.event(0));
+            let is_known = may_exist(cx, series) || self.fetches.wanted(&key).is_some();
+            if !is_known || is_local(cx, series) || self.is_obsolete(cx, series) {
                 continue;
             }
             for &(upto, age) in it.ages.iter().filter(|it| it.0 <= SEQUENCE_MAX) {

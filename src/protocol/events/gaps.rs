@@ -206,6 +206,20 @@ impl UserEvents {
         may_exist(cx, Series::new(series.origin, later)) && self.horizon(cx) == Horizon::Full
     }
 
+    /// Gives up on the known events of `series`, at least `upto`, if it is overtaken and no earlier one
+    /// is pending. Returns whether it did. Call this once its link has had the chance to arrive,
+    /// because that reveals earlier losses.
+    pub(super) fn skip_overtaken(&mut self, cx: &mut Context, series: Series, upto: u64) -> bool {
+        let upto = upto.max(self.sequencer.known(series));
+        let is_lost = upto > self.sequencer.head(series)
+            && self.is_overtaken(cx, series)
+            && !self.sequencer.is_blocked(series);
+        if is_lost {
+            self.skip(cx, series, upto);
+        }
+        is_lost
+    }
+
     /// Gives up on `series` up to `upto`, reports the gap and delivers what was waiting.
     pub(super) fn skip(&mut self, cx: &mut Context, series: Series, upto: u64) {
         let is_loss = !self.was_never_owed(cx, series);

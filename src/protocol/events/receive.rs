@@ -205,6 +205,9 @@ impl UserEvents {
         };
         if let Some(count) = count {
             cx.stats.events.add(count, 1);
+            if reliable && count == EventCount::Late && event.sequence == 1 {
+                self.skip_overtaken(cx, Series::of(&reference), 1);
+            }
             if reliable && count != EventCount::Duplicate {
                 let delay = cx.config.event_link * REORDER_LINKS;
                 self.want(cx, &reference, sender, delay);

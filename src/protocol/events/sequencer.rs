@@ -88,7 +88,7 @@ pub struct Sequencer {
     series: BTreeMap<Series, Progress>,
     /// Series known to extend beyond their head, with the highest known sequence number.
     incomplete: BTreeMap<Series, u64>,
-    /// Series that have buffered events.
+    /// Series whose events are at hand, in the buffer or at a peer, but wait for earlier ones.
     waiting: BTreeSet<Series>,
     buffered: usize,
     buffered_bytes: usize,
@@ -134,12 +134,11 @@ impl Sequencer {
         if full || distance > WINDOW || self.track(series).is_renumbered {
             return Offered::Refused;
         }
-        self.expect(series, sequence);
+        self.note_waiting(series, sequence);
         self.note_age(&reference, Duration::ZERO, now);
         self.track(series)
             .buffered
             .insert(sequence, Arc::clone(event));
-        self.waiting.insert(series);
         self.buffered += 1;
         self.buffered_bytes += bytes;
         Offered::New(Vec::new())
@@ -152,6 +151,12 @@ impl Sequencer {
             let known = self.incomplete.entry(series).or_default();
             *known = upto.max(*known);
         }
+    }
+
+    /// Records that event `sequence` of `series` is at hand, and waits only for earlier ones.
+    pub fn note_waiting(&mut self, series: Series, sequence: u64) {
+        self.expect(series, sequence);
+        self.waiting.insert(series);
     }
 
     /// Moves the head to `upto`, discarding buffered events on the way. Returns `None` if the head
@@ -330,7 +335,7 @@ impl Sequencer {
         self.incomplete.range(series.earlier()).next().is_some() && self.head(series) == 0
     }
 
-    /// Whether buffered events are waiting for `series`.
+    /// Whether later events are waiting for `series`.
     pub fn is_blocking(&self, series: Series) -> bool {
         self.waiting.contains(&series) || self.waiting.range(series.later()).next().is_some()
     }

@@ -108,3 +108,31 @@ fn the_heads_of_a_forgotten_origin_last_twice_the_retention() {
     state.expire_retired(&cx);
     assert!(state.sequencer.is_empty());
 }
+
+#[test]
+fn a_failed_fetch_does_not_end_the_search_for_an_overtaken_series() {
+    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    state.accept(&mut cx, &event(9, 1), member(1));
+    state.want(&mut cx, &series(8).event(2), member(1), Duration::ZERO);
+    let (key, exchange) = (FetchKey::of(&series(8).event(2)), cx.new_exchange_id());
+    state.fetches.started(&[(key, 1)], member(1), exchange);
+    state.on_event_pull_failed(&mut cx, exchange, member(1));
+    assert_eq!(cx.take_events(), [Event::User(event(9, 1))]);
+    assert_eq!(state.fetches.wanted(&key), Some(2));
+}
+
+#[test]
+fn a_later_series_waits_only_if_a_peer_offers_it() {
+    for (source, is_waiting) in [(member(1), false), (member(2), true)] {
+        let (mut state, mut cx) = receiver(WireRange::CURRENT);
+        for generation in [7, 8] {
+            state.want(
+                &mut cx,
+                &series(generation).event(1),
+                source,
+                Duration::ZERO,
+            );
+        }
+        assert_eq!(state.sequencer.is_blocking(series(7)), is_waiting);
+    }
+}

@@ -127,6 +127,7 @@ impl Disseminator {
 
     fn push_local(&mut self, cx: &mut Context) {
         cx.released = None;
+        note_release(cx);
         (self.coalescer.deadline, self.coalescer.last_patch) = (None, None);
         self.publish(cx, cx.local.hash, Form::Record, Urgency::Normal);
     }
@@ -140,9 +141,14 @@ impl Disseminator {
             let digest = cx.metadata_digest(own, next);
             let patch = self.coalescer.release(cx.now, &base, next, digest);
             self.broadcast(cx, digest, patch);
+            note_release(cx);
         } else {
             // The node has taken a new generation meanwhile.
             self.push_local(cx);
         }
     }
+}
+
+fn note_release(cx: &mut Context) {
+    cx.local.metadata_sent_at = (!cx.table.active().is_empty()).then_some(cx.now);
 }

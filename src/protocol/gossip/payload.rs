@@ -4,12 +4,12 @@ use super::Disseminator;
 use super::queue::Form;
 use crate::member::{NameHash, Status};
 use crate::protocol::accrual::ArrivalWindow;
-use crate::protocol::context::Context;
+use crate::protocol::context::{Context, state_update};
 use crate::protocol::table::Entry;
 use crate::wire::{
     self, Attachment, Attachments, Centiseconds, Extension, Fingerprint, Flags, GenerationLow,
     Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message, NameHashHigh, News,
-    StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
+    RecordUpdate, StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
 };
 
 /// The maximum encoded size of a heartbeat.
@@ -220,14 +220,20 @@ impl Disseminator {
     }
 }
 
-/// Adds the status of `peer` unless it is alive.
+/// Adds the status of `peer` unless it is alive. Another run of that member understands only a
+/// record, which anti-entropy no longer brings once it is unlisted.
 pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mut Payload) {
     let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
         return;
     };
-    if entry.record.standing.status != Status::Alive {
-        let age = entry.age(cx.now);
-        let accusation = StatusUpdate::of(member, &entry.record.standing, age);
+    let (standing, age) = (entry.record.standing, entry.age(cx.now));
+    let record = || {
+        let update = state_update(&entry.record, entry.version, standing);
+        Update::Record(RecordUpdate { age, ..update })
+    };
+    let has_record = !entry.listed && payload.put_bare(member, record());
+    if !has_record && standing.status != Status::Alive {
+        let accusation = StatusUpdate::of(member, &standing, age);
         payload.put_bare(member, Update::Status(accusation));
     }
 }

@@ -75,6 +75,13 @@ impl Lifecycle {
         cx.now < self.conflict.return_at && self.conflict.rival.is_some_and(|it| it.prevails)
     }
 
+    /// Whether a silent node serves `request`. One that only trails a later run at its own address
+    /// admits the members that it lists, or a cluster whose hosts were all reverted would stay silent.
+    pub fn serves_while_silent(&self, cx: &Context, request: &Message) -> bool {
+        !self.conflict.rival.is_some_and(|it| it.prevails)
+            && matches!(request, Message::Join(join) if cx.table.is_active(join.record.record.name.hash()))
+    }
+
     /// Checks a received record with this node's name. Returns whether it belongs to a process that
     /// outranks this one.
     pub fn check_for_rival(

@@ -121,7 +121,8 @@ impl Lifecycle {
             && self.presence.is_unbroken(cx)
     }
 
-    /// Supersedes `claim` if it is such a copy. Returns whether it did.
+    /// Supersedes `claim` if it is such a copy, and returns whether it is. During the backoff,
+    /// the claim is ignored until it arrives again.
     pub fn supersede_copy(
         &mut self,
         cx: &mut Context,
@@ -129,8 +130,11 @@ impl Lifecycle {
         membership: &mut Membership,
         claim: &Record,
     ) -> bool {
-        self.outranks_copy(cx, claim)
-            && self.raise_past(cx, piggyback, membership, claim.standing.generation)
+        let is_copy = self.outranks_copy(cx, claim);
+        if is_copy {
+            self.raise_past(cx, piggyback, membership, claim.standing.generation);
+        }
+        is_copy
     }
 
     /// Takes a new generation if a peer has shown that this node was reverted to a snapshot.

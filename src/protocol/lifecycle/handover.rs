@@ -1,6 +1,8 @@
 //! Delays a leave or restart until another member has stored the local events.
 //!
-//! Members ignore the events of a node that has left, so the announcement must come last.
+//! Members ignore the events of a node that has left, so the announcement must come last. A leave also
+//! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
+//! node that has stopped.
 
 use std::time::Duration;
 
@@ -19,15 +21,20 @@ const ANNOUNCEMENT_MIN: Duration = Duration::from_millis(300);
 pub(super) struct Handover {
     departure: Departure,
     timeout: Duration,
+    not_before: Instant,
     until: Instant,
 }
 
 impl Lifecycle {
     /// Starts to depart. A leave replaces a restart.
     pub fn begin_handover(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
+        let sent_at = cx.local.metadata_sent_at;
+        let sent_at = sent_at.filter(|_| departure == Departure::Leave);
+        let head_start = cx.config.probe_period.min(timeout / 2);
         let handover = self.handover.get_or_insert(Handover {
             departure,
             timeout,
+            not_before: sent_at.map_or(cx.now, |at| at + head_start),
             until: cx.now + timeout,
         });
         if departure == Departure::Leave {
@@ -50,7 +57,8 @@ impl Lifecycle {
         let handover = self.handover?;
         let left = handover.until.since(cx.now);
         let count = events.count_not_handed_over(cx, &self.awaited(cx));
-        if cx.life == Life::Ready && !left.is_zero() && (count > 0 || events.is_broadcasting()) {
+        let is_pending = count > 0 || events.is_broadcasting() || cx.now < handover.not_before;
+        if cx.life == Life::Ready && !left.is_zero() && is_pending {
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
                 events.hurry_retries(cx);

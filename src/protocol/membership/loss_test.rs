@@ -56,6 +56,8 @@ pub struct LossTest {
     began: Instant,
     answers: usize,
     failures: usize,
+    /// The failures counted since the last ack.
+    unbroken: usize,
     witnesses: Vec<NameHash>,
     /// Results that do not count yet, oldest first.
     pending: VecDeque<Outcome>,
@@ -80,6 +82,7 @@ impl LossTest {
             began: now,
             answers: 0,
             failures: 0,
+            unbroken: 0,
             witnesses: Vec::new(),
             pending: VecDeque::new(),
             answered: VecDeque::new(),
@@ -165,6 +168,7 @@ impl LossTest {
             self.pending.pop_front();
             let Some(relay) = failed else {
                 self.answers += 1;
+                self.unbroken = 0;
                 continue;
             };
             let near = |&&answer: &&Instant| answer.since(at).max(at.since(answer)) <= MATURITY;
@@ -178,7 +182,9 @@ impl LossTest {
                 .iter()
                 .filter(near)
                 .any(|&answer| answer >= at);
-            if before && after {
+            // The failures of one outage are not independent, so only a round of them counts.
+            if before && after && self.unbroken < RELAYS {
+                self.unbroken += 1;
                 self.failures += 1;
                 if !self.witnesses.contains(&relay) {
                     self.witnesses.push(relay);

@@ -6,6 +6,7 @@
 
 use super::Membership;
 use crate::member::{Record, Status};
+use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::protocol::stats::SuspicionOutcome;
 use crate::wire::{Extension, Ping};
@@ -22,7 +23,8 @@ impl Membership {
             return;
         }
         cx.begin_restart_grace(member);
-        if cx.is_restarting(member) {
+        if let Some(name) = cx.name_of(member).filter(|_| cx.is_restarting(member)) {
+            cx.notify(Notification::RestartAnnounced(name));
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
         }
     }

@@ -1,15 +1,12 @@
 //! `rumord dev`: from one command to a live page.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::mpsc::channel;
-use std::thread;
 
 use rustix::process::Signal;
-use support::{Dir, Process, binary, http, poll};
+use support::{Dir, Lines, Process, binary, http, poll};
 
 /// Installs a fake `xdg-open` in `dir` that records its argument.
 fn write_opener(dir: &Path) {
@@ -33,8 +30,7 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
         .env("PATH", format!("{}:{path}", folder.display()))
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
-    let stdout = cluster.stdout.take().unwrap();
-    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+    let mut lines = Lines::of(&mut cluster.stdout);
     let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
     let page = page.expect("the output must name the page");
 
@@ -63,17 +59,10 @@ fn a_sample_instance_fails_and_recovers_as_the_hints_say() {
         .args(["dev", "--nodes", "2", "--services", "--http", "127.0.0.1:0"])
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
-    let stdout = BufReader::new(cluster.stdout.take().unwrap());
-    let (sender, lines) = channel();
-    thread::spawn(move || {
-        let mut lines = stdout.lines().map_while(Result::ok);
-        lines.try_for_each(|line| sender.send(line))
-    });
-    let after = |prefix: &str| {
-        poll(prefix, || {
-            let mut new = lines.try_iter();
-            new.find_map(|line| line.strip_prefix(prefix).map(str::to_owned))
-        })
+    let mut lines = Lines::of(&mut cluster.stdout);
+    let mut after = |prefix: &str| {
+        let line = lines.wait_for(prefix, |line| line.starts_with(prefix));
+        line[prefix.len()..].to_owned()
     };
     let post = |url: &str| {
         let (address, path) = url.split_at(url.find('/').unwrap());
@@ -120,9 +109,8 @@ fn voters_are_set_up_and_their_data_is_removed() {
         .env("TMPDIR", &temporary)
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
-    let stdout = cluster.stdout.take().unwrap();
-    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    let hint = lines.find(|line| line.contains("rumord lock")).unwrap();
+    let mut lines = Lines::of(&mut cluster.stdout);
+    let hint = lines.wait_for("the hint", |line| line.contains("rumord lock"));
     let url = hint
         .split(' ')
         .find(|word| word.starts_with("http"))

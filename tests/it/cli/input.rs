@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
-use support::{Agent, binary, count, own_address, poll};
+use support::{Agent, Process, Run, accept, binary, count, own_address, poll};
 
 fn rumord(arguments: &[&str]) -> Command {
     let mut command = binary::command();
@@ -31,7 +31,7 @@ fn names(table: &str) -> Vec<&str> {
 
 #[test]
 fn help_and_version_are_also_commands() {
-    let text = |arguments: &[&str]| stdout(rumord(arguments).output().unwrap());
+    let text = |arguments: &[&str]| stdout(rumord(arguments).run());
     assert_eq!(text(&["version"]), text(&["-V"]));
     assert_eq!(text(&["help"]), text(&["--help"]));
     assert_eq!(
@@ -119,7 +119,7 @@ fn agent_and_client_use_the_same_default_port() {
     let host = own_address().ip().to_string();
     let agent = Agent::start("n1", &["--http", &host]);
     assert_eq!(agent.http, format!("{host}:7481"));
-    let table = stdout(rumord(&["members", "--http", &host]).output().unwrap());
+    let table = stdout(rumord(&["members", "--http", &host]).run());
     assert_eq!(names(&table), ["n1"]);
 }
 
@@ -130,17 +130,13 @@ fn requests_keep_the_path_prefix() {
         (&["bench", "charge"], "GET /prefix/metrics "),
     ] {
         let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
-        proxy.set_nonblocking(true).unwrap();
         let url = format!("http://{}/prefix/", proxy.local_addr().unwrap());
-        let mut child = rumord(command)
-            .args(["--http", &url])
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let (stream, _) = poll("a request", || proxy.accept().ok());
+        let mut child =
+            Process::spawn(rumord(command).args(["--http", &url]).stderr(Stdio::null()));
+        let stream = accept(&proxy);
         let mut request = String::new();
         BufReader::new(stream).read_line(&mut request).unwrap();
-        child.wait().unwrap();
+        child.wait_for_end();
         assert!(request.starts_with(expected), "{request}");
     }
 }

@@ -4,7 +4,7 @@ use std::io::pipe;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use support::{Agent, binary};
+use support::{Agent, Process, Run, binary};
 
 fn rumord(arguments: &[&str]) -> Command {
     let mut command = binary::command();
@@ -27,8 +27,7 @@ fn without_reader(mut command: Command, of_stderr: bool) -> Output {
         true => command.stderr(writer).stdout(Stdio::piped()),
         false => command.stdout(writer).stderr(Stdio::piped()),
     };
-    let child = command.spawn().unwrap();
-    child.wait_with_output().unwrap()
+    Process::spawn(&mut command).output()
 }
 
 /// `rumord members | head -1` must succeed.
@@ -74,7 +73,7 @@ fn piped_output_is_coloured_only_when_forced() {
         let escapes = |variables: &[(&str, &str)]| {
             let mut command = rumord(&line);
             command.envs(variables.iter().copied());
-            let output = command.output().unwrap();
+            let output = command.run();
             assert!(output.status.success(), "{output:?}");
             output.stdout.contains(&0x1b)
         };
@@ -166,7 +165,7 @@ fn errors_are_one_line_with_the_exit_code_of_their_kind() {
         (78, &["info", "--token-file", token, "--http", &url]),
         (78, &["config", "check", "/nonexistent/file"]),
     ] {
-        let output = rumord(line).output().unwrap();
+        let output = rumord(line).run();
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{line:?} {error}");
         assert!(error.starts_with("rumord: "), "{line:?} {error}");
@@ -176,7 +175,7 @@ fn errors_are_one_line_with_the_exit_code_of_their_kind() {
 
 #[test]
 fn top_requires_a_terminal() {
-    let output = rumord(&["top"]).output().unwrap();
+    let output = rumord(&["top"]).run();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("must be a terminal"), "{error}");
     assert!(error.contains("rumord members --watch"), "{error}");
@@ -186,7 +185,7 @@ fn top_requires_a_terminal() {
 #[test]
 fn completions_and_the_manual_have_every_command() {
     let text = |line: &[&str]| {
-        let output = rumord(line).output().unwrap();
+        let output = rumord(line).run();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };

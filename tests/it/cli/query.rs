@@ -1,12 +1,13 @@
 //! `rumord query` and its route, with an embedded node as the responder.
 
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use rumord::node::Node;
 use serde_json::{Value, json};
-use support::{Agent, binary, count, own_address};
+use support::{Agent, Lines, Process, binary, count, own_address};
 use tokio::runtime::Runtime;
+
+use crate::library::fixtures::soon;
 
 /// Starts the members `web` and `db`, each with a tag and a service of its name.
 fn join_nodes(runtime: &Runtime, agent: &Agent) -> [Node; 2] {
@@ -29,7 +30,8 @@ fn responses_are_printed_as_they_arrive_and_failures_are_named() {
     let (runtime, agent) = (Runtime::new().unwrap(), Agent::start("n1", &[]));
     let nodes = join_nodes(&runtime, &agent);
     let [mut web, mut db] = nodes.each_ref().map(|node| node.responder("load"));
-    let mut command = binary::command()
+    let mut command = binary::command();
+    command
         .args([
             "query",
             "load",
@@ -39,18 +41,20 @@ fn responses_are_printed_as_they_arrive_and_failures_are_named() {
             &agent.http,
         ])
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let query = runtime.block_on(web.next()).unwrap();
+        .stderr(Stdio::piped());
+    let mut process = Process::spawn(&mut command);
+    let query = runtime.block_on(soon("the query", web.next())).unwrap();
     assert_eq!(query.payload(), b"now");
     query.respond("a\tb\n\u{1b}[2J\n");
-    let lines = BufReader::new(command.stdout.as_mut().unwrap()).lines();
-    let lines: Vec<_> = lines.take(2).map(Result::unwrap).collect();
+    let mut stdout = Lines::of(&mut process.stdout);
+    let lines: Vec<_> = stdout.by_ref().take(2).collect();
     assert_eq!(lines, ["web: a\tb", "web: \\u{1b}[2J"]);
 
-    runtime.block_on(db.next()).unwrap().fail("disk full");
-    let output = command.wait_with_output().unwrap();
+    runtime
+        .block_on(soon("the query", db.next()))
+        .unwrap()
+        .fail("disk full");
+    let output = process.output();
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(
         String::from_utf8_lossy(&output.stderr),

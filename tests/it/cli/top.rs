@@ -41,6 +41,7 @@ fn top_shows_a_failure_and_restores_the_terminal() {
     });
     n3.kill();
     terminal.wait_for("n3 dead", |screen| row(screen, "n3").contains("dead"));
+    terminal.wait_for("the problem", |screen| screen.contains("! n3 is dead"));
     terminal.wait_for("the event", |screen| screen.contains("member-dead      n3"));
     // Dead members sort first, so `Home` selects n3.
     terminal.keys(&["Home", "Enter"]);

@@ -3,7 +3,7 @@
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
-use support::{NOBODY, binary};
+use support::{NOBODY, Run, binary};
 
 /// Checks the exit code and that stderr is one line that holds `words`.
 fn assert_fails(output: &Output, code: i32, words: &[&str]) {
@@ -151,10 +151,7 @@ fn a_taken_gossip_port_is_named_with_the_remedy() {
 
 #[test]
 fn the_version_and_info_name_the_commit() {
-    let git = |arguments: &[&str]| {
-        let output = std::process::Command::new("git").args(arguments).output();
-        output.is_ok_and(|it| it.status.success())
-    };
+    let git = |arguments: &[&str]| std::process::Command::new("git").args(arguments).succeeds();
     let info = support::Agent::start("n1", &[]).command(&["info", "--format", "json"]);
     let info: serde_json::Value = serde_json::from_slice(&info.stdout).unwrap();
     let commit = info["commit"].as_str();

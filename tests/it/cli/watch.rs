@@ -1,14 +1,12 @@
 //! The events produced by restarts and rejoins, and `rumord watch`.
 
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use support::event_log::{await_kinds, events, head};
-use support::{Agent, BOUND, Dir, Process, binary, count, member, own_address};
+use support::{Agent, Dir, Lines, Process, binary, count, member, own_address};
 
 /// weaveworks/mesh#13, akkadotnet/akka.net#2419: a quick restart was an update, or two events.
 #[test]
@@ -88,7 +86,7 @@ fn rejoining_after_a_leave_is_one_event() {
 /// A running `rumord watch` and its output.
 struct Watch {
     _process: Process,
-    lines: Receiver<String>,
+    lines: Lines,
 }
 
 impl Watch {
@@ -96,15 +94,7 @@ impl Watch {
         let mut command = binary::command();
         command.args(["watch", "--http", http]).args(arguments);
         let mut process = Process::spawn_logged("watch", command.stdout(Stdio::piped()));
-        let stdout = process.stdout.take().unwrap();
-        let (sender, lines) = channel();
-        thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
+        let lines = Lines::of(&mut process.stdout);
         Watch {
             _process: process,
             lines,
@@ -112,17 +102,8 @@ impl Watch {
     }
 
     /// The next line that `wanted` accepts.
-    fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
-        let end = Instant::now() + BOUND;
-        while let Ok(line) = self
-            .lines
-            .recv_timeout(end.saturating_duration_since(Instant::now()))
-        {
-            if wanted(&line) {
-                return line;
-            }
-        }
-        panic!("timed out waiting for: {what}");
+    fn until(&mut self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
+        self.lines.wait_for(what, wanted)
     }
 }
 
@@ -134,11 +115,11 @@ fn watch_follows_over_a_restart_of_the_agent_and_shows_the_reset() {
     let (http, gossip) = (first.http.clone(), first.gossip.clone());
     let _second = Agent::start("n2", &["--join", &gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
-    let text = Watch::start(&http, &["--after", "0"]);
+    let mut text = Watch::start(&http, &["--after", "0"]);
     text.until("an earlier event", |line| {
         line.contains("member-up") && line.contains(" n2 ")
     });
-    let json = Watch::start(&http, &["--after", "0", "--format", "json"]);
+    let mut json = Watch::start(&http, &["--after", "0", "--format", "json"]);
     json.until("an earlier event as JSON", |line| {
         line.contains("\"member-up\"")
     });
@@ -168,7 +149,7 @@ fn watch_filters_by_kind_and_name() {
         ("--kind", "dead,member-leave", "member-left"),
         ("--name", "deploy", "deploy from n1"),
     ] {
-        let watch = Watch::start(&first.http, &["--after", "0", flag, value]);
+        let mut watch = Watch::start(&first.http, &["--after", "0", flag, value]);
         let line = watch.until("the first event", |_| true);
         assert!(line.contains(expected), "{line}");
     }
@@ -179,7 +160,7 @@ fn watch_shows_full_names() {
     let name = "n".repeat(73);
     let agent = Agent::start(&name, &[]);
     assert!(agent.command(&["event", "deploy"]).status.success());
-    let watch = Watch::start(&agent.http, &["--after", "0"]);
+    let mut watch = Watch::start(&agent.http, &["--after", "0"]);
     let line = watch.until("the event", |line| line.contains("deploy"));
     assert!(line.contains(&name), "{line}");
 }

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use support::event_log::user_events;
 use support::http::Client;
-use support::{Agent, BOUND, Cluster, poll};
+use support::{Agent, BOUND, Cluster, SetOnDrop, poll, watchdog};
 
 /// Concurrent clients.
 const CLIENTS: u64 = 4;
@@ -40,26 +40,27 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
     let (over, answered) = (AtomicBool::new(false), Mutex::new(Vec::new()));
     let next = AtomicU64::new(0);
     thread::scope(|scope| {
+        let _ending = SetOnDrop(&over);
         for _ in 0..CLIENTS {
             scope.spawn(|| send(&http, &over, &next, &answered));
         }
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(rng_seed);
         for _ in 0..kills {
+            watchdog::report_progress();
             let life = Duration::from_millis(rng.random_range(0..LIFE_MS_MAX));
             thread::sleep(life);
             victim.kill();
             victim = cluster.launch(0, &["--bind", &gossip, "--http", &http]);
             let answered = answered.lock().unwrap().clone();
             for agent in [&victim, &others[0], &others[1]] {
-                check(agent, &answered, &over);
+                check(agent, &answered);
             }
         }
-        over.store(true, Ordering::Relaxed);
     });
     let answered = answered.into_inner().unwrap();
     assert!(answered.len() as u32 >= kills, "{} answers", answered.len());
     for agent in [&victim, &others[0], &others[1]] {
-        let times = check(agent, &answered, &over);
+        let times = check(agent, &answered);
         assert_eq!(
             times,
             answered.len(),
@@ -70,8 +71,8 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
 
 /// Waits until the log has every accepted event, asserts that none is duplicated, and returns the
 /// number of events.
-fn check(agent: &Agent, answered: &[String], over: &AtomicBool) -> usize {
-    let times = until_all(agent, answered, over);
+fn check(agent: &Agent, answered: &[String]) -> usize {
+    let times = until_all(agent, answered);
     let wrong: Vec<_> = times.iter().filter(|(_, times)| **times != 1).collect();
     assert!(wrong.is_empty(), "{}: {wrong:?}", agent.http);
     times.len()
@@ -95,7 +96,7 @@ fn send(http: &str, over: &AtomicBool, next: &AtomicU64, answered: &Mutex<Vec<St
 }
 
 /// Waits until the log has every accepted event, and counts the occurrences of each.
-fn until_all(agent: &Agent, answered: &[String], over: &AtomicBool) -> BTreeMap<String, u32> {
+fn until_all(agent: &Agent, answered: &[String]) -> BTreeMap<String, u32> {
     let began = Instant::now();
     loop {
         let times = times(agent);
@@ -106,11 +107,11 @@ fn until_all(agent: &Agent, answered: &[String], over: &AtomicBool) -> BTreeMap<
         if missing.is_empty() {
             return times;
         }
-        if began.elapsed() > BOUND {
-            // Stop the clients, or their scope would never end.
-            over.store(true, Ordering::Relaxed);
-            panic!("{missing:?} never reached {}", agent.http);
-        }
+        assert!(
+            began.elapsed() <= BOUND,
+            "{missing:?} never reached {}",
+            agent.http
+        );
         thread::sleep(Duration::from_millis(50));
     }
 }

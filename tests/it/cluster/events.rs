@@ -7,13 +7,13 @@ mod turnover;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Output, Stdio};
+use std::process::Output;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use support::event_log::{head, user_events};
-use support::{Agent, BOUND, Dir, binary, count, cpu, own_address, poll, three};
+use support::{Agent, BOUND, Dir, Run, binary, count, cpu, own_address, poll, three};
 
 /// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
@@ -148,7 +148,10 @@ fn a_stalled_stream_resumes_or_gets_a_reset() {
     stream.set_read_timeout(Some(BOUND)).unwrap();
     let (mut seen, mut resets, mut line) = (from, 0, Vec::new());
     let mut bytes = vec![0; 65_536];
+    // Keep-alive comments restart the timeout of the socket.
+    let began = Instant::now();
     while seen < end {
+        assert!(began.elapsed() < 5 * BOUND, "stuck at {seen} of {end}");
         let count = stream.read(&mut bytes).unwrap();
         assert!(count > 0, "ended at {seen} of {end}");
         for &byte in &bytes[..count] {
@@ -251,17 +254,9 @@ fn the_command_sends_shows_and_repeats() {
 
 /// Runs `rumord event bin -` with `payload` on stdin.
 fn piped(agent: &Agent, payload: &[u8]) -> Output {
-    let mut child = binary::command()
+    binary::command()
         .args(["event", "bin", "-", "--http", &agent.http])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut stdin = child.stdin.take().unwrap();
-    stdin.write_all(payload).unwrap();
-    drop(stdin);
-    child.wait_with_output().unwrap()
+        .run_with_input(payload)
 }
 
 /// Events survive even if no other member has received them.

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use support::{Agent, NOBODY, binary, count};
+use support::{Agent, NOBODY, Run, binary, count};
 
 /// Each address times out after ten seconds, so three sequential attempts would exceed this.
 const PATIENCE: Duration = Duration::from_secs(25);
@@ -14,8 +14,7 @@ fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)
         .arg("join")
         .args(addresses)
         .env("RUMORD_HTTP", format!("http://{}", agent.http))
-        .output()
-        .unwrap();
+        .run();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let rows = said.lines().filter_map(|line| {
         let mut words = line.split_whitespace().map(str::to_owned);

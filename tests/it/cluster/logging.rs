@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 use support::{Agent, Dir, Starting, count, poll};
 
-fn start_logging_to(log: &str, arguments: &[&str]) -> Agent {
+pub(super) fn start_logging_to(log: &str, arguments: &[&str]) -> Agent {
     let wrapper = ["sh", "-c", "exec \"$@\" 2>\"$0\"", log];
     let arguments = [&["--log-format", "text", "--log-level", "info"], arguments].concat();
     Starting::spawn_by(&wrapper, "n2", &arguments).ready()

@@ -24,7 +24,7 @@ fn releases_before_0_3_refuse_a_token_file_with_scopes() {
             command.args(["--http", "127.0.0.1:0", "--http-token-file", &file]);
             let mut agent = Process::spawn(command.stderr(Stdio::piped()));
             assert_eq!(agent.wait_for_end().code(), Some(78), "{program}: {line}");
-            let said = std::io::read_to_string(agent.stderr.take().unwrap()).unwrap();
+            let said = String::from_utf8(agent.output().stderr).unwrap();
             assert!(said.contains("tokens:2:"), "{said}");
         }
     }

@@ -5,12 +5,11 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::process::Stdio;
 
 use rumord::daemon::settings::check_text;
 use rumord::member::NodeName;
 use rumord::wire::{self, Carrier};
-use support::{Agent, binary};
+use support::{Agent, Run, binary};
 
 use crate::core::{GENERATION, cluster, listed, news, node, record};
 
@@ -89,9 +88,7 @@ fn on_the_command_line() {
         let output = binary::command()
             .args(["agent", "--http", "off", "--bind", "127.0.0.1:0", "--name"])
             .arg(OsStr::from_bytes(name))
-            .stdin(Stdio::null())
-            .output()
-            .unwrap();
+            .run();
         assert_eq!(output.status.code(), Some(2), "{name:?}: {output:?}");
         is_plain(&String::from_utf8_lossy(&output.stderr));
     }

@@ -97,6 +97,8 @@ impl Walk {
             "/v1/keys",
             "/v1/agreement",
             "/v1/reachability",
+            "/v1/problems",
+            "/v1/history",
             "/v1/paths",
             "/v1/coordinates",
             "/v1/sd/prometheus",

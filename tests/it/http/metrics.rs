@@ -1,5 +1,6 @@
 //! The Prometheus metrics of a running agent.
 
+mod reference;
 mod shipped;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,6 +3,7 @@
 mod files;
 #[cfg(feature = "follower-tls")]
 mod follower;
+mod local;
 mod scopes;
 mod secrets;
 mod slow;

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use support::{Agent, Starting, cpu, own_address, poll};
+use support::{Agent, BOUND, Starting, cpu, own_address, poll};
 
 /// Registers the instance `id` with these checks.
 fn register(agent: &Agent, id: &str, checks: &[Value]) -> (u16, String) {
@@ -41,6 +41,7 @@ impl Healthy {
         let server = thread::spawn(move || {
             let streams = listener.incoming().flatten();
             for mut stream in streams.take_while(|_| !stop.load(Ordering::SeqCst)) {
+                stream.set_read_timeout(Some(BOUND)).unwrap();
                 let _ = stream.read(&mut [0; 1024]);
                 let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n");
                 count.fetch_add(1, Ordering::SeqCst);

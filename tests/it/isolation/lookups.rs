@@ -4,7 +4,7 @@ use std::net::{TcpListener, UdpSocket};
 
 use serde_json::{Value, json};
 use support::usage::field;
-use support::{Agent, Dir, namespace, poll};
+use support::{Agent, Dir, accept, namespace, poll};
 
 /// Checks on distinct host names.
 const NAMES: usize = 80;
@@ -55,7 +55,7 @@ fn a_silent_resolver_stops_neither_local_checks_nor_registrations() {
         });
         // Every check runs once for each of these connections.
         for _ in 0..8 {
-            backend.accept().unwrap();
+            accept(&backend);
             assert_eq!(routable(&agent, "local"), 1);
             let threads = field(&format!("/proc/{}/status", agent.pid()), "Threads:", 0);
             assert!(threads <= THREADS_MAX, "{threads} threads");

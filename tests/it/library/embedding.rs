@@ -4,11 +4,12 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumord::member::{Service, Status, Tags};
-use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription};
+use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription, TestNetwork};
 use rumord::protocol::{Config, EventKind};
-use support::{BOUND, own_address, usage};
+use support::{Run, own_address, usage};
 use tokio::runtime::{Handle, Runtime};
-use tokio::time::timeout;
+
+use super::fixtures::{cluster, soon};
 
 /// How often a pair of nodes is started and stopped.
 const ROUNDS: u16 = 200;
@@ -23,18 +24,12 @@ async fn node(name: &str, join: &[&Node]) -> Node {
     spawned.unwrap()
 }
 
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let outcome = timeout(BOUND, future).await;
-    outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
-}
-
 /// Runs an ignored test in its own process, because it measures process-wide resources.
 fn alone(test: &str) -> String {
     let program = std::env::current_exe().unwrap();
     let output = Command::new(program)
         .args(["--exact", test, "--ignored", "--nocapture"])
-        .output()
-        .unwrap();
+        .run();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}\n{error}");
@@ -290,11 +285,9 @@ async fn commands_can_be_cancelled() {
 }
 
 /// A failure report triggers a probe and appears in the explanation, but raises no suspicion.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reports_are_hints() {
-    let first = node("n1", &[]).await;
-    let second = node("n2", &[&first]).await;
-    soon("both members alive", first.wait_for(2)).await.unwrap();
+    let [first, second] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
     let peer = second.snapshot().local.clone();
     for _ in 0..1000 {
         first.report_failed(&peer);

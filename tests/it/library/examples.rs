@@ -1,23 +1,18 @@
-//! The examples, run over real sockets.
+//! The examples.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::Status;
-use rumord::node::Node;
+use rumord::node::{Node, Selection, TestNetwork};
 use rumord::protocol::Config;
 use support::{BOUND, own_address};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
+use super::fixtures::soon;
 use crate::examples::{self, members, shards};
-
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let outcome = timeout(BOUND, future).await;
-    outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
-}
 
 /// Hosts join over channels and detect a crash.
 #[test]
@@ -72,85 +67,59 @@ async fn a_web_service_knows_its_peers() {
     assert!(owner.is_some_and(|it| it == "w1" || it == "w2"));
 }
 
-async fn worker(name: &str, join: Option<&Node>) -> Node {
-    let spawned = Node::builder()
-        .name(name)
-        .bind(own_address())
-        .config(Config::local())
-        .join(join.map(|node| node.snapshot().node.bound.to_string()))
-        .service(shards::SERVICE, 1)
-        .spawn()
-        .await;
-    spawned.unwrap()
-}
-
-/// Waits until every shard has exactly one owner, and returns each worker's shards.
-async fn divided(nodes: &[Node]) -> Vec<BTreeSet<u32>> {
-    let whole = async {
-        loop {
-            let held: Vec<BTreeSet<u32>> = nodes.iter().map(shards::owned).collect();
-            let sum: usize = held.iter().map(BTreeSet::len).sum();
-            let all: BTreeSet<u32> = held.iter().flatten().copied().collect();
-            if sum == all.len() && all.len() == shards::SHARDS as usize {
-                return held;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    soon("every shard is held once", whole).await
+/// Lets the workers run. Returns the owner of each shard, and the members that have done each step.
+async fn shards_later(node: &Node) -> (Vec<String>, BTreeMap<String, BTreeSet<String>>) {
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    let (mut tags, mut steps) = (
+        node.follow_tags("shard:"),
+        BTreeMap::<_, BTreeSet<_>>::new(),
+    );
+    while let Some(tag) = tags.try_next() {
+        let step = format!("{} {}", tag.key, tag.value.unwrap());
+        steps
+            .entry(step)
+            .or_default()
+            .insert(tag.member.to_string());
+    }
+    let ring = node.ring(&Selection::all().with_service(shards::SERVICE));
+    let owner = |shard: u32| ring.owner(shard.to_be_bytes()).unwrap().to_string();
+    ((0..shards::SHARDS).map(owner).collect(), steps)
 }
 
 /// Adding or removing one of N instances moves at most 1/N + 10 % of the shards, all to or from
 /// that instance.
-#[tokio::test]
-async fn shards_move_no_more_than_they_must() {
-    let mut nodes = vec![worker("n0", None).await];
-    for name in ["n1", "n2", "n3"] {
-        let next = worker(name, nodes.first()).await;
-        nodes.push(next);
-    }
-    for node in &nodes {
-        soon("all members alive", node.wait_for(4)).await.unwrap();
-    }
-    let before = divided(&nodes).await;
-    let mut watcher = shards::Worker::new(nodes[0].clone());
-    let begun = soon("the first assignment", watcher.next()).await.unwrap();
-    assert_eq!(begun.taken, before[0]);
-    let newcomer = worker("n4", nodes.first()).await;
-    nodes.push(newcomer);
-    for node in &nodes {
-        soon("all members alive", node.wait_for(5)).await.unwrap();
-    }
-    let after = divided(&nodes).await;
-    let most = |instances: f64| (f64::from(shards::SHARDS) * (1.0 / instances + 0.1)) as usize;
-    let moved = after[4].len();
-    println!(
-        "of {} shards {moved} moved to the fifth instance",
-        shards::SHARDS
-    );
-    assert!(moved <= most(5.0), "{moved} moved");
-    for (held, once) in after.iter().zip(&before) {
-        assert!(
-            held.is_subset(once),
-            "a shard moved between existing instances"
-        );
-    }
-    let moves = soon("the released shards", watcher.next()).await.unwrap();
-    assert!(
-        moves.taken.is_empty() && moves.given.is_subset(&after[4]),
-        "{moves:?}"
-    );
-    let gone = nodes.remove(1);
-    gone.stop().await;
-    for node in &nodes {
-        let dead = node.wait_until(|snapshot| snapshot.count(Status::Dead) == 1);
-        soon("the death", dead).await.unwrap();
-    }
-    let last = divided(&nodes).await;
-    assert!(after[1].len() <= most(5.0));
-    let kept: Vec<&BTreeSet<u32>> = [0, 2, 3, 4].map(|place| &after[place]).into();
-    for (held, once) in last.iter().zip(kept) {
-        assert!(held.is_superset(once), "a surviving instance lost a shard");
+#[tokio::test(start_paused = true)]
+async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
+    let network = TestNetwork::new(1);
+    let worker = async |host| {
+        let builder = network.node(host).join(["n0"]).service(shards::SERVICE, 1);
+        let node = builder.spawn().await.unwrap();
+        let working = node.clone();
+        tokio::spawn(async move { shards::work(&working).await });
+        node
+    };
+    let nodes = [
+        worker("n0").await,
+        worker("n1").await,
+        worker("n2").await,
+        worker("n3").await,
+    ];
+    let before = shards_later(&nodes[0]).await;
+    worker("n4").await;
+    let grown = shards_later(&nodes[0]).await;
+    network.crash(&nodes[1]).await;
+    let shrunk = shards_later(&nodes[0]).await;
+    for (old, new, cause) in [(&before, &grown, "n4"), (&grown, &shrunk, "n1")] {
+        let moved: Vec<_> = old.0.iter().zip(&new.0).filter(|it| it.0 != it.1).collect();
+        assert!((1..=300).contains(&moved.len()), "{} moved", moved.len());
+        assert!(moved.iter().all(|it| it.0 == cause || it.1 == cause));
+        assert!(new.1.values().any(|members| members.contains("n4")));
+        for (step, members) in &new.1 {
+            assert!(
+                old.1.get(step).is_none_or(|it| members.is_subset(it)),
+                "{step} was repeated"
+            );
+        }
     }
 }
 
@@ -173,7 +142,7 @@ async fn a_balanced_client_survives_a_kill() {
         .await
         .unwrap();
     let offered = |snapshot: &rumord::node::Snapshot| {
-        let web = rumord::node::Selection::all().with_service("web");
+        let web = Selection::all().with_service("web");
         snapshot.alive(&web).count() == 3
     };
     soon("three instances", node.wait_until(offered))
@@ -181,7 +150,9 @@ async fn a_balanced_client_survives_a_kill() {
         .unwrap();
     let mut client = Client::new(&node);
     let mut answered = BTreeSet::new();
+    let began = std::time::Instant::now();
     while answered.len() < 3 {
+        assert!(began.elapsed() < BOUND, "only {answered:?} answered");
         answered.insert(soon("an answer", client.get()).await.unwrap());
     }
     assert_eq!(client.failed_attempts, 0);

@@ -1,10 +1,10 @@
-//! Starts embedded nodes on loopback.
+//! Starts embedded nodes on loopback or in memory.
 
 use std::net::SocketAddr;
 
 use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{Node, Options, start};
-use support::{BOUND, own_address};
+use rumord::node::{Node, Options, TestNetwork, start};
+use support::{BOUND, own_address, watchdog};
 use tokio::time::timeout;
 
 pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
@@ -19,7 +19,7 @@ pub async fn node_on(bind: SocketAddr, name: &str, id: u64, join: &[&Node]) -> N
         .iter()
         .map(|node| node.snapshot().node.bound.to_string())
         .collect();
-    start(options).await.unwrap()
+    soon("the node starts", start(options)).await.unwrap()
 }
 
 /// Waits until `node` shows `count` members of `status`.
@@ -33,4 +33,23 @@ pub async fn wait_for(node: &Node, status: Status, count: usize) {
     timeout(BOUND, reached)
         .await
         .unwrap_or_else(|_| panic!("timed out waiting for {count} {status}"));
+}
+
+/// Starts a cluster in memory, and waits until all nodes list each other.
+pub async fn cluster<const N: usize>(network: &TestNetwork, hosts: [&str; N]) -> [Node; N] {
+    watchdog::watch();
+    let mut nodes = Vec::new();
+    for host in hosts {
+        nodes.push(network.node(host).join([hosts[0]]).spawn().await.unwrap());
+    }
+    for node in &nodes {
+        soon("all members alive", node.wait_for(N)).await.unwrap();
+    }
+    nodes.try_into().unwrap()
+}
+
+pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    watchdog::watch();
+    let outcome = timeout(BOUND, future).await;
+    outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }

@@ -1,15 +1,15 @@
-//! Embedded nodes over real sockets, in one process.
+//! Embedded nodes in one process.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status};
-use rumord::node::{AcceptError, Draft, Logged, Node, PublishError};
+use rumord::node::{AcceptError, Draft, Logged, Node, PublishError, TestNetwork};
 use rumord::protocol::JoinOutcome;
 use support::{BOUND, NOBODY};
 use tokio::time::timeout;
 
-use super::fixtures::{node, node_on, wait_for};
+use super::fixtures::{cluster, node, node_on, wait_for};
 
 #[tokio::test]
 async fn nodes_find_each_other_and_leave() {
@@ -38,12 +38,9 @@ fn draft(key: Option<u8>, payload: &[u8]) -> Draft {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_program_sends_events_and_tracks_their_delivery() {
-    let first = node("n1", 1, &[]).await;
-    let second = node("n2", 2, &[&first]).await;
-    wait_for(&first, Status::Alive, 2).await;
-    wait_for(&second, Status::Alive, 2).await;
+    let [first, second] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
     let sent = first.publish(draft(Some(7), b"v1")).await.unwrap();
     assert_eq!(first.publish(draft(Some(7), b"v1")).await, Ok(sent.clone()));
     let reused = Err(PublishError::Store(AcceptError::KeyReused));
@@ -107,13 +104,9 @@ async fn nodes_find_each_other_over_ipv6() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_agree_soon_after_a_change() {
-    let first = node("n1", 1, &[]).await;
-    let second = node("n2", 2, &[&first]).await;
-    let third = node("n3", 3, &[&second]).await;
-    for node in [&first, &second, &third] {
-        wait_for(node, Status::Alive, 3).await;
+    for node in &cluster(&TestNetwork::new(1), ["n1", "n2", "n3"]).await {
         let pause = Duration::from_millis(100);
         let mut converged = node.await_agreement(BOUND, pause).await.unwrap();
         let agreed = converged.wait_for(|converged| *converged);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rumord::member::{Generation, NodeId};
 use rumord::node::{Node, Options, start};
-use support::{Agent, BOUND, count, cpu, own_address, poll};
+use support::{Agent, BOUND, Run, SetOnDrop, count, cpu, own_address, poll};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -34,8 +34,7 @@ fn two_hundred_stops_leave_nothing_behind() {
             "--ignored",
             "--nocapture",
         ])
-        .output()
-        .unwrap();
+        .run();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && text.contains("1 passed"),
@@ -133,7 +132,7 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
     let over = AtomicBool::new(false);
     let mut lengths = thread::scope(|scope| {
         scope.spawn(|| flood(&agent, &over));
-        let _ending = Ending(&over);
+        let _ending = SetOnDrop(&over);
         let mut lengths = Vec::new();
         poll("enough responses during the flood", || {
             for path in ["/v1/self", "/livez", "/v1/members"] {
@@ -151,15 +150,6 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
     let median = lengths[lengths.len() / 2];
     println!("half of {} answers within {median:?}", lengths.len());
     assert!(median < ANSWER_BOUND, "{median:?}");
-}
-
-/// Ends the flood on drop, including after a panic.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// Sends garbage and frames with valid headers as fast as possible.

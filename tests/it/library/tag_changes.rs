@@ -1,7 +1,7 @@
 //! Following the tags under a prefix.
 
 use rumord::member::{Health, ServiceInstance};
-use rumord::node::{Logged, TagChanges};
+use rumord::node::{Logged, TagChanges, TestNetwork};
 use support::BOUND;
 use tokio::time::timeout;
 
@@ -20,16 +20,18 @@ async fn next(changes: &mut TagChanges) -> String {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn values_are_followed_until_their_members_leave_or_die() {
-    let first = node("n1", 1, &[]).await;
+    let network = TestNetwork::new(1);
+    let node = async |host| network.node(host).join(["n1"]).spawn().await.unwrap();
+    let first = node("n1").await;
     first.set_tag("shard:1", "a").await.unwrap();
     let changes = &mut first.follow_tags("shard:");
     assert_eq!(next(changes).await, "n1 shard:1 a");
 
     // These names sort before and after the first.
-    let (leaving, dying) = (node("m", 2, &[&first]).await, node("o", 3, &[&first]).await);
-    let _witness = node("p", 4, &[&first]).await;
+    let (leaving, dying) = (node("m").await, node("o").await);
+    let _witness = node("p").await;
     for (name, member) in [("m", &leaving), ("o", &dying)] {
         member.set_tag("other", "x".repeat(300)).await.unwrap();
         for value in ["b", "", "c=d"] {

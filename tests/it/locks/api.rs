@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use support::locks::{Api, await_role, voters};
-use support::{Agent, Dir, binary, poll};
+use support::{Agent, Dir, Run, binary, poll};
 
 use super::start_group;
 
@@ -204,10 +204,7 @@ fn a_voter_needs_a_data_directory_and_a_key() {
         ("voter = true\ndata_dir = 'data'", "key_file"),
     ] {
         fs::write(&file, settings).unwrap();
-        let output = binary::command()
-            .args(["config", "check", &file])
-            .output()
-            .unwrap();
+        let output = binary::command().args(["config", "check", &file]).run();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(
             error.contains(&format!("voter requires {missing}")),

@@ -1,6 +1,5 @@
 //! The signals and exit statuses of `rumord lock` and of everything that its command starts.
 
-use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::thread::sleep;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
 use support::locks::{Api, Wrapper};
 use support::poll;
+use support::process::children;
 
 use super::command::is_running;
 use super::start_group;
@@ -19,15 +19,6 @@ const SCATTERED: &str = "echo $PPID; work='echo $$; exec sleep 120'; setsid sh -
                          (setsid sh -c \"$work\" &); timeout 1h sh -c \"$work\"; echo done";
 /// A signal to the process group is not forwarded to processes that have only just started.
 const MATURITY: Duration = Duration::from_millis(150);
-
-fn children(parent: Pid) -> Vec<Pid> {
-    let line = format!("\nPPid:\t{}\n", parent.as_raw_pid());
-    let entries = fs::read_dir("/proc").unwrap().flatten();
-    entries
-        .filter(|it| fs::read_to_string(it.path().join("status")).is_ok_and(|s| s.contains(&line)))
-        .filter_map(|it| Pid::from_raw(it.file_name().to_str()?.parse().ok()?))
-        .collect()
-}
 
 #[test]
 fn descendants_in_other_groups_and_sessions_end_before_the_lock_is_free() {

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use support::tools::{clean, repository};
-use support::{Agent, Dir, binary, key_file, keygen};
+use support::{Agent, Dir, Run, binary, key_file, keygen};
 
 /// Runs an agent that does not start, and returns its exit code.
 fn exit_code(flags: &[&str], variables: &[(&str, &str)]) -> i32 {
@@ -97,7 +97,7 @@ fn check(dir: &Dir, drop_in: &str, file: &str, variables: &[(&str, &str)]) -> Ou
     command
         .env("PATH", dir.path(""))
         .envs(variables.iter().copied());
-    command.output().unwrap()
+    command.run()
 }
 
 #[track_caller]

@@ -20,13 +20,13 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::node",
-        "error net crypto discovery snapshot events queries options driver api",
+        "error clock net crypto discovery snapshot events queries options driver api diagnostics storage",
     ),
     (
         "crate::daemon",
-        "build choice descriptors digest files mutex subprocess json credentials telemetry \
+        "build choice descriptors digest files moment mutex subprocess json credentials telemetry \
          keyring checks handlers store registry catalog consul_format dns settings seeds locks \
-         election http startup process embedded agent",
+         election problems history http startup process embedded agent",
     ),
     (
         "crate::daemon::locks",

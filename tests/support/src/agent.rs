@@ -1,6 +1,5 @@
 //! Agent processes for tests and benchmarks: started on free loopback ports, ended when dropped.
 
-use std::io::{self, BufRead, BufReader};
 use std::net::{SocketAddr, UdpSocket};
 use std::process::{self, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +10,7 @@ use serde_json::Value;
 
 use crate::http::Client;
 use crate::usage::{cpu_ms, field};
-use crate::{Answer, BOUND, Dir, Process, binary, poll};
+use crate::{Answer, BOUND, Dir, Lines, Process, binary, poll, watchdog};
 
 /// An agent that has not yet printed its `ready` line.
 pub struct Starting(Process);
@@ -36,6 +35,7 @@ pub const NOBODY: &str = "127.0.0.1:1";
 /// stopped agent never reach another test.
 pub fn own_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
+    watchdog::watch();
     // Each process gets a range of a thousand addresses.
     let number = process::id() * 1000 + COUNT.fetch_add(1, Ordering::Relaxed);
     let [_, high, low, host] = number.to_be_bytes();
@@ -99,11 +99,9 @@ impl Starting {
 
     /// Waits for the `ready` line.
     pub fn ready(mut self) -> Agent {
-        let stdout = self.0.stdout.take().expect("stdout is piped");
-        let mut line = String::new();
-        BufReader::new(stdout)
-            .read_line(&mut line)
-            .expect("read the ready line");
+        // Benchmarks start hundreds of agents at once.
+        let mut lines = Lines::of(&mut self.0.stdout).with_timeout(5 * BOUND);
+        let line = lines.wait_for("the agent's ready line", |_| true);
         assert!(line.starts_with("ready name="), "{line:?}");
         let word = |key: &str| {
             let mut words = line.split_whitespace();
@@ -257,8 +255,7 @@ pub fn unstartable(flags: &[&str]) -> String {
     command.args(["--http", "off", "--log-level", "error"]);
     let mut process = Process::spawn(command.args(flags).stderr(Stdio::piped()));
     let status = process.wait_for_end();
-    let stderr = process.stderr.take().expect("stderr is piped");
-    let error = io::read_to_string(stderr).expect("read stderr");
+    let error = String::from_utf8(process.output().stderr).expect("stderr is text");
     assert_eq!(status.code(), Some(78), "{error}");
     error
 }

@@ -4,6 +4,8 @@ use std::env;
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
+use crate::Run;
+
 /// The path of the binary that Cargo built together with the running test or benchmark.
 /// `RUMORD_TEST_BIN` selects another one, such as that of a package.
 pub fn path() -> &'static str {
@@ -28,7 +30,7 @@ pub fn command() -> Command {
 pub fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = command();
     command.args(arguments).envs(variables.iter().copied());
-    command.output().expect("run rumord")
+    command.run()
 }
 
 /// Like [`command`], for a wrapper or another build.

@@ -7,6 +7,8 @@ use std::sync::{Condvar, Mutex};
 
 use rustix::process::setpriority_process;
 
+use crate::watchdog;
+
 const BACKGROUND_NICENESS: i32 = 10;
 
 /// A counting semaphore that limits how many tests of a kind run at once.
@@ -30,6 +32,7 @@ impl Slots {
 
     /// Waits for a free slot.
     pub fn acquire(&self) -> Slot<'_> {
+        watchdog::watch();
         let free = self.free.lock().expect("lock the slots");
         let free = self.released.wait_while(free, |free| *free == 0);
         *free.expect("lock the slots") -= 1;
@@ -61,6 +64,7 @@ pub fn exclusive() -> [Slot<'static>; 2] {
 
 /// Lowers the priority of the calling thread. For tests that only compute and have no deadline.
 pub fn background() {
+    watchdog::watch();
     // On Linux this affects one thread. It fails only if the priority is lower already.
     let _ = setpriority_process(None, BACKGROUND_NICENESS);
 }

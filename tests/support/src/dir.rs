@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
+use crate::watchdog;
+
 /// A temporary directory, removed when its last clone is dropped. Paths are strings, for use in
 /// command lines.
 #[derive(Clone)]
@@ -21,6 +23,7 @@ impl Dir {
 
     /// Creates a directory in `parent`, for benchmarks that depend on the file system.
     pub fn within(parent: impl AsRef<Path>) -> Self {
+        watchdog::watch();
         let dir = TempDir::with_prefix_in("rumord-", parent);
         Dir(dir.expect("create a temporary directory").into())
     }

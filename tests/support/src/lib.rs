@@ -13,16 +13,19 @@ pub mod flags;
 pub mod flood;
 pub mod http;
 mod keys;
+mod lines;
 pub mod lock_history;
 pub mod locks;
 pub mod namespace;
 #[cfg(target_os = "linux")]
 pub mod netns;
+pub mod problems;
 pub mod process;
 pub mod terminal;
 pub mod tools;
 pub mod usage;
 mod wait;
+pub mod watchdog;
 pub mod watches;
 
 pub use agent::{Agent, NOBODY, Starting, count, member, own_address, sum_metric, unstartable};
@@ -30,5 +33,6 @@ pub use cluster::{Cluster, all_alive, three};
 pub use dir::Dir;
 pub use http::Answer;
 pub use keys::{key_file, keygen, write_keys};
-pub use process::Process;
-pub use wait::{BOUND, poll};
+pub use lines::Lines;
+pub use process::{Process, Run};
+pub use wait::{BOUND, SetOnDrop, accept, poll};

@@ -1,13 +1,13 @@
 //! Helpers for tests and benchmarks of locks with real agents.
 
-use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{ChildStderr, ChildStdout, Stdio};
+use std::io::Write;
+use std::process::Stdio;
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
 use crate::http::{Client, JSON};
-use crate::{Agent, Process, binary, poll};
+use crate::{Agent, BOUND, Lines, Process, binary, poll};
 
 /// A JSON client that treats status 503 as an unknown outcome.
 pub struct Api(Client);
@@ -70,8 +70,8 @@ pub fn await_role(agent: &Agent, role: &str) -> usize {
 pub struct Wrapper {
     /// The process, with its input piped.
     pub process: Process,
-    output: Lines<BufReader<ChildStdout>>,
-    messages: Lines<BufReader<ChildStderr>>,
+    output: Lines,
+    messages: Lines,
 }
 
 impl Wrapper {
@@ -82,9 +82,10 @@ impl Wrapper {
 
     /// Like [`Wrapper::start`], through a `launcher` that executes its arguments.
     pub fn start_by(launcher: &[&str], http: &str, arguments: &[&str], script: &str) -> Self {
-        // A test run in the background of a script inherits these signals as ignored.
+        // `rumord lock` keeps ignoring the signals that it inherits as ignored: SIGHUP under
+        // `nohup`, and SIGINT and SIGQUIT in the background of a script.
         let mut command = binary::isolated("env");
-        command.arg("--default-signal=INT,QUIT").args(launcher);
+        command.arg("--default-signal").args(launcher);
         command
             .args([binary::path(), "lock", "--http", http])
             .args(arguments);
@@ -97,8 +98,9 @@ impl Wrapper {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut process = Process::spawn(&mut command);
-        let output = BufReader::new(process.stdout.take().expect("the stream is piped")).lines();
-        let messages = BufReader::new(process.stderr.take().expect("the stream is piped")).lines();
+        // The timeout outlasts the wait for the lock.
+        let output = Lines::of(&mut process.stdout).with_timeout(3 * BOUND);
+        let messages = Lines::of(&mut process.stderr).with_timeout(3 * BOUND);
         Wrapper {
             process,
             output,
@@ -107,23 +109,15 @@ impl Wrapper {
     }
 
     /// Returns the next line on stderr that contains `text`.
+    #[track_caller]
     pub fn await_message(&mut self, text: &str) -> String {
-        let mut skipped = Vec::new();
-        for line in self.messages.by_ref().map_while(Result::ok) {
-            if line.contains(text) {
-                return line;
-            }
-            skipped.push(line);
-        }
-        panic!("no message contains {text:?}: {skipped:?}");
+        self.messages.wait_for(text, |line| line.contains(text))
     }
 
     /// Reads a line of the script's output.
+    #[track_caller]
     pub fn line(&mut self) -> String {
-        self.output
-            .next()
-            .expect("the command prints a line")
-            .expect("read a line")
+        self.output.next().expect("the command prints a line")
     }
 
     /// Reads a line of process ids.

@@ -6,7 +6,7 @@ use std::process::{self, Command};
 use std::{env, thread};
 
 use crate::flags::Flags;
-use crate::{Dir, tools};
+use crate::{Dir, Run, tools};
 
 /// Passed to the copy of this program that runs in the namespace.
 const IN_NAMESPACE: &str = "--in-namespace";
@@ -56,7 +56,7 @@ pub fn isolate(test: impl FnOnce()) {
         thread::current().name().expect("a test's thread"),
     ]);
     command.args(["--include-ignored", "--nocapture"]);
-    let output = command.env(INSIDE, "1").output().expect("run unshare");
+    let output = command.env(INSIDE, "1").run();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(stdout.contains("1 passed"), "{stdout}\n{stderr}");
     print!("{stdout}");

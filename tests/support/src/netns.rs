@@ -3,12 +3,11 @@
 mod host;
 mod lab;
 
-use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
-use crate::Process;
 use crate::tools::{self, command};
+use crate::{Lines, Process, Run};
 
 pub use host::{Host, status};
 pub use lab::{Lab, Namespace, on_all, v4, v6};
@@ -72,12 +71,12 @@ pub fn hold(kinds: &[&str], script: &str) -> Process {
     let mut unshare = command("unshare");
     unshare.args(kinds).args(["--", "sh", "-c", &held]);
     let mut holder = Process::spawn(unshare.stdin(Stdio::piped()).stdout(Stdio::piped()));
-    let stdout = holder.stdout.as_mut().expect("stdout is piped");
-    let mut line = String::new();
-    BufReader::new(stdout)
-        .read_line(&mut line)
-        .expect("read from the holder");
-    assert_eq!(line, "up\n", "`{script}` failed in new namespaces");
+    let line = Lines::of(&mut holder.stdout).next();
+    assert_eq!(
+        line.as_deref(),
+        Some("up"),
+        "`{script}` failed in new namespaces"
+    );
     holder
 }
 
@@ -92,8 +91,5 @@ fn configure(program: &str, arguments: &[&str], script: &str) {
 }
 
 fn succeeds(program: &str, arguments: &[&str]) -> bool {
-    let mut command = command(program);
-    command.args(arguments).stdin(Stdio::null());
-    let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
-    status.is_ok_and(|status| status.success())
+    command(program).args(arguments).succeeds()
 }

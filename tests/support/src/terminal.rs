@@ -1,10 +1,10 @@
 //! Terminals for tests, which tmux provides.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::{BOUND, Dir, tools};
+use crate::{BOUND, Dir, Run, tools};
 
 /// A shell on a private tmux server, which stops on drop.
 pub struct Terminal {
@@ -39,7 +39,7 @@ impl Terminal {
         tmux.args(["-u", "-S", &self.dir.path("socket")])
             .args(arguments);
         tmux.env("TERM", "xterm-256color").env_remove("TMUX");
-        let output = tmux.output().expect("run tmux");
+        let output = tmux.run();
         assert!(output.status.success(), "{arguments:?} {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -73,10 +73,8 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         // The server may have exited already.
         let mut tmux = Command::new("tmux");
-        let _ = tmux
-            .args(["-S", &self.dir.path("socket"), "kill-server"])
-            .stderr(Stdio::null())
-            .status();
+        tmux.args(["-S", &self.dir.path("socket"), "kill-server"])
+            .succeeds();
     }
 }
 

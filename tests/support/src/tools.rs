@@ -2,7 +2,9 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
+
+use crate::Run;
 
 /// Set to 1 to fail a test instead of skipping it.
 const REQUIRE: &str = "RUMORD_REQUIRE_TOOLS";
@@ -56,8 +58,7 @@ pub fn are_required() -> bool {
 /// Whether this user can create user, network and PID namespaces. If not, calls [`skip`].
 pub fn has_namespaces() -> bool {
     let arguments = ["--map-root-user", "--net", "--pid", "--fork", "true"];
-    let output = Command::new("unshare").args(arguments).output();
-    let available = output.is_ok_and(|output| output.status.success());
+    let available = Command::new("unshare").args(arguments).succeeds();
     if !available {
         skip("cannot create namespaces with unshare");
     }
@@ -88,18 +89,9 @@ pub fn with_fake_clock(setting: &str) -> [&str; 4] {
 
 /// Runs `program` to completion with `input` on stdin.
 pub fn run(program: &str, arguments: &[&str], input: &str) -> Output {
-    let mut child = command(program)
+    command(program)
         .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap_or_else(|error| panic!("cannot start {program}: {error}"));
-    let mut stdin = child.stdin.take().expect("stdin is piped");
-    // A program that fails early closes its stdin.
-    let _ = stdin.write_all(input.as_bytes());
-    drop(stdin);
-    child.wait_with_output().expect("wait for the program")
+        .run_with_input(input.as_bytes())
 }
 
 /// Asserts that the program succeeded and returns its stdout.

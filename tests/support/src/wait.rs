@@ -1,7 +1,11 @@
 //! Bounded waiting.
 
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use crate::watchdog;
 
 /// A generous timeout. Reaching it fails the test.
 pub const BOUND: Duration = Duration::from_secs(60);
@@ -9,6 +13,7 @@ pub const BOUND: Duration = Duration::from_secs(60);
 /// Calls `attempt` until it returns a value.
 #[track_caller]
 pub fn poll<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    watchdog::watch();
     let start = Instant::now();
     while start.elapsed() < BOUND {
         if let Some(value) = attempt() {
@@ -19,4 +24,28 @@ pub fn poll<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
         thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(50)));
     }
     panic!("timed out waiting for: {what}");
+}
+
+/// Waits for a connection, whose reads and writes time out. Leaves `listener` non-blocking.
+#[track_caller]
+pub fn accept(listener: &TcpListener) -> TcpStream {
+    listener
+        .set_nonblocking(true)
+        .expect("configure the listener");
+    let (stream, _) = poll("a connection", || listener.accept().ok());
+    stream
+        .set_nonblocking(false)
+        .and_then(|()| stream.set_read_timeout(Some(BOUND)))
+        .and_then(|()| stream.set_write_timeout(Some(BOUND)))
+        .expect("configure the connection");
+    stream
+}
+
+/// Sets the flag that stops scoped threads, so that their scope also ends after a panic.
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }

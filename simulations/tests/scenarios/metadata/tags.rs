@@ -126,6 +126,8 @@ fn a_status_is_adopted_before_the_metadata_has_come() {
     world.run_for(seconds(1.0));
     let cut = world.mute(nodes[1], rumord_sim::Carried::Streams);
     set_tags(&mut world, nodes[1], large(2000, 1));
+    // A leave would give the change this long to spread.
+    world.run_for(seconds(0.5));
     world.leave(nodes[1], seconds(1.0));
     let left = world.run_until(seconds(0.5), |world| {
         world.everyone_sees(nodes[1], Status::Left)

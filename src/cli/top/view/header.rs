@@ -1,4 +1,4 @@
-//! The header: member and service counts, convergence and the agent's health.
+//! The header: member and service counts, convergence and the problems.
 
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span, Text};
@@ -7,8 +7,8 @@ use ratatui::widgets::Paragraph;
 use super::super::columns::short;
 use super::super::model::{Lost, Model};
 use super::super::style::Palette;
-use crate::api::Agreement;
-use crate::cli::api::AgentInfo;
+use super::clipped;
+use crate::api::{Agreement, Finding};
 use crate::cli::names;
 use crate::cli::output::{count, escape, local_health};
 use crate::cli::service::groups::{self, Status};
@@ -19,21 +19,25 @@ const GAUGE_WIDTH: usize = 10;
 const LAGGARDS_NAMED: usize = 3;
 /// Maximum number of services listed as down.
 const DOWN_NAMED: usize = 3;
-/// Clock skew in seconds from which to warn. It matches the agent's own threshold.
-const CLOCK_OFF_FROM: u32 = 10;
+
+/// The number of lines that the header needs for services and problems.
+pub(super) fn extra_lines(model: &Model) -> usize {
+    usize::from(!model.services.groups().is_empty()) + model.problems.as_ref().map_or(0, Vec::len)
+}
 
 /// Renders the header to fit the height of `area`.
 pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'static> {
-    let lines = match area.height {
+    let mut lines = match area.height {
         // Show only the most important line.
         0 | 1 => vec![match &model.lost {
             Some(lost) => lost_line(lost, model, palette),
             None => {
                 let mut line = cluster_line(model, palette);
-                let down = groups::names(model.services.groups(), Status::Down).len();
-                if down > 0 {
-                    let text = format!("{} down  ", count(down, "service"));
-                    line.spans.insert(0, Span::styled(text, palette.alarm()));
+                if let Some(first) = model.problems.iter().flatten().next() {
+                    line.spans.insert(
+                        0,
+                        Span::styled(escape(&first.title) + "  ", severity(first, palette)),
+                    );
                 }
                 line
             }
@@ -45,10 +49,18 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
                 Some(lost) => lost_line(lost, model, palette),
                 None => node_line(model, palette),
             },
-            // The area has no room for this line unless there are services.
-            services_line(model, palette),
         ],
     };
+    if !model.services.groups().is_empty() {
+        lines.push(services_line(model, palette));
+    }
+    let problems = model.problems.iter().flatten().take(area.height.into());
+    lines.extend(problems.map(|it| {
+        Line::styled(
+            clipped(&escape(&format!("! {it}")), area.width),
+            severity(it, palette),
+        )
+    }));
     Paragraph::new(Text::from(lines))
 }
 
@@ -153,51 +165,32 @@ fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     ]
 }
 
-/// `encryption: off  local health: good  0 unreachable pairs`. Problems come first, so that a narrow
-/// terminal shows them.
+/// `no problems  encryption: off  local health: good`
 fn node_line(model: &Model, palette: Palette) -> Line<'static> {
     let Some(own) = &model.own else {
         return Line::default();
     };
-    let sealing = match (&own.sealing.primary, own.sealing.mode.as_str()) {
-        (Some(key), mode) => format!("encryption: {} ({})", escape(mode), escape(key)),
-        (None, _) => "encryption: off".to_owned(),
+    let verdict = match model.problems.as_deref() {
+        None => Span::raw("problems unknown"),
+        Some([]) => Span::styled("no problems", palette.good()),
+        Some(all @ [first, ..]) => {
+            Span::styled(count(all.len(), "problem"), severity(first, palette))
+        }
     };
-    let health = own.local_health;
-    let mut labels = vec![(sealing, false), (local_health(health), health > 0)];
-    labels.extend(conditions(own));
-    labels.sort_by_key(|&(_, is_problem)| !is_problem);
-    let spans = labels.into_iter().flat_map(|(text, is_problem)| {
-        [
-            Span::styled(text, marked(is_problem, palette)),
-            Span::raw("  "),
-        ]
-    });
-    Line::from_iter(spans)
+    let encryption = match &own.sealing.primary {
+        Some(key) => escape(&format!("{} ({key})", own.sealing.mode)),
+        None => "off".to_owned(),
+    };
+    let facts = format!(
+        "  encryption: {encryption}  {}",
+        local_health(own.local_health)
+    );
+    Line::from_iter([verdict, Span::styled(facts, palette.dim())])
 }
 
-fn marked(is_problem: bool, palette: Palette) -> ratatui::style::Style {
-    match is_problem {
-        true => palette.alarm(),
-        false => palette.dim(),
+fn severity(problem: &Finding, palette: Palette) -> ratatui::style::Style {
+    match &*problem.severity {
+        "critical" => palette.alarm(),
+        _ => palette.status("suspect"),
     }
-}
-
-/// Further status labels, each with whether it indicates a problem.
-fn conditions(own: &AgentInfo) -> Vec<(String, bool)> {
-    let pairs = own.unreached_pairs;
-    let pairs = pairs.datagram.max(pairs.stream);
-    let mut all = vec![(count(pairs, "unreachable pair"), pairs > 0)];
-    if own.isolated {
-        all.push(("ISOLATED".to_owned(), true));
-    }
-    let strangers = own.sealing.strangers.len();
-    if strangers > 0 {
-        all.push((count(strangers, "unauthenticated source"), true));
-    }
-    let skew = own.clock_skew_s;
-    if skew.unsigned_abs() >= CLOCK_OFF_FROM {
-        all.push((format!("clock off by {skew:+} s"), true));
-    }
-    all
 }

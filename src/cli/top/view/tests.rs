@@ -12,6 +12,7 @@ use super::super::model::tests::{at, member, model, press, table, type_in};
 use super::super::services::Catalog;
 use super::*;
 use crate::api::tests::example;
+use crate::api::{Finding, FindingKind};
 use crate::cli::api::Instance;
 use crate::cli::service::groups::tests::instance;
 
@@ -95,7 +96,7 @@ fn a_large_terminal_shows_everything() {
     );
     assert_eq!(
         lines[2],
-        "2 unreachable pairs  encryption: require (0123456789abcdef)  local health: good"
+        "problems unknown  encryption: require (0123456789abcdef)  local health: good"
     );
     assert!(lines[3].starts_with("5 members, by status"), "{text}");
     assert!(
@@ -349,7 +350,12 @@ fn a_service_without_a_healthy_instance_is_evident_in_every_view() {
     model.update(catalog(instances), at(60));
     let header = "3 services:  1 passing  1 degraded  1 down (db)";
     assert_eq!(lines(&model, (80, 24))[3], header);
-    assert!(lines(&model, (40, 6))[0].starts_with("1 service down"));
+    let down = Finding::new(FindingKind::ServiceDown, "db is down", "\u{1b}", "look");
+    model.update(Update::Problems(Some(vec![down])), at(60));
+    assert!(lines(&model, (40, 6))[0].starts_with("db is down"));
+    assert!(lines(&model, (80, 24))[2].starts_with("1 problem "));
+    assert_eq!(lines(&model, (80, 24))[4], r"! db is down: \u{1b}; look");
+    model.update(Update::Problems(Some(Vec::new())), at(60));
     assert!(screen(&model, (160, 24)).contains("db:critical web:critical web:80"));
     type_in(&mut model, "/db");
     assert_eq!(model.rows().len(), 1);

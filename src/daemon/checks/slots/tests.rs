@@ -21,6 +21,7 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
+        support::watchdog::watch();
         Host {
             slots: Arc::new(CheckSlots::new(DESCRIPTORS)),
             descriptors: Arc::new(Semaphore::new(DESCRIPTORS)),

@@ -33,6 +33,7 @@ async fn start(snapshot: Snapshot) -> Server {
 }
 
 async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
+    support::watchdog::watch();
     let sockets = Sockets::bind(address).await.expect("free ports");
     let address = sockets.address;
     let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));

@@ -16,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
+use crate::daemon::history::Audit;
 use crate::daemon::http::agent::{Agent, AgentParts};
 use crate::daemon::http::caller::Revocation;
 use crate::daemon::http::problem::Problem;
@@ -66,6 +67,10 @@ impl Claim {
 
     async fn run(self, mut request: Request, next: Next) -> Result<Response, Denial> {
         let (principal, scopes) = self.check()?;
+        if !self.required.is_read {
+            let (method, path) = (request.method().as_str(), request.uri().path());
+            tracing::debug!(client = principal.0, method, path, "write over HTTP");
+        }
         let (app, claim) = (self.required.app.clone(), Arc::new(self));
         let revocation = Revocation(Arc::new(move || Box::pin(Arc::clone(&claim).revoked())));
         request.extensions_mut().insert(principal);
@@ -102,7 +107,8 @@ pub(crate) async fn authorize(
     })
 }
 
-/// The agent's state, with a registry that changes only the services in the client's scopes.
+/// The agent's state, with a registry that changes only the services in the client's scopes,
+/// and records the changes under its name.
 pub(crate) struct Scoped(pub(crate) Agent);
 
 impl FromRequestParts<Agent> for Scoped {
@@ -110,10 +116,26 @@ impl FromRequestParts<Agent> for Scoped {
 
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
         let scopes = parts.extensions.get::<Scopes>().cloned();
+        let audit = Audit::from_request_parts(parts, app).await?;
+        let author = Arc::new(move |service: Option<&str>, detail: &str| {
+            audit.record_about(service, None, detail)
+        });
         Ok(Scoped(Agent::new(AgentParts {
-            registry: app.registry.limited_to(scopes.unwrap_or_default()),
+            registry: app.registry.for_client(scopes.unwrap_or_default(), author),
             ..AgentParts::clone(app)
         })))
+    }
+}
+
+impl FromRequestParts<Agent> for Audit {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
+        let principal = parts.extensions.get::<Principal>().map(|it| it.0.clone());
+        Ok(Audit {
+            history: app.history.clone(),
+            client: principal.filter(|name| !name.is_empty()),
+        })
     }
 }
 

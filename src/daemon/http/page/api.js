@@ -52,7 +52,7 @@ export function now() {
 
 /** Fetches `path`. `wait` extends the timeout; the abort signal `stop` replaces it. */
 export async function request(path, how = {}) {
-  const { wait = 0, stop = null, accepts = (answer) => answer.ok } = how;
+  const { wait = 0, stop = null } = how;
   let { headers = {} } = how;
   const signal = stop ?? AbortSignal.timeout(TIMEOUT_MS + wait);
   if (token) {
@@ -60,7 +60,7 @@ export async function request(path, how = {}) {
   }
   const answer = await fetch(address(path), { headers, signal, cache: "no-store" });
   noteClock(answer.headers.get("Date"));
-  if (!accepts(answer)) {
+  if (!answer.ok) {
     const challenge = answer.headers.get("WWW-Authenticate");
     throw new ApiError(answer.status, await detail(answer), challenge);
   }
@@ -69,13 +69,6 @@ export async function request(path, how = {}) {
 
 export async function read(path, how) {
   return (await request(path, how)).json();
-}
-
-/** Fetches a plain text report. /readyz sends one with its error status too. */
-export async function readReport(path) {
-  const accepts = ({ ok, status, headers }) =>
-    ok || (status === 503 && headers.get("Content-Type")?.startsWith("text/plain"));
-  return (await request(path, { accepts })).text();
 }
 
 async function detail(answer) {

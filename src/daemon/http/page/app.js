@@ -8,7 +8,7 @@ import { Locks } from "./locks.js";
 import { LogView } from "./log.js";
 import { Navigation } from "./navigation.js";
 import { Overview } from "./overview.js";
-import { findProblems } from "./problems.js";
+import { listedProblems } from "./problems.js";
 import { Roster } from "./roster.js";
 import { Services } from "./services.js";
 import { emptyData, followSources, forgetResults } from "./sources.js";
@@ -40,7 +40,7 @@ const connection = new Connection(() => {
 
 function render() {
   const { route } = navigation;
-  const problems = findProblems(data);
+  const problems = listedProblems(data);
   frame.render(data, route, problems);
   views[route.view].render(data, route, problems);
 }

@@ -34,12 +34,13 @@ function worstFirst(items, order, value) {
 }
 
 /**
- * Gives each member all of its instances as `services`. The member table has only a summary, which
- * omits critical ones.
+ * Gives each member all of its instances as `services`, worst first. The member table has only a
+ * summary, which omits critical ones.
  */
 export function withInstances(members, { instances }) {
   const own = new Map(members.map(({ name }) => [name, []]));
-  instances.forEach(({ member, service, port }) => own.get(member)?.push({ name: service, port }));
+  instances.forEach(({ member, service, port, health }) =>
+    own.get(member)?.push({ name: service, port, health }));
   return members.map((member) =>
     (own.get(member.name).length ? { ...member, services: own.get(member.name) } : member));
 }

@@ -72,8 +72,15 @@ export function eventRow({ key, event }) {
     return el("li", { class: "gap", "data-key": key }, "some events were missed");
   }
   return el("li", { "data-key": key, "data-kind": event.kind },
-    el("time", { datetime: event.time, title: event.time }, clock(event.time)),
+    el("time", { datetime: event.time, title: event.time }, dated(event.time)),
     sign(event), el("p", {}, sentence(event)));
+}
+
+/** The time of day, after the date unless that is today. */
+function dated(time) {
+  const then = new Date(time);
+  const isToday = then.toDateString() === new Date().toDateString();
+  return isToday ? clock(time) : `${then.toDateString().slice(4, 10)} ${clock(time)}`;
 }
 
 /** A dot in the colour of the event. */
@@ -124,13 +131,16 @@ export function said(event) {
   if (isRefutation(event)) {
     return "refuted the suspicion";
   }
-  return WORDS[event.kind] ?? visible(event.kind);
+  return WORDS[event.kind] ?? visible(event.detail ?? event.kind);
 }
 
 /** Summarises an event's evidence. */
 export function why(event) {
   if (event.kind === "service-health") {
     return visible(event.reason ?? "");
+  }
+  if (event.client) {
+    return `by ${visible(event.client)}`;
   }
   const evidence = event.evidence;
   if (!evidence) {

@@ -4,7 +4,7 @@ import { byId, el, patch, setText } from "./dom.js";
 import { matcher } from "./filter.js";
 import { length, number, shortened, visible } from "./format.js";
 import { PagedList, badge, memberLink } from "./list.js";
-import { voterProblem } from "./problems.js";
+import { explanation } from "./problems.js";
 
 const LOCKS_PER_PAGE = 50;
 const VOTERS_PER_PAGE = 20;
@@ -20,11 +20,12 @@ export class Locks {
   #voters = new PagedList(byId("voters"), VOTERS_PER_PAGE, voterRow);
   #holders = new PagedList(byId("holders"), LOCKS_PER_PAGE, lockRow);
 
-  render({ group, locks, unsupported, loaded, failures }, { query }) {
+  render({ group, locks, unsupported, loaded, failures, problems }, { query }) {
     const ready = group?.state === "ready";
     const none = unsupported.has("voters") ? "This node does not serve locks." : NO_VOTERS;
     const known = loaded.has("voters") && !failures.has("voters");
-    this.#voters.show(group?.voters ?? [], known ? none : "The voters are not known yet.");
+    const voters = (group?.voters ?? []).map((voter) => withProblem(voter, problems));
+    this.#voters.show(voters, known ? none : "The voters are not known yet.");
     const state = ready ? "quorum" : group?.state.replace("-", " ");
     patch(byId("locks-state"), [group && badge(ready ? "alive" : "dead", state)]);
     const problem = visible(group?.problem ?? failures.get("voters") ?? "");
@@ -55,9 +56,12 @@ function absence(group, locks, known, failed) {
   return failed ? "The holders cannot be loaded." : "The holders are not known yet.";
 }
 
-function voterRow(voter) {
-  const { name, id, role, applied } = voter;
-  const problem = voterProblem(voter);
+function withProblem(voter, problems) {
+  const own = problems.find((it) => it.kind.startsWith("voter-") && it.members[0] === voter.name);
+  return own ? { ...voter, problem: explanation(own) } : voter;
+}
+
+function voterRow({ name, id, role, applied, problem }) {
   const working = ["leader", "follower"].includes(role) ? "alive" : "left";
   const impaired = ["unreachable", "failed"].includes(role) ? "dead" : "suspect";
   return el("li", { "data-key": `${name} ${id}` },

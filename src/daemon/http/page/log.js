@@ -4,8 +4,8 @@ import { byId, el, patch, setText } from "./dom.js";
 import { eventRow, eventWords } from "./events.js";
 import { matcher } from "./filter.js";
 import { clock, counted, visible } from "./format.js";
+import { History } from "./history.js";
 import { PagedList, badge } from "./list.js";
-import { stallProblems } from "./problems.js";
 
 const EVENTS_PER_PAGE = 50;
 const DELIVERIES_PER_PAGE = 5;
@@ -26,6 +26,7 @@ export class LogView {
   /** Calls `changed()` when the view needs to be rendered again. */
   constructor(log, changed) {
     this.log = log;
+    this.history = new History(changed);
     byId("events-pause").addEventListener("click", ({ currentTarget: button }) => {
       this.#frozen = this.#frozen ? null : log.latest();
       setText(button, this.#frozen ? "Resume" : "Pause");
@@ -33,23 +34,31 @@ export class LogView {
     });
   }
 
-  render({ deliveries, stalls, table }, { query }) {
-    const stalled = stallProblems(stalls);
+  leave() {
+    this.history.select("");
+  }
+
+  render({ deliveries, table }, { query }, problems) {
+    const stalled = problems.filter(({ kind }) => kind === "events-stalled");
     byId("outbox").hidden = deliveries.length + stalled.length === 0;
     patch(byId("stalls"), stalled.map(({ title, detail }) => el("li", {},
-      badge("suspect", "stalled"), el("p", {}, el("b", {}, title)),
-      el("p", { class: "reason" }, detail))));
+      badge("suspect", "stalled"), el("p", {}, el("b", {}, visible(title))),
+      el("p", { class: "reason" }, visible(detail)))));
     this.#deliveries.show(deliveries);
 
     if (query !== this.#query) {
       this.#query = query;
       this.#events.seek(0);
     }
-    const entries = this.#frozen ?? this.log.latest();
-    const matching = entries.filter(matcher(query, FIELDS, ({ event }) => eventWords(event)));
-    const none = entries.length ? "No events match. Press Esc to clear the filter." : "None yet.";
+    const search = this.history.select(query);
+    const entries = search?.entries ?? this.#frozen ?? this.log.latest();
+    const words = ({ event }) => eventWords(event);
+    const matching = entries.filter(matcher(search?.rest ?? query, FIELDS, words));
+    const none = query ? "No events match. Press Esc to clear the filter." : "None yet.";
+    byId("events-pause").hidden = byId("events-history").hidden = search !== null;
     this.#events.show(matching, table === null ? "" : none);
-    setText(byId("events-state"), this.#frozen ? "paused" : this.log.state);
+    const state = search?.state ?? (this.#frozen ? "paused" : this.log.state);
+    setText(byId("events-state"), visible(state));
   }
 }
 

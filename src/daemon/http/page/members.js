@@ -27,11 +27,7 @@ const COLUMNS = [
   { key: "rtt", label: "RTT", paint: paintTrip, descends: true },
   { key: "since", label: "Since", paint: paintSince, descends: true },
   { key: "tags", label: "Tags", paint: (cell, member) => paintChips(cell, tagWords(member)) },
-  {
-    key: "services",
-    label: "Services",
-    paint: (cell, member) => paintChips(cell, serviceWords(member)),
-  },
+  { key: "services", label: "Services", paint: paintServices },
   { key: "maintenance", label: "Maintenance", paint: paintMaintenance },
 ];
 
@@ -363,6 +359,12 @@ function paintChips(cell, words) {
   }
   cell.title = seen.join("\n");
   cell.replaceChildren(...chips(words));
+}
+
+function paintServices(cell, member) {
+  paintChips(cell, serviceWords(member));
+  [...cell.children].forEach((chip, at) =>
+    setAttribute(chip, "data-health", member.services[at].health ?? "passing"));
 }
 
 function paintMaintenance(cell, member) {

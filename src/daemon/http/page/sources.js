@@ -1,6 +1,6 @@
 // Loads everything except the member table and the event log.
 
-import { read, readReport } from "./api.js";
+import { read } from "./api.js";
 import { catalog } from "./catalog.js";
 import { repeat } from "./live.js";
 
@@ -14,9 +14,8 @@ const SOURCES = {
   node: [loadNode, 500],
   services: [loadServices, 500],
   voters: [loadVoters, 2_000],
-  readiness: [loadConditions, 2_000],
+  problems: [loadProblems, 1_000],
   outbox: [loadDeliveries, 5_000],
-  metrics: [loadStalls, 5_000],
 };
 /** The sources that an embedded node lacks. */
 const OPTIONAL = ["voters", "outbox"];
@@ -25,8 +24,7 @@ const OPTIONAL = ["voters", "outbox"];
 export function emptyData() {
   return {
     live: false, lost: false, table: null, node: null, pairs: [], suspicions: [], catalog: null,
-    group: null, wantsLocks: false, locks: null, conditions: [], deliveries: [],
-    moreDeliveries: false, stalls: { delivery: 0, fetch: 0 },
+    group: null, wantsLocks: false, locks: null, problems: [], deliveries: [],
     loaded: new Set(), unsupported: new Set(), failures: new Map(),
   };
 }
@@ -120,23 +118,13 @@ async function loadVoters(data) {
   return { locks: listed ? (await read("v1/locks")).locks : null };
 }
 
-/** The failed checks of /readyz. */
-async function loadConditions() {
-  const lines = (await readReport("readyz?verbose")).matchAll(/^\[-\](\S+) (.*)$/gm);
-  return { conditions: [...lines].map(([, check, detail]) => ({ check, detail })) };
+/** The agent waits for its lock voters before it answers. */
+async function loadProblems() {
+  return { problems: (await read("v1/problems", { wait: 9_000 })).problems };
 }
 
 /** The deliveries to handlers and webhooks that have failed at least once. */
 async function loadDeliveries() {
-  const { calls, next } = await read(`v1/outbox?limit=${DELIVERIES_MAX}`);
-  const deliveries = calls.filter((call) => call.state === "parked" || call.attempts > 0);
-  return { deliveries, moreDeliveries: Boolean(next) && deliveries.length === calls.length };
-}
-
-/** Counts stalled event transfers. /v1/paths names them, but it also probes every member. */
-async function loadStalls() {
-  const text = await readReport("metrics");
-  const gauges = text.matchAll(/^rumord_event_stalls\{.*transfer="(\w+)".*\} (\S+)$/gm);
-  const counts = [...gauges].map(([, transfer, count]) => [transfer, Number(count)]);
-  return { stalls: { delivery: 0, fetch: 0, ...Object.fromEntries(counts) } };
+  const { calls } = await read(`v1/outbox?limit=${DELIVERIES_MAX}`);
+  return { deliveries: calls.filter((call) => call.state === "parked" || call.attempts > 0) };
 }

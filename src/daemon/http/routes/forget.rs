@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::members::unknown;
 use crate::api;
+use crate::daemon::history::Audit;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
@@ -21,6 +22,7 @@ use crate::protocol::Forgetting;
 pub(crate) async fn forget(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
+    audit: Audit,
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&["force"])?;
@@ -29,7 +31,7 @@ pub(crate) async fn forget(
     let Ok(name) = NodeName::shorten(&given) else {
         return Err(unknown(&given, &app.node.snapshot()));
     };
-    tracing::info!(member = %name, force, "forget requested over HTTP");
+    let was_listed = app.node.snapshot().member(name.as_str()).is_some();
     let request = if force {
         app.node.force_forget(name.clone())
     } else {
@@ -40,6 +42,13 @@ pub(crate) async fn forget(
         let refused = refuse(name.as_str(), progress);
         return Err(refused.unwrap_or_else(|| unknown(&given, &app.node.snapshot())));
     };
+    if was_listed {
+        let detail = format!(
+            "asked to forget {name}{}",
+            if force { " by force" } else { "" }
+        );
+        audit.record_about(None, Some(name), &detail);
+    }
     Ok((StatusCode::ACCEPTED, Json(answer)).into_response())
 }
 

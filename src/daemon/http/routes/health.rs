@@ -121,7 +121,7 @@ fn conflict(snapshot: &Snapshot) -> String {
     )
 }
 
-fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
+pub(super) fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
     let node = &snapshot.node;
     let readiness = node.readiness;
     let only = |wrong: Readiness| cause(snapshot).filter(|_| readiness == wrong);

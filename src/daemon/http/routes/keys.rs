@@ -12,6 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::api;
 use crate::api::schema::{one_of, schemas};
+use crate::daemon::history::Audit;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -89,13 +90,19 @@ pub(crate) fn list_doc() -> Operation {
 /// Changes the keyring on every member.
 pub(crate) async fn change(
     State(app): State<App>,
+    audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<KeysBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let change = read(&body)?;
-    tracing::info!(change = ?change, "keyring change requested over HTTP");
+    let detail = match &change {
+        KeyringChange::Install(key) => format!("installed key {}", key.id()),
+        KeyringChange::Use(id) => format!("made {id} the primary key"),
+        KeyringChange::Remove(id) => format!("removed key {id}"),
+    };
     let report = app.node.change_keys(change).await?;
+    audit.record(&detail);
     Ok((StatusCode::ACCEPTED, Json(json(&app, &report))).into_response())
 }
 

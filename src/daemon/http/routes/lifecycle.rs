@@ -11,6 +11,7 @@ use utoipa::openapi::Type;
 
 use crate::api;
 use crate::api::schema::{of_type, schemas};
+use crate::daemon::history::Audit;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::{EmptyBody, JsonBody};
 use crate::daemon::http::extract::query::Parameters;
@@ -41,12 +42,13 @@ schemas! {
 /// Responds once every address has succeeded or failed.
 pub(crate) async fn join(
     State(app): State<App>,
+    audit: Audit,
     query: Parameters,
     JsonBody(body): JsonBody<JoinBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     check(&body.addresses)?;
-    tracing::info!(addresses = ?body.addresses, "join requested over HTTP");
+    audit.record(&format!("asked to join {}", body.addresses.join(", ")));
     let outcomes = app.node.join(body.addresses).await.map_err(stopped)?;
     let snapshot = app.node.snapshot();
     let results = outcomes
@@ -76,11 +78,12 @@ pub(crate) fn join_doc() -> Operation {
 /// Responds once the leave has been announced. The agent then stops.
 pub(crate) async fn leave(
     State(app): State<App>,
+    audit: Audit,
     query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    tracing::info!("leave requested over HTTP");
+    audit.record("asked the agent to leave");
     let report = app.node.leave().await.map_err(stopped)?;
     Ok(announced(&app, report))
 }
@@ -95,6 +98,7 @@ pub(crate) fn leave_doc() -> Operation {
 /// Responds once the reload has finished.
 pub(crate) async fn reload(
     State(agent): State<Agent>,
+    audit: Audit,
     query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
@@ -105,6 +109,7 @@ pub(crate) async fn reload(
             "this server is part of another program; reload that program",
         ));
     };
+    audit.record("asked the agent to reload");
     let result = reloads.request().await.ok_or_else(|| stopped(Stopped))?;
     match result.failure() {
         Some(failure) => Err(refuse(&failure)),
@@ -128,6 +133,7 @@ pub(crate) fn reload_doc() -> Operation {
 pub(crate) async fn restart(
     State(app): State<App>,
     State(agent): State<Agent>,
+    audit: Audit,
     query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
@@ -138,6 +144,7 @@ pub(crate) async fn restart(
             "this agent is part of another program; restart that program",
         ));
     };
+    audit.record("asked the agent to restart");
     let (reply, answer) = oneshot::channel();
     restarts.send(reply).await.map_err(|_| stopped(Stopped))?;
     let answer = answer.await.map_err(|_| stopped(Stopped))?;

@@ -116,7 +116,7 @@ pub(super) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1]
 }
 
 impl<'a> api::AgentInfo<'a> {
-    fn new(snapshot: &'a Snapshot, process: &Process) -> Self {
+    pub(super) fn new(snapshot: &'a Snapshot, process: &Process) -> Self {
         let config = process.config.as_ref().map(|it| it.borrow().clone());
         let config = config.unwrap_or_default();
         let node = &snapshot.node;

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use super::metadata::describe;
 use crate::api;
+use crate::daemon::history::Audit;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
@@ -37,6 +38,7 @@ pub(crate) struct MaintenanceBody {
 /// Starts or replaces a maintenance window.
 pub(crate) async fn begin(
     State(app): State<App>,
+    audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<MaintenanceBody>,
 ) -> Result<Response, Problem> {
@@ -45,12 +47,13 @@ pub(crate) async fn begin(
         length: length(&body.length)?,
         reason: body.reason,
     };
-    tracing::info!(
-        length = ?lease.length,
-        reason = %lease.reason,
-        "maintenance requested over HTTP"
+    tracing::info!(length = ?lease.length, reason = %lease.reason, "maintenance requested over HTTP");
+    let detail = format!(
+        "began a maintenance window of {}: {}",
+        body.length, lease.reason
     );
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
+    audit.record(detail.trim_end_matches(": "));
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
     // Null only if the window has already ended.
@@ -65,10 +68,14 @@ pub(crate) fn begin_doc() -> Operation {
 }
 
 /// Ends maintenance. Succeeds even if none is active.
-pub(crate) async fn end(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn end(
+    State(app): State<App>,
+    audit: Audit,
+    query: Parameters,
+) -> Result<Response, Problem> {
     query.allow(&[])?;
-    tracing::info!("end of maintenance requested over HTTP");
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
+    audit.record("ended the maintenance window");
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::local::etag_header;
 use crate::api::{UserTags, schema};
+use crate::daemon::history::Audit;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -19,7 +20,7 @@ use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::registry::Precondition;
-use crate::member::{Generation, Metadata, MetadataError, Tags, keyed_hash};
+use crate::member::{ChangedKey, Generation, Metadata, MetadataError, Tags, keyed_hash};
 use crate::node::{DescribeError, Described, Expected, MetadataVersion};
 use crate::protocol::MetadataChange;
 
@@ -68,6 +69,7 @@ pub(crate) fn tags_doc() -> Operation {
 /// Replaces all tags of this node.
 pub(crate) async fn put_tags(
     State(app): State<Agent>,
+    audit: Audit,
     query: Parameters,
     headers: HeaderMap,
     RequiredBody(TagsBody(tags)): RequiredBody<TagsBody>,
@@ -75,8 +77,13 @@ pub(crate) async fn put_tags(
     query.allow(&["persist"])?;
     let persist = persists(&app, &query)? == Some(true);
     let precondition = precondition(&headers)?;
-    tracing::info!(tags = tags.len(), "tag update requested over HTTP");
+    let before = own_metadata(&app);
     replace_tags(&app, &tags, precondition).await?;
+    let old = UserTags::of(before.as_deref());
+    let keys = Vec::from_iter(ChangedKey::of_tags(&old, &tags).map(|key| key.to_string()));
+    if !keys.is_empty() {
+        audit.record(&format!("changed {}", keys.join(", ")));
+    }
     if persist && let Err(error) = app.registry.save_tags(tags.clone()).await {
         let detail = format!("the tags were changed but not saved: {error}");
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));

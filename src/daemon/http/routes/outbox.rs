@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::api;
 use crate::daemon::handlers::{CallCursor, CallView, Calls, Redriven};
+use crate::daemon::history::Audit;
 use crate::daemon::http::extract::body::EmptyBody;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
@@ -102,12 +103,13 @@ fn named_call(
 pub(crate) async fn redrive(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
+    audit: Audit,
     query: Parameters,
 ) -> Result<Response, Problem> {
     let id = named_call(path, &query)?;
-    tracing::info!(call = id, "delivery retry requested over HTTP");
     match app.store.redrive_call(id).await.map_err(|_| no_store())? {
         Redriven::Again(call) => {
+            audit.record(&format!("retried delivery {id}"));
             Ok((StatusCode::ACCEPTED, Json(api::Call::from(call))).into_response())
         }
         Redriven::Unknown => Err(unknown(id)),
@@ -134,12 +136,15 @@ pub(crate) fn redrive_doc() -> Operation {
 pub(crate) async fn discard(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
+    audit: Audit,
     query: Parameters,
 ) -> Result<Response, Problem> {
     let id = named_call(path, &query)?;
-    tracing::info!(call = id, "delivery discard requested over HTTP");
     match app.store.discard_call(id).await.map_err(|_| no_store())? {
-        true => Ok(StatusCode::NO_CONTENT.into_response()),
+        true => {
+            audit.record(&format!("discarded delivery {id}"));
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
         false => Err(unknown(id)),
     }
 }

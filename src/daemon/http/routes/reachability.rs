@@ -5,19 +5,20 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::api;
+use super::problems;
+use crate::api::{self, FindingKind};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::timestamp;
-use crate::node::{Snapshot, UnreachedView};
-use crate::protocol::ReachCause;
+use crate::node::Snapshot;
 
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
+    let failures = problems::of_members(&app, &snapshot).into_iter();
+    let partitions = failures.filter(|it| it.kind() == Some(FindingKind::Partition));
     let body = api::Reachability {
         pairs: snapshot
             .unreached
@@ -25,6 +26,7 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
             .map(api::UnreachablePair::new)
             .collect(),
         isolated: snapshot.node.isolated,
+        failed_together: partitions.flat_map(|it| it.members).collect(),
     };
     Ok((head, Json(body)).into_response())
 }
@@ -37,82 +39,11 @@ pub(crate) fn show_doc() -> Operation {
     .json::<api::Reachability>(200, "The affected pairs and likely causes.")
 }
 
-impl api::UnreachablePair {
-    fn new(pair: &UnreachedView) -> Self {
-        api::UnreachablePair {
-            observer: pair.observer.to_string(),
-            subject: pair.subject.to_string(),
-            datagram: pair.datagram.as_str().into(),
-            stream: pair.stream.as_str().into(),
-            heard: pair.heard,
-            since: timestamp(pair.since),
-            cause: pair.cause.as_str().into(),
-            detail: detail(pair),
-        }
-    }
-}
-
 impl api::PairCounts {
     pub(crate) fn new(snapshot: &Snapshot) -> Self {
         api::PairCounts {
             datagram: snapshot.unreached_by_datagram(),
             stream: snapshot.unreached_by_stream(),
-        }
-    }
-}
-
-/// The likely cause, in a sentence that says where to look.
-fn detail(pair: &UnreachedView) -> String {
-    let (observer, subject) = (&pair.observer, &pair.subject);
-    match pair.cause {
-        ReachCause::UdpBlocked => format!(
-            "UDP blocked: TCP works between {observer} and {subject} but UDP does not; check the \
-             firewall rules for UDP"
-        ),
-        ReachCause::TcpBlocked => format!(
-            "TCP blocked: UDP works from {observer} to {subject} but TCP does not; check the \
-             firewall rules for TCP"
-        ),
-        ReachCause::OneWayThere => format!(
-            "one-way: packets from {observer} to {subject} are lost but the reverse direction \
-             works; check routes and firewalls"
-        ),
-        ReachCause::OneWayBack => format!(
-            "one-way: packets from {subject} to {observer} are lost but the reverse direction \
-             works; check routes and firewalls"
-        ),
-        ReachCause::Mtu => format!(
-            "MTU: small UDP packets pass between {observer} and {subject} but full-size ones do \
-             not; look for a link with a smaller MTU"
-        ),
-        ReachCause::NoPath => format!(
-            "no path: neither UDP nor TCP works between {observer} and {subject}, although other \
-             members reach {subject}; check routes and firewalls"
-        ),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::SystemTime;
-
-    use super::*;
-    use crate::protocol::Reach;
-
-    #[test]
-    fn every_cause_names_both_members() {
-        for &cause in ReachCause::ALL {
-            let pair = UnreachedView {
-                observer: "db1".parse().expect("valid"),
-                subject: "web7".parse().expect("valid"),
-                datagram: Reach::Unreachable,
-                stream: Reach::Reachable,
-                heard: false,
-                since: SystemTime::UNIX_EPOCH,
-                cause,
-            };
-            let said = detail(&pair);
-            assert!(said.contains("db1") && said.contains("web7"), "{said}");
         }
     }
 }

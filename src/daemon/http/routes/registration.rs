@@ -146,11 +146,6 @@ pub(crate) async fn put(
         precondition: precondition(&headers)?,
     };
     let instance = definition.instance.clone();
-    tracing::info!(
-        service = instance.id,
-        port = instance.port,
-        "service registration requested over HTTP"
-    );
     let edited = app.registry.register(definition, options).await?;
     let etag = edited.digest.map(digest_text).map(etag_header);
     let json = Json(api::LocalService::new(&instance));
@@ -189,7 +184,6 @@ pub(crate) async fn remove(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let id = path_id(path)?;
-    tracing::info!(service = id, "service removal requested over HTTP");
     let described = app
         .registry
         .deregister(&id, precondition(&headers)?)

@@ -22,7 +22,7 @@ use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
 use crate::member::ring::{Ring, ZONE_TAG};
 use crate::member::{NameHash, NodeName};
-use crate::node::{Readiness, Selection, Snapshot};
+use crate::node::{Selection, Snapshot};
 
 /// The default for `n`.
 const OWNERS_DEFAULT: u64 = 3;
@@ -52,7 +52,9 @@ pub(crate) async fn show(
     let filter = Filter::from_query(&query)?;
     let view = app.view();
     let snapshot = &view.snapshot;
-    check(snapshot)?;
+    if !snapshot.knows_owners() {
+        return Err(not_ready(snapshot).with_retry_after(1));
+    }
     let matched = match_patterns(&app, &query, &view).await?;
     let ring = ring(&view, &filter, matched.as_ref());
     let owners = ring.owners(&key, wanted).into_iter();
@@ -171,7 +173,7 @@ async fn match_patterns(
 fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> Ring {
     let eligible = filter
         .select(view)
-        .filter(|(member, ..)| member.is_present())
+        .filter(|(member, ..)| member.is_present() && member.metadata.is_some())
         .filter(|(member, ..)| matched.is_none_or(|it| it.contains(&member.name.hash())));
     Ring::new(eligible.map(|(member, tags, instance)| {
         Selection::place_instance(
@@ -180,14 +182,6 @@ fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> R
             instance.map(|one| one.decode()).as_ref(),
         )
     }))
-}
-
-/// Fails while the node does not know its peers, because it would claim every key.
-fn check(snapshot: &Snapshot) -> Result<(), Problem> {
-    match snapshot.node.readiness {
-        Readiness::Ready | Readiness::Leaving if !snapshot.node.returning => Ok(()),
-        _ => Err(not_ready(snapshot).with_retry_after(1)),
-    }
 }
 
 impl api::Owner {

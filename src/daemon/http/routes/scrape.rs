@@ -4,14 +4,30 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
+use super::problems;
+use crate::api::{Finding, FindingKind};
+use crate::daemon::catalog::View;
+use crate::daemon::catalog::table::ServiceTable;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::state::App;
+use crate::member::Health;
 
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Maximum services whose names become labels.
+const NAMED_SERVICES_MAX: usize = 20;
 
 pub(crate) async fn metrics(State(app): State<App>) -> Response {
     let kind = HeaderValue::from_static(METRICS_TYPE);
-    let body = app.metrics.render(&*app.sampled().await);
+    let snapshot = app.sampled().await;
+    let problems = problems::known(&app, &snapshot).await;
+    let body = [
+        app.metrics.render(&snapshot),
+        problem_gauges(&problems),
+        service_gauges(&app.view()),
+        #[cfg(feature = "daemon")]
+        expiry_gauge(&app),
+    ]
+    .concat();
     ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
@@ -20,4 +36,106 @@ pub(crate) fn metrics_doc() -> Operation {
         .without_input()
         .response(200, "Metrics in the Prometheus text format.")
         .content(200, METRICS_TYPE, string())
+}
+
+/// A gauge with its `samples` by labels. These bypass the recorder, which never drops a series.
+fn gauge(name: &str, help: &str, samples: impl IntoIterator<Item = (String, usize)>) -> String {
+    let lines = samples
+        .into_iter()
+        .map(|(labels, value)| format!("{name}{labels} {value}\n"));
+    format!(
+        "# HELP {name} {help}\n# TYPE {name} gauge\n{}",
+        String::from_iter(lines)
+    )
+}
+
+fn label(name: &str, value: &str) -> String {
+    let value = value
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\n', "\\n");
+    format!("{{{name}=\"{value}\"}}")
+}
+
+fn problem_gauges(problems: &[Finding]) -> String {
+    let of_kind = |kind: FindingKind| problems.iter().filter(move |it| it.kind == kind.as_str());
+    let counts = FindingKind::ALL
+        .iter()
+        .filter(|kind| !kind.is_about_locks())
+        .map(|&kind| {
+            let labels = format!(
+                r#"{{kind="{}",severity="{}"}}"#,
+                kind.as_str(),
+                kind.severity()
+            );
+            (labels, of_kind(kind).count())
+        });
+    let mut down = of_kind(FindingKind::ServiceDown).filter_map(|it| it.service.as_deref());
+    let mut names = Vec::from_iter(
+        down.by_ref()
+            .take(NAMED_SERVICES_MAX)
+            .map(|it| (label("service", it), 1)),
+    );
+    names.push((label("service", ""), down.count()));
+    let help =
+        "1 for up to 20 services without a healthy instance; the empty name counts the rest.";
+    gauge(
+        "rumord_problems",
+        "Problems that this agent lists, except those of locks.",
+        counts,
+    ) + &gauge("rumord_service_down", help, names)
+}
+
+fn service_gauges(view: &View) -> String {
+    let table = ServiceTable::of(view);
+    let instances = table.names().flat_map(|name| table.instances(name));
+    let own = view.members().filter(|(member, ..)| member.local);
+    let checks = own.flat_map(|(.., services)| {
+        let of_instances = services.instances().flat_map(|it| it.get().checks.iter());
+        of_instances
+            .map(|it| it.status)
+            .chain(services.node_checks().iter().map(|it| it.status))
+    });
+    [
+        gauge(
+            "rumord_services",
+            "Services in the cluster.",
+            [(String::new(), table.names().count())],
+        ),
+        gauge(
+            "rumord_service_instances",
+            "Service instances in the cluster.",
+            by_health(instances.map(|it| it.health())),
+        ),
+        gauge(
+            "rumord_checks",
+            "Health checks of this agent.",
+            by_health(checks),
+        ),
+    ]
+    .concat()
+}
+
+fn by_health(states: impl Iterator<Item = Health>) -> [(String, usize); 3] {
+    let states = Vec::from_iter(states);
+    [Health::Passing, Health::Warning, Health::Critical].map(|health| {
+        (
+            label("health", health.as_str()),
+            states.iter().filter(|&&it| it == health).count(),
+        )
+    })
+}
+
+#[cfg(feature = "daemon")]
+fn expiry_gauge(app: &App) -> String {
+    let expiry = app.process.credentials.expiry();
+    let time = expiry.and_then(|it| it.at.duration_since(std::time::UNIX_EPOCH).ok());
+    gauge(
+        "rumord_certificate_expiry_timestamp_seconds",
+        "The first expiry of the HTTP server's certificates, or 0 without TLS.",
+        [(
+            String::new(),
+            usize::try_from(time.unwrap_or_default().as_secs()).unwrap_or(usize::MAX),
+        )],
+    )
 }

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::locks::{UNAVAILABLE, gateway, invalid, uncached};
 use crate::daemon::credentials::scope::Scope;
+use crate::daemon::history::Audit;
 use crate::daemon::http::agent::Locks;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -90,6 +91,7 @@ fn show_doc() -> Operation {
 
 async fn init(
     State(locks): State<Locks>,
+    audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VotersInit>,
 ) -> Result<Response, Problem> {
@@ -107,8 +109,8 @@ async fn init(
             "invalid token floor: expected at most {TOKEN_FLOOR_MAX}"
         )));
     }
-    tracing::info!(voters = ?names, "lock group requested over HTTP");
     gateway(&locks)?.init(&names, replaces, floor).await?;
+    audit.record(&format!("formed a lock group of {names:?}"));
     show(State(locks), query).await
 }
 
@@ -123,13 +125,14 @@ fn init_doc() -> Operation {
 
 async fn replace(
     State(locks): State<Locks>,
+    audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VoterReplacement>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let (old, new) = (member_name(&body.old)?, member_name(&body.new)?);
-    tracing::info!(old, new, "voter replacement requested over HTTP");
     gateway(&locks)?.replace(&old, &new).await?;
+    audit.record(&format!("replaced the voter {old} by {new}"));
     show(State(locks), query).await
 }
 
@@ -147,13 +150,14 @@ fn replace_doc() -> Operation {
 
 async fn set(
     State(locks): State<Locks>,
+    audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VoterSet>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let names = voter_names(&body.voters)?;
-    tracing::info!(voters = ?names, "change of the voters requested over HTTP");
     gateway(&locks)?.set_voters(&names).await?;
+    audit.record(&format!("set the voters to {names:?}"));
     show(State(locks), query).await
 }
 

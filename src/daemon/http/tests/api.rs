@@ -68,6 +68,7 @@ impl Api {
         (writes, credentials): (Writes, Credentials),
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
+        support::watchdog::watch();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
         let node = FakeNode::new(snapshot);

@@ -181,9 +181,14 @@ async fn blocking_queries_are_not_evicted() {
     let api = Api::serve(snapshot()).await;
     let read = api.get("/v1/members?index=42&wait=60s");
     let crowd = async {
-        while api.node.followers() == 0 {
-            tokio::task::yield_now().await;
-        }
+        let blocked = async {
+            while api.node.followers() == 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(support::BOUND, blocked)
+            .await
+            .expect("the read blocks");
         let mut silent = Vec::new();
         for _ in 0..24 {
             silent.push(TcpStream::connect(api.address).await.expect("connects"));

@@ -80,6 +80,9 @@ fn empty_disk() -> Arc<Mutex<Connection>> {
 
 impl World {
     pub(super) async fn new(seed: u64, hosts: usize) -> Arc<Self> {
+        support::watchdog::watch();
+        // `LOCK_SEEDS` can make a test arbitrarily long.
+        support::watchdog::report_progress();
         let host = |_| Host {
             disk: empty_disk(),
             voter: None,

@@ -3,6 +3,9 @@
 //!
 //! Keys deleted from the file stay in the keyring until `rumord keys remove`, because members may
 //! still encrypt with them.
+//!
+//! An agent that has met no member has nobody to agree with. If the first key changes, it takes the
+//! keys that a restart would.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +13,7 @@ use super::{Report, read_files};
 use crate::daemon::files::is_special;
 use crate::daemon::keyring::key_file::{outdated, read_keys};
 use crate::daemon::settings::AgentConfig;
+use crate::daemon::startup;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};
 
@@ -29,8 +33,37 @@ impl KeyFile {
         }
     }
 
+    /// Replaces the keyring of a node that is alone. Returns whether it did.
+    async fn correct(&mut self, node: &Node, settings: &AgentConfig, given: &Keyring) -> bool {
+        let (snapshot, first) = (node.snapshot(), given.primary().0);
+        // A former member that keeps its old key is rotating, which needs its peers.
+        let keeps_old = self.first.is_some_and(|old| given.key(old).is_some());
+        if [self.first, snapshot.node.sealing.primary].contains(&Some(first))
+            || snapshot.has_met_members()
+            || (keeps_old && !snapshot.remembered.is_empty())
+        {
+            return false;
+        }
+        let settings = settings.clone();
+        let loaded = read_files("the keys", move || startup::load_keys(&settings)).await;
+        let Ok(Ok(Some(ring))) = loaded else {
+            return false;
+        };
+        let is_replaced = node.replace_unshared_keyring(ring).await;
+        if is_replaced {
+            tracing::warn!(primary = %first, "replaced the gossip keys, with which no member was reached");
+            self.first = Some(first);
+        }
+        is_replaced
+    }
+
     /// Reads the file and updates the keyring.
-    pub(super) async fn reread(&mut self, node: &Node, report: &mut Report) {
+    pub(super) async fn reread(
+        &mut self,
+        node: &Node,
+        settings: &AgentConfig,
+        report: &mut Report,
+    ) {
         let Some(path) = self.path.clone() else {
             return;
         };
@@ -39,7 +72,9 @@ impl KeyFile {
         let read = move || (!is_special(&source)).then(|| read_keys(&source));
         match read_files("the key file", read).await {
             Ok(Some(Ok(given))) => {
-                if let Err(error) = self.apply(node, &path, &given, report).await {
+                if !self.correct(node, settings, &given).await
+                    && let Err(error) = self.apply(node, &path, &given, report).await
+                {
                     let primary = node.snapshot().node.sealing.primary;
                     let advice = primary.and_then(|primary| outdated(&path, &given, primary));
                     let advice = advice.map_or_else(String::new, |it| format!(". Meanwhile, {it}"));

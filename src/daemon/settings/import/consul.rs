@@ -5,6 +5,7 @@ use std::net::Ipv6Addr;
 use serde_json::Value;
 
 use super::{DATA_DIR, Import, Options, serf};
+use crate::daemon::settings::values::on_or_off;
 
 const LOOPBACK: &str = "127.0.0.1";
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
@@ -154,7 +155,6 @@ impl Import {
         if let Some(key) = option.strip_prefix("node_meta.") {
             return self.set_tag(option, key, value);
         }
-        let switch = |flag| if flag { "on" } else { "off" };
         match (option, value) {
             ("datacenter", Value::String(text)) => {
                 self.set(option, "cluster", &text.to_ascii_lowercase())
@@ -176,10 +176,10 @@ impl Import {
                 self.set_address(option, "join", &format!("{text}{port}"));
             }
             ("dns_config.only_passing", &Value::Bool(on)) => {
-                self.set(option, "dns_only_passing", switch(on))
+                self.set(option, "dns_only_passing", &on_or_off(on))
             }
             ("dns_config.enable_truncate", &Value::Bool(on)) => {
-                self.set(option, "dns_trim", switch(!on))
+                self.set(option, "dns_trim", &on_or_off(!on))
             }
             ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
             ("log_level", Value::String(text)) => {

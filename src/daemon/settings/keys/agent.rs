@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
-use crate::daemon::settings::values::{Text, invalid, log_directives, put, write_duration};
+use crate::daemon::settings::values::{
+    Text, invalid, log_directives, on_or_off, put, write_duration,
+};
 use crate::daemon::settings::{metadata, targets};
 use crate::member::NodeName;
 use crate::value;
@@ -376,10 +378,6 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
 ];
-
-fn on_or_off(flag: bool) -> String {
-    if flag { "on" } else { "off" }.into()
-}
 
 fn ephemeral_retention(text: &str) -> Result<Option<Duration>, String> {
     if value::normalize_word(text) == "off" {

@@ -32,7 +32,7 @@ pub(super) fn accept(fed: &Fed, draft: Draft) -> oneshot::Receiver<Result<Accept
 
 pub(super) fn accepted(fed: &Fed, key: Option<u8>, payload: &str) -> Result<Accepted, AcceptError> {
     let answer = accept(fed, draft(key, payload));
-    answer.blocking_recv().expect("answered")
+    soon(answer).expect("answered")
 }
 
 pub(super) fn foreign(sequence: u64, key: Option<u8>, unix_ms: u64, payload: &str) -> Arrival {
@@ -51,7 +51,7 @@ pub(super) fn receive(fed: &mut Fed, arrivals: Vec<Arrival>) -> Vec<EventRef> {
     fed.store.receive(arrivals);
     let mut received = Vec::new();
     while received.len() < wanted {
-        if let Some(Durable::Received(events)) = fed.durable.blocking_recv() {
+        if let Durable::Received(events) = soon(fed.durable.recv()).expect("the store runs") {
             received.extend(events);
         }
     }
@@ -81,7 +81,7 @@ fn an_accepted_event_survives_a_crash() {
     assert_eq!((first.id, first.sequence), (base + 3, 1));
     assert_eq!((second.id, second.sequence), (base + 4, 2));
     assert_eq!(second.uid, Uid::Keyed(EventKey([1; 16])));
-    let Some(Durable::Own(told)) = fed.durable.blocking_recv() else {
+    let Some(Durable::Own(told)) = soon(fed.durable.recv()) else {
         panic!("nothing is durable");
     };
     assert_eq!(told[0].0.payload, b"a");
@@ -211,7 +211,7 @@ fn a_failed_write_uses_no_id_or_sequence_number() {
     let answer = accept(&fed, draft(None, "b"));
     fed.kept.events.append(SystemTime::now(), death(1).what);
     fed.store.receive(vec![foreign(1, None, 5, "x")]);
-    let refused = answer.blocking_recv().expect("answered");
+    let refused = soon(answer).expect("answered");
     assert!(
         matches!(refused, Err(AcceptError::Failed(_))),
         "{refused:?}"
@@ -266,7 +266,7 @@ fn many_events_share_commits_and_all_are_there() {
         .map(|n| accept(&fed, draft(None, &n.to_string())))
         .collect();
     for (n, answer) in answers.into_iter().enumerate() {
-        let accepted = answer.blocking_recv().expect("answered").expect("accepted");
+        let accepted = soon(answer).expect("answered").expect("accepted");
         assert_eq!(accepted.sequence, n as u64 + 1);
     }
     let text = metrics.render(&crate::daemon::http::tests::snapshot());
@@ -293,7 +293,7 @@ fn a_restart_loads_no_more_payload_than_the_log_holds() {
         .map(|_| accept(&fed, draft(None, &large)))
         .collect();
     for answer in answers {
-        answer.blocking_recv().expect("answered").expect("accepted");
+        soon(answer).expect("answered").expect("accepted");
     }
     assert_eq!(entries(&fed).len(), fits);
     fed.store.close();

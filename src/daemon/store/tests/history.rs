@@ -22,18 +22,12 @@ fn fill(fed: &mut Fed, count: u64, payload: &str) {
 fn fetch(fed: &Fed, first: u64, last: u64) -> Vec<u64> {
     let (reply, answer) = oneshot::channel();
     fed.store.read_events(vec![range(first, last)], reply);
-    let events = answer.blocking_recv().expect("readable");
+    let events = soon(answer).expect("readable");
     events.iter().map(|event| event.sequence).collect()
 }
 
 pub(super) fn block_on<T>(future: impl Future<Output = Result<T, Unreadable>>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build();
-    runtime
-        .expect("a runtime")
-        .block_on(future)
-        .expect("readable")
+    soon(future).expect("readable")
 }
 
 pub(super) fn page(fed: &Fed, after: u64, limit: usize) -> Page {

@@ -88,7 +88,7 @@ fn a_new_handler_does_not_get_entries_that_were_waiting() {
     flap(&fed, 3);
     fed.store.tell(vec![handler_for("web")]);
     flap(&fed, 1);
-    let calls = fed.store.list_calls(None, 9).blocking_recv().expect("read");
+    let calls = soon(fed.store.list_calls(None, 9)).expect("read");
     let events: Vec<_> = calls.iter().map(|call| call.event).collect();
     assert_eq!(events, [fed.kept.events.head()]);
 }

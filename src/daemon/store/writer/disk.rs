@@ -96,6 +96,10 @@ impl Writer {
         self.written = Written::default();
         self.count = KeyCount::default();
         self.doubt = None;
+        #[cfg(feature = "status")]
+        {
+            crate::daemon::mutex::locked(&self.shared.notes).saved = 0;
+        }
     }
 
     fn failed(&mut self, error: &WriteError, reason: &str) {
@@ -162,7 +166,7 @@ impl Writer {
         let outcome = self.attempt(|writer| {
             writer.written.members.mark_dirty();
             writer.pruner.schedule();
-            writer.flush_at = Instant::now();
+            (writer.flush_at, writer.notes_at) = (Instant::now(), Instant::now());
             writer.save()?;
             let next = writer.kept.as_ref().map(|kept| kept.events.head() + 1);
             let Some(connection) = &mut writer.connection else {

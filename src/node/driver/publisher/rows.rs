@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use crate::member::{self, Incarnation, NameHash, Status, Version};
-use crate::node::driver::clock::Clock;
+use crate::node::clock::Clock;
 use crate::node::snapshot::{MemberView, position};
 use crate::protocol::{MemberState, Node, TableCursor};
 use crate::sorted::outer_join;

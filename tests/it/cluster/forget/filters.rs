@@ -1,6 +1,5 @@
 //! `rumord forget` with filters, as a cleanup job runs it.
 
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use rumord::node::Node;
 use rustix::process::Signal;
 use serde_json::Value;
 use support::tools::failed;
-use support::{Agent, Cluster, Process, all_alive, binary, count, cpu, member, own_address};
+use support::{Agent, Cluster, Lines, Process, all_alive, binary, count, cpu, member, own_address};
 
 use super::{done, forget};
 use crate::cluster::store::await_saved_peers;
@@ -200,12 +199,12 @@ fn a_selected_member_that_answers_is_kept() {
     command.args(["forget", "--status", "dead", "--wait", "--format", "json"]);
     command.args(["--http", &first.http]);
     let mut job = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let mut notices = BufReader::new(job.stderr.take().unwrap()).lines();
-    let notice = notices.next().unwrap().unwrap();
+    let mut notices = Lines::of(&mut job.stderr);
+    let notice = notices.next().unwrap();
     assert!(notice.ends_with("retrying"), "{notice}");
     paused.signal(Signal::CONT);
     assert!(job.wait_for_end().success());
-    let report = serde_json::from_reader(job.stdout.take().unwrap()).unwrap();
+    let report = serde_json::from_slice(&job.output().stdout).unwrap();
     assert_eq!(names(&report, "kept"), ["n2"]);
     all_alive([&first, &paused]);
     assert_eq!(super::events(&first, "member-forgotten"), 0.0);

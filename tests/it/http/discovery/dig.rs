@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use support::tools::find;
-use support::{NOBODY, poll};
+use support::{NOBODY, Run, poll};
 
 use super::{Agent, endpoints, offering};
 
@@ -80,8 +80,7 @@ fn dig(program: &Path, agent: &Agent, question: &str) -> Shown {
             "+time=10",
         ])
         .args(question.split_whitespace())
-        .output()
-        .unwrap();
+        .run();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{question}: {text}");
     assert!(!text.contains("WARNING"), "{question}: {text}");

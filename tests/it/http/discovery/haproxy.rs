@@ -7,7 +7,7 @@ use std::process::Command;
 
 use support::http::Client;
 use support::tools::find;
-use support::{Dir, poll};
+use support::{BOUND, Dir, Run, poll};
 
 use super::programs::{Program, free};
 use super::{Agent, endpoints, offer, offering};
@@ -18,6 +18,7 @@ const MAINTENANCE: u32 = 0x27;
 /// Sends a command to HAProxy's admin socket.
 fn ask(socket: &str, command: &str) -> Option<String> {
     let mut stream = UnixStream::connect(socket).ok()?;
+    stream.set_read_timeout(Some(BOUND)).unwrap();
     stream.write_all(format!("{command}\n").as_bytes()).ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
@@ -62,7 +63,7 @@ fn settings(front: &str, socket: &str, agents: &[Agent]) -> String {
 }
 
 fn version(program: &Path) -> String {
-    let output = Command::new(program).arg("-v").output().unwrap();
+    let output = Command::new(program).arg("-v").run();
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 

@@ -8,7 +8,7 @@ use rumord::member::Health;
 use rumord::node::Node;
 use serde_json::{Value, json};
 use support::http::Client;
-use support::{Agent, Dir, NOBODY, own_address};
+use support::{Agent, Dir, NOBODY, own_address, poll};
 
 fn register(agent: &Agent, id: &str, tags: &[&str], status: &str) {
     let name = id.trim_end_matches(char::is_numeric);
@@ -100,9 +100,12 @@ fn the_end_of_a_maintenance_window_ends_a_wait() {
     let begun = agent.post("/v1/maintenance", r#"{"for": "1s"}"#);
     assert_eq!(begun.unwrap().status, 200);
     let mut list = agent.json("/v1/services?passing");
-    while ids(&list).is_empty() {
-        list = agent.json(&format!("/v1/services?passing&index={}", list["index"]));
-    }
+    poll("the end of the window", || {
+        if ids(&list).is_empty() {
+            list = agent.json(&format!("/v1/services?passing&index={}", list["index"]));
+        }
+        (!ids(&list).is_empty()).then_some(())
+    });
     assert_eq!(ids(&list), "web");
 }
 

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::tools::{clean, find, find_with_hint, repository};
-use support::{Agent, Dir, Process, all_alive, cpu, poll};
+use support::{Agent, Dir, Process, Run, all_alive, cpu, poll};
 
 /// Registers and discovers an instance with the generated package `rumord`.
 const CALLER: &str = r#"
@@ -41,7 +41,7 @@ fn a_generated_client_has_every_operation() {
             .args(arguments)
             .current_dir(&dir)
             .env("NO_PROXY", "*");
-        clean(&command.output().unwrap())
+        clean(&command.run())
     };
     cpu::background();
     let generate = "-m openapi_python_client generate --path openapi.json --config generator.json \

@@ -3,7 +3,7 @@
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
-use support::binary;
+use support::{Run, binary};
 
 fn fails(output: &Output, code: i32, words: &[&str]) {
     let stderr = support::tools::failed(output, code);
@@ -18,7 +18,7 @@ fn wrong_addresses_and_zones_say_how_to_write_them() {
         let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off"]).args(arguments);
-        command.envs(environment.iter().copied()).output().unwrap()
+        command.envs(environment.iter().copied()).run()
     };
     let output = start(&["--dns", "127.0.0.1:99999"], &[]);
     fails(&output, 2, &["--dns", "from 0 to 65535"]);
@@ -39,7 +39,7 @@ fn a_taken_port_ends_the_agent_with_the_remedy() {
         let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off", "--dns", &address]);
-        let output = command.output().unwrap();
+        let output = command.run();
         fails(&output, 1, &["cannot serve DNS", &address, "--dns"]);
     }
 }

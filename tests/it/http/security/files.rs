@@ -7,7 +7,7 @@ use rcgen::{
     KeyPair,
 };
 use support::http::{self, JSON};
-use support::{Agent, Answer, Dir, binary};
+use support::{Agent, Answer, Dir, Run, binary};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 pub(super) const EVENT: &str = r#"{"name": "charge", "payload": "5"}"#;
@@ -43,7 +43,7 @@ impl Authority {
         self.issue(dir, name, params, ExtendedKeyUsagePurpose::ClientAuth)
     }
 
-    fn issue(
+    pub(super) fn issue(
         &self,
         dir: &Dir,
         name: &str,
@@ -86,8 +86,7 @@ pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output 
         .args(arguments)
         .env_clear()
         .envs(variables.iter().copied())
-        .output()
-        .unwrap()
+        .run()
 }
 
 /// The error output of an agent that refuses to start with exit code 78.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::{Agent, BOUND, Starting};
+use support::{Agent, BOUND, SetOnDrop, Starting};
 
 /// Incomplete headers.
 const HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Padding: ";
@@ -74,8 +74,8 @@ fn beside_slow(agent: &Agent, start: &[u8], count: usize, work: impl FnOnce()) {
                 thread::sleep(pause);
             }
         });
+        let _ending = SetOnDrop(&is_over);
         work();
-        is_over.store(true, Ordering::Relaxed);
     });
 }
 

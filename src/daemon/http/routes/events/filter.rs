@@ -1,6 +1,6 @@
 //! The `kind` and `name` filters of `GET /v1/events`, and the reads that apply them.
 
-use crate::api::{GAP_KIND, HEALTH_KIND, USER_KIND};
+use crate::api::{self, GAP_KIND, HEALTH_KIND};
 use crate::daemon::http::budgets::Permit;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
@@ -62,9 +62,8 @@ impl EventFilter {
     /// # Errors
     /// Names the parameter that cannot be used.
     pub(crate) fn from_query(query: &Parameters) -> Result<Self, Problem> {
-        let words = query.all("kind").flat_map(|list| list.split(','));
         Ok(EventFilter {
-            kinds: words.map(parse_kind).collect::<Result<_, _>>()?,
+            kinds: parse_kinds(query, api::event_kinds())?,
             name: query.one("name")?.map(str::to_owned),
         })
     }
@@ -181,15 +180,23 @@ pub(super) fn limit_bytes(page: &mut Page, bytes_max: usize) {
     }
 }
 
-fn parse_kind(word: &str) -> Result<&'static str, Problem> {
-    let member_kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
-    let kinds: Vec<_> = member_kinds
-        .chain([USER_KIND, GAP_KIND, HEALTH_KIND])
-        .collect();
-    let found = kinds
-        .iter()
-        .find(|kind| kind.eq_ignore_ascii_case(word.trim()));
-    found
-        .copied()
-        .ok_or_else(|| Problem::parameter("kind", &format!("must be one of {}", kinds.join(", "))))
+/// Reads the `kind` parameters, which must be among the `known` ones.
+pub(crate) fn parse_kinds(
+    query: &Parameters,
+    known: impl Iterator<Item = &'static str>,
+) -> Result<Vec<&'static str>, Problem> {
+    let known = Vec::from_iter(known);
+    let parse = |word: &str| {
+        let found = known
+            .iter()
+            .find(|kind| kind.eq_ignore_ascii_case(word.trim()));
+        found.copied().ok_or_else(|| {
+            Problem::parameter("kind", &format!("must be one of {}", known.join(", ")))
+        })
+    };
+    query
+        .all("kind")
+        .flat_map(|list| list.split(','))
+        .map(parse)
+        .collect()
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use support::tools::{clean, has};
-use support::{Agent, Dir, poll};
+use support::{Agent, Dir, Run, poll};
 
 use super::backend::{Backend, assert_failover};
 use super::{dig, find, get, pair, put};
@@ -20,8 +20,7 @@ fn run<'a>(program: &Path, agent: &Agent, arguments: impl IntoIterator<Item = &'
         .env_clear()
         .env("CONSUL_HTTP_ADDR", &agent.http)
         .env("CHECKPOINT_DISABLE", "1")
-        .output()
-        .unwrap()
+        .run()
 }
 
 /// The addresses in the JSON of `/v1/health/service`.

@@ -1,8 +1,8 @@
 //! Consul's DNS settings and names.
 
 use serde_json::json;
+use support::Dir;
 use support::tools::{clean, has, run};
-use support::{Agent, Dir};
 
 use super::comparison::{Pair, Server, compare};
 use super::{dig, find};
@@ -56,34 +56,25 @@ fn large_answers_warnings_and_ttls_match_a_real_consul_agent() {
 }
 
 #[test]
-fn a_token_for_a_prefix_cannot_take_the_name_of_another_services_tag() {
-    let (dir, token) = (Dir::new(), "0123456789abcdef0123456789abcdef");
-    let file = dir.secret(
-        "tokens",
-        &format!("shop:{token} services:shop-* services:com.shop.*"),
-    );
-    let agent = Agent::start("n1", &["--http-token-file", &file]);
-    let bearer = format!("Bearer {token}");
-    let headers = [
-        ("Authorization", &*bearer),
-        ("Content-Type", "application/json"),
-    ];
-    for (name, is_allowed) in [
-        ("shop-eu", true),
-        ("shop-eu.db", false),
-        ("com.shop.cart.v1", true),
+fn a_dotted_name_cannot_take_the_answer_for_another_services_tag() {
+    let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
+        return;
+    };
+    let dir = Dir::new();
+    let services = json!({"services": [
+        {"name": "shop-eu.db", "address": "10.0.0.1"},
+        {"name": "db", "address": "10.0.0.2", "tags": ["shop-eu"]},
+        {"name": "shop-us.db", "address": "10.0.0.3"},
+    ]});
+    dir.write("consul.json", &services.to_string());
+    let pair = Pair::start_imported(&program, &dir);
+    for line in [
+        "DNS 1 shop-eu.db.service.consul A",
+        "200 PUT agent/service/maintenance/db?enable=true",
+        "DNS 0 shop-eu.db.service.consul A",
     ] {
-        let body = json!({"name": name, "port": 1}).to_string();
-        for path in [
-            "/v1/agent/service/register",
-            &format!("/v1/self/services/{name}"),
-        ] {
-            let answer = agent.client().send("PUT", path, &headers, Some(&body));
-            assert_eq!(
-                answer.unwrap().status,
-                if is_allowed { 200 } else { 403 },
-                "{name}"
-            );
-        }
+        compare(line, &pair.servers);
     }
+    let own = exchange(&pair.servers[1], "+short shop-us.db.service.consul A");
+    assert_eq!(own.trim(), "10.0.0.3");
 }

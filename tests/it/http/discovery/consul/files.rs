@@ -153,7 +153,7 @@ fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
     );
     dir.write(
         "d.hcl",
-        r#"service { name = "misspelt" } chekc { service_id = "misspelt" }"#,
+        r#"service { name = "named" } node_meta { service_id = "named" }"#,
     );
     let orphan = json!({"check": {"name": "c", "service_id": "meshed", "ttl": "1h"}});
     dir.write("e.json", &orphan.to_string());
@@ -179,12 +179,14 @@ fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
                 .map(|it| it["id"].clone()),
         )
     };
-    assert_eq!(offered(), json!(["mixed", "plain"]));
+    assert_eq!(offered(), json!(["mixed", "named", "plain"]));
+    let named_file = binary::run(&["config", "check", &dir.path("d.hcl")], &[]);
+    assert!(named_file.status.success(), "{named_file:?}");
     let doctor = agent.command(&["doctor"]);
     failed(&doctor, 1);
     assert!(String::from_utf8_lossy(&doctor.stdout).contains("skipped check 1 of service alone"));
     let verdict = clean(&binary::run(&["config", "check", &dir.path("")], &[]));
-    assert!(verdict.ends_with("9 parts skipped\n"), "{verdict}");
+    assert!(verdict.ends_with("8 parts skipped\n"), "{verdict}");
 
     dir.write(
         "a.hcl",

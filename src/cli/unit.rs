@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use clap::{Args, FromArgMatches};
 
-use crate::daemon::settings::Flags;
+use crate::daemon::settings::{Flags, HttpSecurity};
 
 /// The directory in which systemd places the service's credentials.
 const CREDENTIALS: &str = "/run/credentials/rumord.service";
@@ -106,6 +106,29 @@ impl Unit {
         all.map(|(name, source)| (format!("{CREDENTIALS}/{name}"), Path::new(source)))
     }
 
+    /// The file that systemd copies to `file`, if that is a credential.
+    pub(super) fn source_of(&self, file: &Path) -> Option<&Path> {
+        let found = self.credentials().find(|(copy, _)| file == Path::new(copy));
+        found.map(|(_, source)| source)
+    }
+
+    /// Replaces each credential that this process cannot see by its source.
+    pub(super) fn with_sources(&self, mut files: HttpSecurity) -> HttpSecurity {
+        for file in [
+            &mut files.tokens,
+            &mut files.certificate,
+            &mut files.client_ca,
+        ]
+        .into_iter()
+        .flatten()
+        {
+            if let Some(source) = self.source_of(file).filter(|_| !file.exists()) {
+                *file = source.into();
+            }
+        }
+        files
+    }
+
     /// The service's user, if `file` exists and that user cannot read it. Only root can find out.
     pub(super) fn user_who_cannot_read(&self, file: &Path) -> Option<&str> {
         let user = self.all("User").last()?;
@@ -182,7 +205,7 @@ fn words(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    const SHIPPED: &str = include_str!("../../../config/systemd/rumord.service");
+    const SHIPPED: &str = include_str!("../../config/systemd/rumord.service");
 
     #[test]
     fn drop_ins_add_to_the_unit_and_reset_it() {

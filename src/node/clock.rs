@@ -6,10 +6,53 @@ use std::time::{Duration, SystemTime};
 use crate::node::error::StartError;
 use crate::time::Instant;
 
+/// The first reading of a clock that is not the system's uptime. It leaves room for earlier instants.
+const UPTIME: Duration = Duration::from_secs(24 * 3600);
+/// The Unix time at which virtual time begins: 2040-01-01.
+const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
+
+/// Where a node reads the time.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) enum TimeSource {
+    System,
+    /// Tokio's clock, counted from this instant.
+    Virtual(tokio::time::Instant),
+}
+
+impl TimeSource {
+    fn monotonic(self) -> Instant {
+        match self {
+            TimeSource::System => read(),
+            TimeSource::Virtual(start) => Instant::ORIGIN + UPTIME + start.elapsed(),
+        }
+    }
+
+    pub(in crate::node) fn wall(self) -> SystemTime {
+        match self {
+            TimeSource::System => SystemTime::now(),
+            TimeSource::Virtual(start) => SystemTime::UNIX_EPOCH + VIRTUAL_EPOCH + start.elapsed(),
+        }
+    }
+
+    /// The current Unix time.
+    pub(in crate::node) fn since_epoch(self) -> Duration {
+        let since = self.wall().duration_since(SystemTime::UNIX_EPOCH);
+        since.unwrap_or_default()
+    }
+
+    /// The wall clock's time at the origin of the monotonic one.
+    fn origin(self) -> SystemTime {
+        let since_origin = self.monotonic().since(Instant::ORIGIN);
+        let origin = self.wall().checked_sub(since_origin);
+        origin.unwrap_or(SystemTime::UNIX_EPOCH)
+    }
+}
+
 /// Reads both clocks.
 #[derive(Debug)]
 pub(in crate::node) struct Clock {
-    /// The wall clock's time at the origin of the monotonic one.
+    pub(in crate::node) source: TimeSource,
+    /// The source's origin as of the last clock step.
     origin: SystemTime,
 }
 
@@ -27,19 +70,19 @@ const STEP_MIN: Duration = Duration::from_secs(1);
 
 impl Clock {
     /// Records the current offset between the two clocks.
-    pub(in crate::node) fn start() -> Result<Self, StartError> {
-        let now = read();
-        if now.as_nanos() == 0 {
+    pub(in crate::node) fn start(source: TimeSource) -> Result<Self, StartError> {
+        if source.monotonic().as_nanos() == 0 {
             return Err(StartError::Clock(io::Error::other("it reads zero")));
         }
         Ok(Clock {
-            origin: origin_at(now),
+            source,
+            origin: source.origin(),
         })
     }
 
     /// The current monotonic time.
     pub(in crate::node) fn now(&self) -> Instant {
-        read()
+        self.source.monotonic()
     }
 
     /// Converts `instant` to wall time. The result is stable until a clock step is detected.
@@ -52,16 +95,9 @@ impl Clock {
         self.wall_time(self.now())
     }
 
-    /// The current Unix time.
-    pub(in crate::node) fn since_epoch(&self) -> Duration {
-        SystemTime::now()
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default()
-    }
-
     /// Detects a wall clock step and updates the offset.
     pub(in crate::node) fn check_wall_clock(&mut self) -> WallClock {
-        let origin = origin_at(read());
+        let origin = self.source.origin();
         let apart = match origin.duration_since(self.origin) {
             Ok(ahead) => ahead,
             Err(behind) => behind.duration(),
@@ -101,15 +137,6 @@ fn read() -> Instant {
     use std::sync::LazyLock;
 
     static FIRST_READ: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-    /// The first reading. It leaves room for earlier instants, as a system's uptime does.
-    const UPTIME: Duration = Duration::from_secs(24 * 3600);
 
     Instant::ORIGIN + UPTIME + FIRST_READ.elapsed()
-}
-
-fn origin_at(now: Instant) -> SystemTime {
-    let since_origin = Duration::from_nanos(now.as_nanos());
-    SystemTime::now()
-        .checked_sub(since_origin)
-        .unwrap_or(SystemTime::UNIX_EPOCH)
 }

@@ -1,0 +1,138 @@
+//! `rumord history`: prints the retained part of the agent's log, and ends.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::client::Target;
+use super::names::FullNames;
+use super::output::{Format, escape, print_stderr};
+use super::watch::{self, Page};
+use super::{EXIT_USAGE, Failure, print};
+use crate::api::NOTE_KINDS;
+use crate::daemon::moment;
+
+const EXAMPLES: &str = "\
+Stalls, crashes and API changes are recorded only by the agent at which they happen.
+
+Examples:
+  rumord history --since 2h --service db
+  rumord history --since '2026-12-28 09:00' --until '2026-12-28 09:30' --member n3";
+
+/// Arguments of `rumord history`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Start at this time (UTC unless it has an offset), or this long ago
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    since: Option<String>,
+    /// End at this time, or this long ago
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    until: Option<String>,
+    /// Show only entries about this member
+    #[arg(long, value_name = "NAME")]
+    member: Option<String>,
+    /// Show only entries about this service and the status of its hosts
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Filter by kind; separate several with commas
+    #[arg(long, value_delimiter = ',', value_parser = watch::kind_parser(&NOTE_KINDS))]
+    kind: Vec<String>,
+    /// Output format; JSON has one entry per line
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// Keeps the text, because the agent's clock dates the entries.
+fn moment(text: &str) -> Result<String, String> {
+    moment::parse(text)?;
+    Ok(text.into())
+}
+
+impl Arguments {
+    fn query(&self, after: u64) -> Vec<(&str, String)> {
+        let filters = [
+            ("since", &self.since),
+            ("until", &self.until),
+            ("member", &self.member),
+            ("service", &self.service),
+        ];
+        let given = filters
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, text.clone()?)));
+        let kinds = self.kind.iter().map(|kind| ("kind", kind.clone()));
+        given
+            .chain(kinds)
+            .chain([("after", after.to_string())])
+            .collect()
+    }
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let time = |text: &Option<String>| moment::parse(text.as_ref()?).ok();
+    if time(&arguments.since)
+        .zip(time(&arguments.until))
+        .is_some_and(|(since, until)| since > until)
+    {
+        return Err(Failure::new(
+            EXIT_USAGE,
+            "--since is later than --until; swap them",
+        ));
+    }
+    let client = arguments.target.client()?;
+    let (mut names, mut after, mut end, mut count) = (FullNames::default(), 0, u64::MAX, 0);
+    while after <= end {
+        let mut page: Page = client
+            .get_blocking("/v1/history", &arguments.query(after), Duration::ZERO)
+            .map_err(explain)?;
+        (after, end, count) = (page.next, end.min(page.head), count + page.events.len());
+        let lines = if arguments.format == Format::Text {
+            names.expand_events(&client, &mut page.events);
+            String::from_iter(page.events.iter().map(line))
+        } else {
+            String::from_iter(page.events.iter().map(|entry| format!("{entry}\n")))
+        };
+        print(&lines)?;
+        if page.next >= page.head {
+            break;
+        }
+    }
+    if count == 0 && arguments.format == Format::Text {
+        print_stderr("no retained entry matches");
+    }
+    Ok(())
+}
+
+fn explain(mut failure: Failure) -> Failure {
+    if failure.message.contains("no route matches") {
+        failure.message =
+            "agents before 0.4.0 have no history; use `rumord watch --after 0`".into();
+    }
+    failure
+}
+
+/// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`
+fn line(entry: &Value) -> String {
+    let text = |field: &str| escape(entry[field].as_str().unwrap_or_default());
+    let keys = entry["keys"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let keys = String::from_iter(keys.map(|key| format!(" {}", escape(key))));
+    let subject = text("member")
+        + &match (&*text("client"), &*text("detail")) {
+            (_, "") => watch::details(entry) + &keys,
+            ("", detail) => format!(" {detail}"),
+            (client, detail) => format!(" by {client}: {detail}"),
+        };
+    format!(
+        "{} {:<16} {}\n",
+        text("time"),
+        text("kind"),
+        subject.trim_start()
+    )
+}

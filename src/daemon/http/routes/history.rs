@@ -1,0 +1,103 @@
+//! `GET /v1/history`: searches the event log, and puts the agent's notes between its entries.
+
+mod filter;
+
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+
+use self::filter::Filter;
+use crate::api::{self, HistoryEntry, Note};
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, integer};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::http::work::Lane;
+use crate::node::Page;
+
+/// Entries examined per read of the log, and reads per page.
+const CHUNK: usize = 1024;
+const CHUNKS_MAX: usize = 32;
+/// A page ends at this many log entries, or bytes of their payloads.
+const ENTRIES_ENOUGH: usize = 1000;
+const BYTES_ENOUGH: usize = 1 << 20;
+
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&["after", "kind", "since", "until", "member", "service"])?;
+    let filter = Filter::from_query(&query, &app)?;
+    let head = app.node.events().head();
+    let after = query
+        .integer("after")?
+        .filter(|&it| it <= head)
+        .unwrap_or(0);
+    let permit = app.budgets.wait(&app.store_reads, 1).await?;
+    let Page {
+        entries,
+        next,
+        head,
+        ..
+    } = search(&app, &filter, after).await?;
+    let is_on_page =
+        |note: &Note| (after..next).contains(&note.after) || (next, note.after) == (head, head);
+    let notes = Vec::from_iter(
+        app.store
+            .notes()
+            .filter(|it| is_on_page(it) && filter.takes_note(it)),
+    );
+    let response = app.renderer.json(Lane::Plain, move |output| {
+        let _held = &permit;
+        let entries = entries
+            .iter()
+            .map(|it| HistoryEntry::Event(api::Event::new(it)));
+        let notes = notes.iter().map(|it| HistoryEntry::Note(Note::clone(it)));
+        let mut events = Vec::from_iter(entries.chain(notes));
+        events.sort_by_key(|it| match it {
+            HistoryEntry::Event(event) => event.id,
+            HistoryEntry::Note(note) => note.after,
+        });
+        output.json(&api::History { events, next, head })
+    });
+    Ok(([(header::CACHE_CONTROL, "no-store")], response.await?).into_response())
+}
+
+async fn search(app: &App, filter: &Filter, after: u64) -> Result<Page, Problem> {
+    let (log, mut bytes) = (app.node.events(), 0);
+    let mut found = Page {
+        entries: Vec::new(),
+        next: after,
+        head: after,
+        reset: None,
+    };
+    for _ in 0..CHUNKS_MAX {
+        let chunk = app.store.read_across_gaps(&log, found.next, CHUNK).await?;
+        (found.next, found.head) = (chunk.next, chunk.head);
+        for entry in chunk
+            .entries
+            .into_iter()
+            .filter(|it| filter.takes_entry(it))
+        {
+            let id = entry.id;
+            bytes += entry.what.payload_bytes();
+            found.entries.push(entry);
+            if found.entries.len() >= ENTRIES_ENOUGH || bytes >= BYTES_ENOUGH {
+                return Ok(Page { next: id, ..found });
+            }
+        }
+        if found.next >= found.head {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+pub(crate) fn list_doc() -> Operation {
+    Filter::document(Operation::new("listHistory", "Read what has happened, oldest first"))
+        .description(
+            "The event log, with notes on broken and repaired paths, the agent's stalls and \
+             crashes, and changes made through its API. Repeat the request while `next` is below \
+             `head`, even after an empty page. A read from `head` repeats the notes that follow it.",
+        )
+        .query("after", integer(0), "The `next` of the previous page.")
+        .json::<api::History>(200, "The entries.")
+        .error(503, "There are too many readers, or the store is unavailable.")
+}

@@ -1,0 +1,96 @@
+//! `GET /v1/problems`: gathers the state to which [`problems`] applies its rules.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+
+use super::health;
+use crate::api::{self, Finding};
+use crate::daemon::catalog::table::ServiceTable;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::http::work::Lane;
+use crate::daemon::problems::{self, events, incidents, members, node, services};
+use crate::member::Status;
+use crate::node::Snapshot;
+
+/// The time after a start for which a request waits for the join instead of reporting it.
+const JOIN_TIME: Duration = Duration::from_secs(2);
+/// A list up to this length is sent without queueing, so that it is available during overload.
+const SHORT_LIST_MAX: usize = 32;
+
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let uptime = app
+        .node
+        .snapshot()
+        .node
+        .started
+        .elapsed()
+        .unwrap_or(JOIN_TIME);
+    let mut changes = app.node.changes();
+    let joined =
+        async { while !app.node.snapshot().is_complete() && changes.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(JOIN_TIME.saturating_sub(uptime), joined).await;
+
+    let mut all = Vec::new();
+    #[cfg(feature = "locks")]
+    if let Some(gateway) = &app.process.locks {
+        let group = gateway.overview().await;
+        all = problems::locks::find(&group, |name| app.metrics.incidents().is_restarting(name));
+    }
+    all.extend(known(&app, &*app.sampled().await).await);
+    let body = api::Findings {
+        problems: problems::sorted(all),
+    };
+    let response = match body.problems.len() <= SHORT_LIST_MAX {
+        true => Json(body).into_response(),
+        false => {
+            app.renderer
+                .json(Lane::Plain, move |output| output.json(&body))
+                .await?
+        }
+    };
+    Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
+}
+
+pub(crate) fn list_doc() -> Operation {
+    Operation::new(
+        "listProblems",
+        "List everything that this node knows to be wrong",
+    )
+    .json::<api::Findings>(200, "The problems, with their remedies.")
+}
+
+/// The problems that are known without asking other members, which is all but those of locks.
+pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
+    let stalls = app.node.event_stalls().await.unwrap_or_default();
+    let recent = app.metrics.incidents().clone();
+    let own = api::AgentInfo::new(snapshot, &app.process);
+    let mut all = node::find(&own, &health::explain(snapshot, None));
+    #[cfg(feature = "daemon")]
+    all.extend(app.process.credentials.expiry().and_then(|it| it.finding()));
+    all.extend(of_members(app, snapshot));
+    let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
+    all.extend(pairs.map(|pair| members::broken_path(&pair)));
+    all.extend(incidents::find(&recent, snapshot));
+    all.extend(services::find(ServiceTable::of(&app.view()), &recent));
+    all.extend(stalls.iter().map(events::stalled));
+    all.extend(app.store.failing_calls().into_iter().map(events::failing));
+    all
+}
+
+pub(super) fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
+    let failed = snapshot
+        .members
+        .iter()
+        .filter(|it| matches!(it.status, Status::Suspect | Status::Dead));
+    members::find(&Vec::from_iter(
+        failed.map(|it| api::Member::cached(it, Some(&app.views.cache))),
+    ))
+}

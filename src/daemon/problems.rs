@@ -1,0 +1,32 @@
+//! The rules that decide what is wrong, for `doctor`, `top`, the page and the metrics.
+//!
+//! Planned states are no problems: maintenance, leaves, restarts and the loss of ephemeral members.
+//! Rules read the API's types where they can, so that commands can apply them to an older agent.
+
+pub(crate) mod events;
+pub(super) mod incidents;
+#[cfg(feature = "locks")]
+pub(crate) mod locks;
+pub(crate) mod members;
+pub(crate) mod node;
+pub(super) mod services;
+
+use crate::api::Finding;
+
+/// Members that are named in one line; the rest are counted.
+const NAMED_MAX: usize = 5;
+
+/// Puts the most urgent problems first.
+pub(crate) fn sorted(mut problems: Vec<Finding>) -> Vec<Finding> {
+    problems.sort_by_cached_key(Finding::kind);
+    problems
+}
+
+/// Lists the first few names and counts the rest.
+pub(crate) fn named(names: &[&str]) -> String {
+    let shown = names[..names.len().min(NAMED_MAX)].join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

@@ -1,0 +1,44 @@
+//! Events that do not reach members, handlers or webhooks.
+
+use crate::api::{Finding, FindingKind as Kind};
+use crate::daemon::store::FailingCalls;
+use crate::protocol::EventStall;
+
+pub(crate) fn stalled(stall: &EventStall) -> Finding {
+    match stall {
+        EventStall::Delivery(member) => Finding::new(
+            Kind::EventsStalled,
+            format!("Event delivery to {member} is stalled"),
+            "it is alive, but does not acknowledge this node's events",
+            "run `rumord doctor` there, and check its disk and its TCP paths",
+        )
+        .about(member),
+        EventStall::Fetch(origin) => Finding::new(
+            Kind::EventsStalled,
+            format!("Events from {origin} are stalled"),
+            "its events cannot be fetched, and its later ones wait for them",
+            "check this node's TCP paths to the other members",
+        )
+        .about(origin),
+    }
+}
+
+pub(in crate::daemon) fn failing(calls: FailingCalls) -> Finding {
+    let subject = if calls.count == 1 {
+        "delivery is"
+    } else {
+        "deliveries are"
+    };
+    let state = if calls.are_parked {
+        "parked"
+    } else {
+        "being retried"
+    };
+    let title = format!("{} handler {subject} {state}", calls.count);
+    Finding::new(
+        Kind::DeliveriesFailing,
+        title,
+        calls.example,
+        "see `rumord outbox list`",
+    )
+}

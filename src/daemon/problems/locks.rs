@@ -1,0 +1,54 @@
+//! Problems of the lock group. A cluster without voters has none.
+
+use crate::api::{Finding, FindingKind as Kind};
+use crate::daemon::locks::{GroupState, Overview, Role};
+
+const FAILED: &str =
+    "has stopped voting after an error; see its log, repair its disk and restart it";
+const UNREACHABLE: &str = "does not answer; check its host and network, or run \
+                           `rumord voters replace` if it or its data is gone";
+
+/// A voter that `is_restarting` may be away, and may cause an election.
+pub(crate) fn find(group: &Overview, is_restarting: impl Fn(&str) -> bool) -> Vec<Finding> {
+    let working = group
+        .voters
+        .iter()
+        .filter(|it| it.role == Role::Follower)
+        .count();
+    let is_electing =
+        2 * working > group.voters.len() && group.voters.iter().any(|it| is_restarting(&it.name));
+    let state = match group.state {
+        GroupState::Ready => None,
+        GroupState::NoGroup if group.voters.is_empty() => None,
+        GroupState::NoQuorum if is_electing => None,
+        GroupState::NoQuorum => Some((Kind::LocksUnavailable, "have no quorum")),
+        GroupState::Conflict => Some((Kind::LockGroupConflict, "belong to different groups")),
+        GroupState::NoGroup => Some((Kind::LockGroupChanging, "have not formed a group")),
+        GroupState::Recovering => Some((Kind::LockGroupChanging, "are recovering")),
+    };
+    let message = group.problem.as_deref().unwrap_or_default();
+    let mut all = Vec::from_iter(state.map(|(kind, state)| {
+        Finding::from_message(kind, format!("The lock voters {state}"), message)
+    }));
+    if group.changing {
+        all.push(Finding::new(
+            Kind::LockGroupChanging,
+            "The lock voters are changing",
+            "a change of the voters is unfinished",
+            "repeat `rumord voters replace` or `set`",
+        ));
+    }
+    for voter in &group.voters {
+        let (kind, state, message) = match (voter.role, voter.problem.as_deref()) {
+            (Role::Failed, problem) => (Kind::VoterFailed, "has failed", problem.unwrap_or(FAILED)),
+            (_, Some(problem)) => (Kind::VoterImpaired, "has a problem", problem),
+            (Role::Unreachable, _) if !is_restarting(&voter.name) => {
+                (Kind::VoterUnreachable, "is unreachable", UNREACHABLE)
+            }
+            _ => continue,
+        };
+        let title = format!("Lock voter {} {state}", voter.name);
+        all.push(Finding::from_message(kind, title, message).about(&voter.name));
+    }
+    all
+}

@@ -1,0 +1,86 @@
+//! Members that have failed, and broken paths between the others.
+
+use std::time::Duration;
+
+use super::named;
+use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
+
+/// Deaths with at most this time between them are taken to have one cause.
+const TOGETHER: Duration = Duration::from_secs(30);
+
+/// The problems of `members`, which need not include the alive ones.
+pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
+    // The verdicts of an isolated node say nothing about their members.
+    let is_excused = |it: &Member<'_>| {
+        it.maintenance.is_some() || it.ephemeral_s.is_some() || it.isolated_verdict
+    };
+    let with_status = |status| {
+        members
+            .iter()
+            .filter(move |it| it.status == status && !is_excused(it))
+    };
+    let mut deaths = Vec::from_iter(with_status("dead"));
+    deaths.sort_by_key(|it| &it.since);
+    let groups = deaths.chunk_by(|a, b| time_between(a, b).is_some_and(|it| it <= TOGETHER));
+    let dead = groups.map(|group| match group {
+        [member] => failure(Kind::MemberDead, member),
+        _ => partition(group),
+    });
+    dead.chain(with_status("suspect").map(|it| failure(Kind::MemberSuspect, it)))
+        .collect()
+}
+
+fn time_between(earlier: &Member<'_>, later: &Member<'_>) -> Option<Duration> {
+    let time = |it: &Member<'_>| humantime::parse_rfc3339(&it.since).ok();
+    time(later)?.duration_since(time(earlier)?).ok()
+}
+
+fn display_name<'a>(member: &'a Member<'_>) -> &'a str {
+    member.full_name.as_deref().unwrap_or(&member.name)
+}
+
+fn failure(kind: Kind, member: &Member<'_>) -> Finding {
+    let Member {
+        name,
+        status,
+        since,
+        ..
+    } = member;
+    let mut remedy = format!("`rumord explain {name}` shows the evidence");
+    if kind == Kind::MemberDead {
+        remedy += &format!(
+            "; check its host and network, and only if it is gone for good, run `rumord forget {name}`"
+        );
+    }
+    let title = format!("{} is {status}", display_name(member));
+    Finding::new(kind, title, format!("{status} since {since}"), remedy).about(name)
+}
+
+fn partition(group: &[&Member<'_>]) -> Finding {
+    let mut names = Vec::from_iter(group.iter().map(|it| display_name(it)));
+    names.sort_unstable();
+    let finding = Finding::new(
+        Kind::Partition,
+        format!(
+            "{} members failed together, which may be a partition",
+            group.len()
+        ),
+        format!(
+            "{} are dead since {}, but may still be running",
+            named(&names),
+            group[0].since
+        ),
+        "check the network, and run `rumord members` on one of them; they return by themselves \
+         after a repair, so forget them only if their hosts are gone for good",
+    );
+    group
+        .iter()
+        .fold(finding, |finding, it| finding.about(&it.name))
+}
+
+pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {
+    let title = format!("{} cannot fully reach {}", pair.observer, pair.subject);
+    Finding::from_message(Kind::PathBroken, title, &pair.detail)
+        .about(&pair.subject)
+        .about(&pair.observer)
+}

@@ -1,0 +1,95 @@
+//! Problems of the agent itself.
+
+use crate::api::{AgentInfo, Finding, FindingKind as Kind, RejectedSource};
+
+/// The clock offset in seconds from which the agent warns.
+pub(crate) const CLOCK_OFF_FROM: u32 = 10;
+pub(crate) const CLOCK_REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
+
+/// The problems in `/v1/self` and in the text of `/readyz?verbose`.
+pub(crate) fn find(own: &AgentInfo<'_>, readiness: &str) -> Vec<Finding> {
+    let mut all = Vec::from_iter(readiness.lines().filter_map(failed_condition));
+    if let Some(reload) = own.reload.as_ref().filter(|it| !it.errors.is_empty()) {
+        let remedy = "correct this and run `rumord reload`; the next start may fail too";
+        all.push(Finding::new(
+            Kind::ReloadFailed,
+            "The last reload failed",
+            reload.errors.join("; "),
+            remedy,
+        ));
+    }
+    for detail in &own.skipped_definitions {
+        let remedy = "run `rumord reload` after editing, or convert with `rumord config import`";
+        all.push(Finding::new(
+            Kind::DefinitionSkipped,
+            "A definition is unusable",
+            detail,
+            remedy,
+        ));
+    }
+    all.extend(own.sealing.strangers.iter().map(key_mismatch));
+    if own.clock_skew_s.unsigned_abs() >= CLOCK_OFF_FROM {
+        let detail = format!("it differs from the cluster's by {:+} s", own.clock_skew_s);
+        all.push(Finding::new(
+            Kind::ClockSkew,
+            "This node's clock is off",
+            detail,
+            CLOCK_REMEDY,
+        ));
+    }
+    all
+}
+
+/// Converts a line of the form `[-]name cause; remedy`.
+fn failed_condition(line: &str) -> Option<Finding> {
+    let (name, message) = line.strip_prefix("[-]")?.split_once(' ')?;
+    let (kind, title) = match name {
+        "join" | "clock" | "membership" => (Kind::NotJoined, "This node has not joined a cluster"),
+        "cluster" => (Kind::NotJoined, "This node is reconnecting"),
+        "name" => (Kind::NameConflict, "Another process has this node's name"),
+        "contact" => (
+            Kind::Isolated,
+            "This node is isolated, so the statuses shown may be wrong",
+        ),
+        "network" => (Kind::Evicted, "This node was evicted for packet loss"),
+        "store" => (
+            Kind::StoreFailing,
+            "This node cannot write its data directory",
+        ),
+        // Leaving is planned, and the others are symptoms.
+        _ => return None,
+    };
+    let message = message.split(" (does not affect readiness").next()?;
+    Some(Finding::from_message(
+        kind,
+        title,
+        &format!("{name}: {message}"),
+    ))
+}
+
+fn key_mismatch(stranger: &RejectedSource) -> Finding {
+    let address = stranger.address.to_string();
+    let (detail, remedy) = match stranger.reason.as_str() {
+        "key" => (
+            "is encrypted with a key that this node does not have",
+            "compare the key files; `rumord keys install` distributes a key to all members",
+        ),
+        "plain" => (
+            "is not encrypted, but this node requires encryption",
+            "start that node with --key-file, or run this one with --sealing accept until then",
+        ),
+        _ => (
+            "is encrypted, but this node has no key",
+            "start this node with --key-file",
+        ),
+    };
+    let detail = format!("gossip from {address} {detail}");
+    let peer = stranger.member.as_deref().unwrap_or(&address);
+    Finding::new(
+        Kind::KeyMismatch,
+        format!("Gossip from {peer} is rejected"),
+        detail,
+        remedy,
+    )
+    .about(peer)
+}

@@ -1,0 +1,81 @@
+//! Describes the effect of an edit. One that repeats the current state has none.
+
+use std::sync::Arc;
+
+use super::state::{LocalCheck, State};
+
+/// Receives each change of a client, with the name of the service concerned.
+pub(crate) type Author = Arc<dyn Fn(Option<&str>, &str) + Send + Sync>;
+
+pub(super) fn report(old: &State, new: &State, author: &Author) {
+    for (key, local) in &new.instances {
+        let (service, id) = (Some(&*local.instance.name), &local.instance.id);
+        match old.instances.get(key) {
+            None => author(service, &format!("registered {id}")),
+            Some(was) if (&was.instance, was.origin) != (&local.instance, local.origin) => {
+                author(service, &format!("changed {id}"))
+            }
+            Some(was) if was.maintenance != local.maintenance => {
+                author(service, &maintenance(id, local.maintenance.as_deref()))
+            }
+            Some(_) => {}
+        }
+    }
+    for (_, gone) in old
+        .instances
+        .iter()
+        .filter(|(key, _)| !new.instances.contains_key(*key))
+    {
+        author(
+            Some(&gone.instance.name),
+            &format!("deregistered {}", gone.instance.id),
+        );
+    }
+    if old.maintenance != new.maintenance {
+        author(
+            None,
+            &maintenance("all instances", new.maintenance.as_deref()),
+        );
+    }
+    report_checks(old, new, author);
+}
+
+/// Omits the checks that come and go with their instance.
+fn report_checks(old: &State, new: &State, author: &Author) {
+    let report = |verb, id, check: &LocalCheck| {
+        let owner = check
+            .service
+            .as_ref()
+            .and_then(|key| old.instances.get(key).and(new.instances.get(key)));
+        if owner.is_some() || check.service.is_none() {
+            author(
+                owner.map(|it| &*it.instance.name),
+                &format!("{verb} check {id}"),
+            );
+        }
+    };
+    for (id, check) in &new.checks {
+        match old.checks.get(id) {
+            None => report("added", id, check),
+            Some(was) if (&was.definition, &was.service) != (&check.definition, &check.service) => {
+                report("changed", id, check)
+            }
+            Some(_) => {}
+        }
+    }
+    for (id, check) in old
+        .checks
+        .iter()
+        .filter(|(id, _)| !new.checks.contains_key(*id))
+    {
+        report("removed", id, check);
+    }
+}
+
+fn maintenance(subject: &str, reason: Option<&str>) -> String {
+    match reason {
+        None => format!("ended the maintenance of {subject}"),
+        Some("") => format!("drained {subject} for maintenance"),
+        Some(reason) => format!("drained {subject} for maintenance: {reason}"),
+    }
+}

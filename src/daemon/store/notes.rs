@@ -1,0 +1,117 @@
+//! The notes of the history. All are held in memory, so they outlast a full disk.
+//!
+//! The table is created on first use, and releases before 0.4.0 ignore it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use rusqlite::{Connection, params};
+
+use super::SqliteStore;
+use super::rows::has_table;
+use crate::api::Note;
+use crate::daemon::mutex::locked;
+
+/// Maximum notes of one kind; the oldest are dropped.
+const NOTES_MAX: usize = 2000;
+
+type Numbered = (i64, Arc<Note>);
+
+#[derive(Default)]
+pub(super) struct Notes {
+    by_kind: BTreeMap<String, VecDeque<Numbered>>,
+    last: i64,
+    /// The last number that the database has.
+    pub(super) saved: i64,
+}
+
+impl Notes {
+    pub(super) fn read(connection: &Connection) -> rusqlite::Result<Self> {
+        let mut notes = Notes::default();
+        if has_table(connection, "note")? {
+            let mut statement = connection.prepare("select id, body from note order by id")?;
+            for row in statement.query_map([], |row| row.try_into())? {
+                let (number, body): (i64, String) = row?;
+                (notes.last, notes.saved) = (number, number);
+                if let Ok(note) = serde_json::from_str(&body) {
+                    notes.push(note);
+                }
+            }
+        }
+        Ok(notes)
+    }
+
+    fn push(&mut self, note: Note) {
+        let kept = self.by_kind.entry(note.kind.clone()).or_default();
+        if kept.len() >= NOTES_MAX {
+            kept.pop_front();
+        }
+        kept.push_back((self.last, note.into()));
+    }
+
+    fn after(&self, number: i64) -> Vec<Numbered> {
+        let newest = self
+            .by_kind
+            .values()
+            .flat_map(|it| it.iter().rev().take_while(|it| it.0 > number));
+        let mut found = Vec::from_iter(newest.cloned());
+        found.sort_by_key(|it| it.0);
+        found
+    }
+}
+
+/// Commits the unsaved notes, and returns whether there were any.
+pub(super) fn save(connection: &mut Connection, notes: &Mutex<Notes>) -> rusqlite::Result<bool> {
+    let saved = locked(notes).saved;
+    let unsaved = locked(notes).after(saved);
+    let Some(&(last, _)) = unsaved.last() else {
+        return Ok(false);
+    };
+    let transaction = connection.transaction()?;
+    transaction.execute_batch(
+        "create table if not exists note (
+             id integer primary key,
+             kind text not null,
+             body text not null
+         ) strict",
+    )?;
+    for (number, note) in unsaved {
+        let row = params![number, note.kind, serde_json::json!(*note).to_string()];
+        transaction
+            .prepare_cached("insert or replace into note values (?1, ?2, ?3)")?
+            .execute(row)?;
+    }
+    let oldest = Vec::from_iter(
+        locked(notes)
+            .by_kind
+            .values()
+            .filter_map(|it| it.front().cloned()),
+    );
+    for (number, note) in oldest {
+        transaction.execute(
+            "delete from note where id < ?1 and kind = ?2",
+            params![number, note.kind],
+        )?;
+    }
+    transaction.commit()?;
+    locked(notes).saved = last;
+    Ok(true)
+}
+
+impl SqliteStore {
+    #[cfg(feature = "daemon")]
+    pub(in crate::daemon) fn add_note(&self, note: Note) {
+        let mut notes = locked(&self.shared.notes);
+        notes.last += 1;
+        notes.push(note);
+        self.wake_writer();
+    }
+
+    /// All notes, oldest first.
+    pub(in crate::daemon) fn notes(&self) -> impl Iterator<Item = Arc<Note>> + use<> {
+        locked(&self.shared.notes)
+            .after(0)
+            .into_iter()
+            .map(|(_, note)| note)
+    }
+}

@@ -1,0 +1,146 @@
+//! Recent incidents that leave no trace in the member table.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use crate::member::{NodeName, Status};
+use crate::node::SendFailures;
+use crate::protocol::{Event, EventKind, MemberEvent};
+
+/// The time for which an incident counts.
+pub(in crate::daemon) const WINDOW: Duration = Duration::from_secs(30 * 60);
+/// The time for which failed sends count.
+const SENDS_WINDOW: Duration = Duration::from_secs(30);
+/// The time after a leave or an announcement for which a member counts as restarting.
+#[cfg(feature = "status")]
+const RESTART_TIME: Duration = Duration::from_secs(60);
+/// A running member refutes a suspicion sooner than this.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// The lateness of timers from which the agent counts as stalled.
+const STALL_MIN: Duration = Duration::from_secs(1);
+/// Maximum incidents kept; the oldest are dropped.
+const INCIDENTS_MAX: usize = 4096;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::daemon) enum Incident {
+    /// The member was suspect or dead, and returned without a restart.
+    Pause(NodeName),
+    /// The member restarted without leaving or announcing it.
+    Crash(NodeName),
+    /// This process did not run.
+    Stall,
+}
+
+/// A leave or an announced restart.
+#[derive(Clone)]
+struct Departure {
+    at: Instant,
+    has_returned: bool,
+}
+
+#[derive(Clone, Default)]
+pub(in crate::daemon) struct Incidents {
+    recent: VecDeque<(Instant, Incident)>,
+    departures: BTreeMap<NodeName, Departure>,
+    /// The member whose next event is a refutation.
+    refuting: Option<NodeName>,
+    sends: VecDeque<(Instant, SendFailures)>,
+}
+
+/// The length of the stall that `event` reveals.
+pub(super) fn stall(event: &Event) -> Option<Duration> {
+    match *event {
+        Event::Late(length) | Event::StartedOver { slept: length } if length >= STALL_MIN => {
+            Some(length)
+        }
+        _ => None,
+    }
+}
+
+impl Incidents {
+    pub(in crate::daemon) fn add(&mut self, at: Instant, incident: Incident) {
+        if self.recent.len() >= INCIDENTS_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((at, incident));
+    }
+
+    pub(super) fn on_refutation(&mut self, member: &NodeName, lasted: Duration) {
+        self.refuting = Some(member.clone());
+        if lasted >= PAUSE_MIN {
+            self.add(Instant::now(), Incident::Pause(member.clone()));
+        }
+    }
+
+    pub(super) fn on_member(&mut self, event: &MemberEvent) {
+        let member = &event.member;
+        let is_refutation = self.refuting.take().as_ref() == Some(member);
+        match (event.kind, event.from) {
+            (EventKind::MemberLeft, _) => self.on_departure(member),
+            (EventKind::MemberRestarted | EventKind::MemberUp, Some(from)) if !is_refutation => {
+                match self
+                    .departures
+                    .get_mut(member)
+                    .filter(|it| !it.has_returned)
+                {
+                    Some(departure) => departure.has_returned = true,
+                    None if from == Status::Left => {}
+                    None => self.add(Instant::now(), Incident::Crash(member.clone())),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(in crate::daemon) fn on_departure(&mut self, member: &NodeName) {
+        let departure = Departure {
+            at: Instant::now(),
+            has_returned: false,
+        };
+        self.departures.insert(member.clone(), departure);
+    }
+
+    pub(super) fn on_send_failures(&mut self, failures: &SendFailures) {
+        self.sends.push_back((Instant::now(), failures.clone()));
+    }
+
+    /// Drops what no longer counts.
+    pub(super) fn expire(&mut self) {
+        self.recent.retain(|(at, _)| at.elapsed() < WINDOW);
+        self.sends.retain(|(at, _)| at.elapsed() < SENDS_WINDOW);
+        self.departures.retain(|_, it| it.at.elapsed() < WINDOW);
+    }
+}
+
+#[cfg(feature = "status")]
+impl Incidents {
+    /// The number of times that each incident has occurred.
+    pub(in crate::daemon) fn counts(&self) -> BTreeMap<&Incident, usize> {
+        let mut counts = BTreeMap::new();
+        for (_, incident) in &self.recent {
+            *counts.entry(incident).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Whether `member` has just been stopped on purpose.
+    pub(in crate::daemon) fn is_restarting(&self, member: &str) -> bool {
+        member.parse::<NodeName>().is_ok_and(|name| {
+            self.departures
+                .get(&name)
+                .is_some_and(|it| it.at.elapsed() < RESTART_TIME)
+        })
+    }
+
+    /// The sum of the recent intervals with failed sends.
+    pub(in crate::daemon) fn send_failures(&self) -> Option<SendFailures> {
+        self.sends
+            .iter()
+            .map(|(_, it)| it.clone())
+            .reduce(|sum, it| SendFailures {
+                sends: sum.sends + it.sends,
+                failed: sum.failed + it.failed,
+                ..it
+            })
+    }
+}

@@ -1,0 +1,50 @@
+//! What the transport needs of a TCP connection.
+
+use std::io;
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+/// A connection of the system or of an in-memory network.
+pub(in crate::node) trait Connection:
+    AsyncRead + AsyncWrite + Unpin + Send
+{
+    /// Turns Nagle's algorithm off.
+    fn set_nodelay(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn set_keepalive(&self, _interval: Duration) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Closes the connection so that the peer sees an error.
+    fn reset(self: Box<Self>) -> io::Result<()>;
+
+    fn into_tcp(self: Box<Self>) -> Option<TcpStream> {
+        None
+    }
+}
+
+impl Connection for TcpStream {
+    fn set_nodelay(&self) -> io::Result<()> {
+        TcpStream::set_nodelay(self, true)
+    }
+
+    fn set_keepalive(&self, interval: Duration) -> io::Result<()> {
+        let keepalive = TcpKeepalive::new()
+            .with_time(interval)
+            .with_interval(interval);
+        SockRef::from(self).set_tcp_keepalive(&keepalive)
+    }
+
+    fn reset(self: Box<Self>) -> io::Result<()> {
+        SockRef::from(&*self).set_linger(Some(Duration::ZERO))
+    }
+
+    fn into_tcp(self: Box<Self>) -> Option<TcpStream> {
+        Some(*self)
+    }
+}

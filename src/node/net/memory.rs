@@ -1,0 +1,168 @@
+//! The sockets of an in-memory network, which follows tokio's clock.
+//!
+//! turmoil and madsim bring their own runtimes. This network runs inside a plain `#[tokio::test]`.
+
+mod fabric;
+mod pipe;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::connection::Connection;
+use crate::node::clock::TimeSource;
+use fabric::Fabric;
+use pipe::Pipe;
+
+/// Maximum unread datagrams, and unaccepted connections, per port.
+const QUEUE_MAX: usize = 4096;
+/// The source port of all connections.
+const EPHEMERAL_PORT: u16 = 49_152;
+
+type Datagram = (Vec<u8>, SocketAddr);
+
+/// The queues of a bound address. They close when its sockets are dropped.
+#[derive(Clone, Debug)]
+struct Port {
+    datagrams: mpsc::Sender<Datagram>,
+    connections: mpsc::Sender<(Pipe, IpAddr)>,
+}
+
+/// The state that all hosts of a network share.
+#[derive(Debug)]
+pub(in crate::node) struct Switch {
+    pub(in crate::node) time: TimeSource,
+    fabric: Arc<Mutex<Fabric>>,
+    ports: Mutex<BTreeMap<SocketAddr, Port>>,
+}
+
+impl Switch {
+    pub(in crate::node) fn new(seed: u64) -> Self {
+        Switch {
+            time: TimeSource::Virtual(Instant::now()),
+            fabric: Arc::new(Mutex::new(Fabric::new(seed))),
+            ports: Mutex::default(),
+        }
+    }
+
+    pub(in crate::node) fn fabric(&self) -> MutexGuard<'_, Fabric> {
+        self.fabric.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ports(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Port>> {
+        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One host of an in-memory network.
+#[derive(Clone, Debug)]
+pub(crate) struct VirtualHost {
+    pub(in crate::node) switch: Arc<Switch>,
+    pub(in crate::node) ip: IpAddr,
+}
+
+impl VirtualHost {
+    /// Binds `port` for UDP and TCP. A host that has crashed is up again.
+    pub(super) fn bind(&self, port: u16) -> io::Result<(Socket, Listener)> {
+        let (address, mut ports) = (SocketAddr::new(self.ip, port), self.switch.ports());
+        if ports
+            .get(&address)
+            .is_some_and(|it| !it.datagrams.is_closed())
+        {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let (datagrams, queue) = mpsc::channel(QUEUE_MAX);
+        let (connections, backlog) = mpsc::channel(QUEUE_MAX);
+        ports.insert(
+            address,
+            Port {
+                datagrams,
+                connections,
+            },
+        );
+        self.switch.fabric().crashed.remove(&self.ip);
+        let socket = Socket {
+            switch: Arc::clone(&self.switch),
+            address,
+            queue,
+            first: None,
+        };
+        let host = self.clone();
+        Ok((socket, Listener { host, backlog }))
+    }
+
+    /// Connects in one round trip.
+    pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Connection>> {
+        let fabric = &self.switch.fabric;
+        pipe::transmit(fabric, (self.ip, to.ip())).await?;
+        pipe::transmit(fabric, (to.ip(), self.ip)).await?;
+        let ports = self.switch.ports();
+        let slot = ports
+            .get(&to)
+            .and_then(|it| it.connections.try_reserve().ok());
+        let slot = slot.ok_or(io::ErrorKind::ConnectionRefused)?;
+        let [client, server] = pipe::pair(Arc::clone(fabric), (self.ip, to.ip()));
+        slot.send((server, self.ip));
+        Ok(Box::new(client))
+    }
+}
+
+/// A UDP socket.
+#[derive(Debug)]
+pub(in crate::node) struct Socket {
+    switch: Arc<Switch>,
+    address: SocketAddr,
+    queue: mpsc::Receiver<Datagram>,
+    /// The datagram that `readable` has taken from the queue.
+    first: Option<Datagram>,
+}
+
+impl Socket {
+    pub(super) async fn readable(&mut self) {
+        if self.first.is_none() {
+            self.first = self.queue.recv().await;
+        }
+    }
+
+    pub(super) fn try_receive(&mut self, mut buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        let next = self.first.take().or_else(|| self.queue.try_recv().ok());
+        let (payload, from) = next.ok_or(io::ErrorKind::WouldBlock)?;
+        Ok((io::Write::write(&mut buffer, &payload)?, from))
+    }
+
+    pub(super) fn send(&self, payload: &[u8], to: SocketAddr) {
+        let Some(delay) = self.switch.fabric().draw((self.address.ip(), to.ip())) else {
+            return;
+        };
+        let (switch, datagram) = (Arc::clone(&self.switch), (payload.to_vec(), self.address));
+        tokio::spawn(async move {
+            sleep(delay).await;
+            if let Some(port) = switch.ports().get(&to) {
+                // A full or closed socket loses the datagram.
+                let _ = port.datagrams.try_send(datagram);
+            }
+        });
+    }
+}
+
+/// A TCP listener.
+#[derive(Debug)]
+pub(in crate::node) struct Listener {
+    pub(super) host: VirtualHost,
+    backlog: mpsc::Receiver<(Pipe, IpAddr)>,
+}
+
+impl Listener {
+    pub(super) async fn accept(&mut self) -> io::Result<(Box<dyn Connection>, SocketAddr)> {
+        let (pipe, from) = self
+            .backlog
+            .recv()
+            .await
+            .ok_or(io::ErrorKind::NotConnected)?;
+        Ok((Box::new(pipe), SocketAddr::new(from, EPHEMERAL_PORT)))
+    }
+}

@@ -1,0 +1,57 @@
+//! Counts the datagrams that the kernel refuses to send.
+
+use std::io;
+use std::time::Duration;
+
+use crate::time::Instant;
+
+/// The minimum interval between warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The UDP sends of an interval in which some failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SendFailures {
+    /// All sends, including those that failed.
+    pub sends: u64,
+    /// The sends that failed.
+    pub failed: u64,
+    /// The last error.
+    pub error: String,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct SendTally {
+    current: SendFailures,
+    warns_at: Instant,
+}
+
+impl SendTally {
+    pub(in crate::node) fn count(&mut self, result: io::Result<usize>) {
+        self.current.sends += 1;
+        if let Err(error) = result {
+            self.current.failed += 1;
+            self.current.error = error.to_string();
+        }
+    }
+
+    /// Ends the interval. If any sends have failed, warns and returns them.
+    pub(in crate::node) fn take(&mut self, now: Instant) -> Option<SendFailures> {
+        let taken = Some(std::mem::take(&mut self.current)).filter(|it| it.failed > 0)?;
+        if now >= self.warns_at {
+            self.warns_at = now + WARNING_INTERVAL;
+            let SendFailures {
+                sends,
+                failed,
+                error,
+            } = &taken;
+            tracing::warn!(
+                failed,
+                sends,
+                error,
+                "UDP sends fail in the kernel; check this host's firewall, routes and conntrack table"
+            );
+        }
+        Some(taken)
+    }
+}

@@ -1,0 +1,179 @@
+//! `rumord history`, and the notes that it adds to the event log.
+
+use std::fs;
+
+use rustix::process::Signal;
+use support::problems::history;
+use support::tools::{clean, failed};
+use support::{Agent, Cluster, Dir, poll};
+
+use super::logging::start_logging_to;
+
+const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+/// Includes a TTL report, a refused request and a repeated one, and ends with the event `last`.
+fn make_changes(agent: &Agent, tokens: &str) {
+    let register = (
+        "service/register",
+        r#"{"ID": "db-1", "Name": "db", "Check": {"TTL": "1h"}}"#,
+    );
+    for (path, body) in [
+        register,
+        ("check/pass/service:db-1", ""),
+        ("service/maintenance/db-1?enable=true&reason=disk", ""),
+        ("service/maintenance/missing?enable=true", ""),
+        register,
+    ] {
+        let path = format!("/v1/agent/{path}");
+        agent
+            .client()
+            .send("PUT", &path, &[("X-Consul-Token", TOKEN)], Some(body));
+    }
+    for line in [
+        "service enable db-1",
+        "tags set a=b",
+        "service remove db-1",
+        "event last",
+    ] {
+        clean(&agent.command(&Vec::from_iter(
+            line.split(' ').chain(["--token-file", tokens]),
+        )));
+    }
+}
+
+#[test]
+fn changes_name_their_client_and_leave_the_event_log_as_it_was() {
+    let dir = Dir::new();
+    let tokens = dir.secret("tokens", &format!("deploy:{TOKEN}"));
+    let [log, data, handled] = ["log", "data", "handled"].map(|name| dir.path(name));
+    let handler = format!("[[handler]]\nname = 'all'\ncommand = ['sh', '-c', 'cat >> {handled}']");
+    let config = dir.write("rumord.toml", &handler);
+    let flags = [
+        "--http-token-file",
+        &tokens,
+        "--data-dir",
+        &data,
+        "--config",
+        &config,
+    ];
+    let mut agent = start_logging_to(&log, &flags);
+    make_changes(&agent, &tokens);
+    let seen = poll("the handler", || {
+        fs::read_to_string(&handled)
+            .ok()
+            .filter(|it| it.contains("\"last\""))
+    });
+    assert!(!seen.contains("api-change"), "{seen}");
+    assert!(!agent.json("/v1/events").to_string().contains("api-change"));
+    let page = agent.json("/v1/events");
+    let ids = page["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["id"].as_u64().unwrap());
+    assert!(ids.eq(page["events"][0]["id"].as_u64().unwrap()..=page["head"].as_u64().unwrap()));
+    assert_eq!(
+        agent.json("/v1/history?kind=api-change")["events"][0]["client"],
+        "deploy"
+    );
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+    let logged = fs::read_to_string(&log).unwrap();
+    assert!(
+        logged
+            .lines()
+            .any(|it| it.contains("deploy") && it.contains("drained db-1")),
+        "{logged}"
+    );
+    assert!(!logged.contains(TOKEN));
+
+    let agent = Agent::start("n2", &flags);
+    let text = history(&agent, "");
+    let changes = text
+        .lines()
+        .filter_map(|it| Some(it.split_once("n2 by deploy: ")?.1));
+    let expected = [
+        "registered db-1",
+        "drained db-1 for maintenance: disk",
+        "ended the maintenance of db-1",
+        "changed tag:a",
+        "deregistered db-1",
+    ];
+    assert_eq!(Vec::from_iter(changes), expected, "{text}");
+    assert!(!text.contains("agent-crashed"), "{text}");
+    assert_eq!(
+        history(&agent, "--service DB").matches("by deploy").count(),
+        4
+    );
+}
+
+#[test]
+fn filters_select_by_time_member_and_service() {
+    let cluster = Cluster::new(&["--profile", "local"]);
+    let [n1, n2, n3] = cluster.start();
+    clean(&n3.command(&["service", "add", "db", "--port", "1"]));
+    let shows = |flags: &str, text| history(&n1, flags).contains(text);
+    poll("the registration", || {
+        shows("--service db", "instance:db").then_some(())
+    });
+    drop(n3);
+    poll("the death", || {
+        shows("--service db", "member-dead").then_some(())
+    });
+    assert!(!shows("--service db", "member-up        n2") && shows("--member N2", "member-up"));
+    assert!(!shows("--member n2", "member-up        n3"));
+
+    let death = history(&n1, "--kind dead --member n3");
+    let at = death.split('Z').next().unwrap();
+    for (flags, is_included) in [
+        ("--since 1h", true),
+        ("--until 1h", false),
+        (&format!("--since {at}Z --until {at}Z"), true),
+        (&format!("--since {at}+02:00"), true),
+        (&format!("--since {at}-0030"), false),
+        (&format!("--since {}", &at[..10]), true),
+        (&format!("--since {}", &at[..16]), true),
+    ] {
+        assert_eq!(shows(flags, "member-dead"), is_included, "{flags}");
+    }
+    for time in [
+        "soon",
+        "2026-13-01",
+        "2026-12-28T09:00+2",
+        "2026-12-28Zé",
+        "",
+    ] {
+        assert!(failed(&n1.command(&["history", "--since", time]), 2).contains("such as 2h"));
+    }
+    assert_eq!(n1.get("/v1/history?until=soon").unwrap().status, 400);
+
+    clean(&n2.command(&["service", "add", "web", "--port", "1"]));
+    for tag in ["a=1", "a=2"] {
+        clean(&n2.command(&["tags", "set", tag]));
+    }
+    assert_eq!(history(&n2, "").matches("changed tag:a").count(), 2);
+    poll("web", || {
+        shows("--service web", "instance:web").then_some(())
+    });
+    clean(&n2.command(&["leave"]));
+    poll("the leave", || {
+        shows("--service WEB", "member-left").then_some(())
+    });
+}
+
+#[test]
+fn pages_neither_lose_nor_repeat_the_retained_notes() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    let client = agent.client();
+    for number in 0..2100 {
+        let answer = client.put("/v1/self/tags", &format!(r#"{{"k{number:04}": ""}}"#));
+        assert_eq!(answer.unwrap().status, 200);
+    }
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+    let text = history(&cluster.launch(0, &[]), "");
+    let changes = text.lines().filter(|it| it.contains("api-change"));
+    let numbers = changes.map(|it| it.rsplit_once('k').unwrap().1.parse::<u32>().unwrap());
+    assert_eq!(Vec::from_iter(numbers), Vec::from_iter(100..2100));
+}

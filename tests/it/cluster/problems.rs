@@ -1,0 +1,202 @@
+//! The agent's list of problems. The namespace tests cover network faults.
+
+use std::time::Duration;
+use std::{fs, thread};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use support::problems::{await_problem, failed_checks, history, problems};
+use support::tools::clean;
+use support::{Agent, Cluster, Dir, all_alive, member, poll};
+
+use super::logging::start_logging_to;
+
+fn run(agent: &Agent, line: &str) {
+    clean(&agent.command(&Vec::from_iter(line.split(' '))));
+}
+
+fn await_status(agent: &Agent, name: &str, status: &str) {
+    agent.wait_for(status, |table| member(table, name)["status"] == status);
+}
+
+/// The problems, except the stalls and the slow disk of a busy test machine.
+fn lasting(agent: &Agent) -> Vec<Value> {
+    let of_load = |it: &Value| it["kind"] == "agent-stalling" || it["kind"] == "voter-impaired";
+    problems(agent)
+        .into_iter()
+        .filter(|it| !of_load(it))
+        .collect()
+}
+
+#[test]
+fn a_service_is_down_or_degraded_but_a_drained_instance_is_no_problem() {
+    let [n1, n2] = Cluster::new(&[]).start();
+    run(&n1, "service add db --port 1 --check-ttl 1h");
+    for agent in [&n1, &n2] {
+        await_problem(agent, "service-down", "db has no healthy instance");
+        assert!(failed_checks(agent).contains("db has no healthy instance"));
+        assert_eq!(
+            agent.metric("rumord_service_down", &[r#"service="db""#]),
+            1.0
+        );
+        assert_eq!(agent.metric("rumord_service_instances", &["critical"]), 1.0);
+    }
+    assert_eq!(
+        [&n1, &n2].map(|it| it.metric("rumord_checks", &["critical"])),
+        [1.0, 0.0]
+    );
+    run(&n2, "service add db --port 1");
+    await_problem(&n1, "service-degraded", "db has 1 failing instance");
+    run(&n1, "service disable db");
+    poll("no problem", || lasting(&n2).is_empty().then_some(()));
+    run(&n2, "maintenance on --for 1h");
+    await_problem(&n1, "service-down", "db");
+}
+
+#[test]
+fn a_service_that_loses_all_of_its_ephemeral_hosts_is_down() {
+    let cluster = Cluster::new(&["--profile", "local"]);
+    let n1 = cluster.launch(0, &[]);
+    let n2 = cluster.launch(
+        1,
+        &[
+            "--ephemeral",
+            "1h",
+            "--service",
+            "api=1",
+            "--join",
+            &n1.gossip,
+        ],
+    );
+    all_alive([&n1, &n2]);
+    drop(n2);
+    await_problem(&n1, "service-down", "api");
+}
+
+#[test]
+fn few_services_become_labels() {
+    let agent = Agent::start("n1", &[]);
+    for number in 0..50 {
+        let body = json!({"Name": format!("s\"\\{number}"), "Check": {"TTL": "1h"}});
+        assert_eq!(
+            agent
+                .put("/v1/agent/service/register", &body.to_string())
+                .unwrap()
+                .status,
+            200
+        );
+    }
+    let text = agent.get("/metrics").unwrap().body;
+    assert_eq!(
+        text.matches(r#"rumord_service_down{service="s\"\\"#)
+            .count(),
+        20
+    );
+    assert!(
+        text.contains("rumord_service_down{service=\"\"} 30\n"),
+        "{text}"
+    );
+    assert_eq!(lasting(&agent).len(), 50);
+}
+
+#[test]
+fn a_frozen_agent_says_so_and_repeated_pauses_are_a_problem() {
+    let (dir, cluster) = (Dir::new(), Cluster::new(&["--profile", "local"]));
+    let n1 = cluster.launch(0, &[]);
+    let n2 = start_logging_to(
+        &dir.path("log"),
+        &["--profile", "local", "--join", &n1.gossip],
+    );
+    let n3 = cluster.launch(2, &["--join", &n1.gossip]);
+    for status in ["dead", "suspect", "suspect"] {
+        all_alive([&n1, &n2, &n3]);
+        n2.signal(Signal::STOP);
+        n1.wait_for(status, |table| {
+            [status, "dead"]
+                .iter()
+                .any(|it| member(table, "n2")["status"] == *it)
+        });
+        // The length of the pause is the input.
+        thread::sleep(Duration::from_millis(1500));
+        n2.signal(Signal::CONT);
+    }
+    await_problem(&n1, "member-flapping", "n2");
+    assert!(failed_checks(&n1).contains("n2 is flapping"));
+    assert_eq!(n1.metric("rumord_problems", &["member-crashing"]), 0.0);
+    await_problem(&n2, "agent-stalling", "");
+    assert!(history(&n2, "--kind agent-stalled").contains("n2 was stalled for"));
+    assert!(
+        fs::read_to_string(dir.path("log"))
+            .unwrap()
+            .contains("this agent was stalled for")
+    );
+}
+
+#[test]
+fn repeated_crashes_are_a_problem_on_both_sides() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents: [_; 2] = cluster.start();
+    for _ in 0..5 {
+        agents[1].kill();
+        cluster.restart(&mut agents, 1);
+        all_alive(&agents);
+        // The store saves its notes between these commits, if not before.
+        run(&agents[1], "event first");
+        run(&agents[1], "event second");
+    }
+    for agent in &agents {
+        let problem = await_problem(agent, "member-crashing", "n2 keeps crashing");
+        assert!(
+            problem["detail"].to_string().contains("5 times"),
+            "{problem}"
+        );
+    }
+    assert_eq!(history(&agents[1], "").matches("agent-crashed").count(), 5);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_rolling_restarts_and_ephemeral_members_are_no_problem() {
+    let _cpu = support::cpu::exclusive();
+    let voters = if cfg!(feature = "locks") { 3 } else { 0 };
+    let cluster = Cluster::new(&["--service", "web=80"]).voters(voters);
+    let mut agents: [_; 4] = cluster.start();
+    if voters > 0 {
+        poll("a group", || {
+            agents[0]
+                .command(&["voters", "init", "n1", "n2", "n3"])
+                .status
+                .success()
+                .then_some(())
+        });
+    }
+    for agent in &agents {
+        poll("a calm start", || lasting(agent).is_empty().then_some(()));
+    }
+    let assert_calm = |agent: &Agent| {
+        let found = lasting(agent);
+        assert!(found.is_empty(), "{found:#?}");
+    };
+    for signal in [Signal::TERM, Signal::USR2].repeat(3) {
+        for index in 0..3 {
+            agents[index].signal(signal);
+            agents[index].wait_for_end();
+            assert_calm(&agents[3]);
+            cluster.restart(&mut agents, index);
+            all_alive(&agents);
+            agents.iter().for_each(assert_calm);
+        }
+    }
+    let flags = ["--ephemeral", "1h", "--join", &agents[0].gossip];
+    let spots = [4, 5].map(|index| cluster.launch(index, &flags));
+    all_alive(agents.iter().chain(&spots));
+    drop(spots);
+    for name in ["n5", "n6"] {
+        agents[0].wait_for("a suspicion", |table| {
+            member(table, name)["status"] != "alive"
+        });
+        assert_calm(&agents[0]);
+        await_status(&agents[0], name, "dead");
+    }
+    agents.iter().for_each(assert_calm);
+}

@@ -1,0 +1,25 @@
+//! Released agents have no list of problems, so the command makes it.
+
+use support::{Cluster, binary, poll};
+
+use super::Release;
+
+#[test]
+fn doctor_finds_a_dead_member_through_a_released_agent() {
+    for program in [Release::V0_1, Release::V0_3]
+        .into_iter()
+        .filter_map(Release::program)
+    {
+        let [n1, _n2, n3] = Cluster::new(&["--profile", "local"])
+            .program(&program)
+            .start();
+        drop(n3);
+        poll("the death", || {
+            let output = binary::run(&["doctor", "--http", &n1.http], &[]);
+            let text = String::from_utf8_lossy(&output.stdout);
+            text.lines()
+                .find(|it| it.starts_with("FAIL") && it.contains("dead since"))
+                .map(drop)
+        });
+    }
+}

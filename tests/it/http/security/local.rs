@@ -1,0 +1,116 @@
+//! Commands that take their connection from the agent's settings, and certificates that expire.
+
+use std::time::{Duration, SystemTime};
+
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
+use support::tools::clean;
+use support::{Agent, Dir};
+
+use super::files::{Authority, failed, program};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Writes a certificate that does not name the agent's address.
+fn issue(authority: &Authority, dir: &Dir, until: SystemTime) -> [String; 2] {
+    let mut params = CertificateParams::new(["n1.example".to_owned()]).unwrap();
+    params.not_after = until.into();
+    authority.issue(dir, "server", params, ExtendedKeyUsagePurpose::ServerAuth)
+}
+
+/// Starts a secured agent, and returns the path of its settings.
+fn start(authority: &Authority, dir: &Dir, until: SystemTime) -> (Agent, String) {
+    let [certificate, key] = issue(authority, dir, until);
+    let tokens = dir.secret(
+        "tokens",
+        "app:0123456789abcdef read\nops:fedcba9876543210\n",
+    );
+    let text = format!(
+        "tls_cert = '{certificate}'\ntls_key = '{key}'\nhttp_token_file = '{tokens}'\n\
+         http_reads = 'authenticated'\nlog_level = 'error'\n"
+    );
+    let agent = Agent::start("n1", &["--config", &dir.write("rumord.toml", &text)]);
+    let config = dir.write("rumord.toml", &format!("{text}http = '{}'", agent.http));
+    (agent, config)
+}
+
+#[test]
+fn the_settings_replace_the_connection_flags_only_for_that_agent() {
+    let (authority, dir, later) = (
+        Authority::new("ca"),
+        Dir::new(),
+        SystemTime::now() + 1000 * HOUR,
+    );
+    let (agent, config) = start(&authority, &dir, later);
+    let variable = [("RUMORD_CONFIG", &*config)];
+    clean(&program(&["tags", "set", "a=b", "--config", &config], &[]));
+    assert!(clean(&program(&["history"], &variable)).contains("by ops: changed tag:a"));
+
+    let other = Agent::start("n2", &["--http-token-file", &dir.path("tokens")]);
+    let elsewhere = program(&["tags", "set", "a=b", "--http", &other.http], &variable);
+    assert!(failed(&elsewhere, 1).contains("needs a token"));
+    let plain = program(
+        &[
+            "tags",
+            "set",
+            "a=b",
+            "--http",
+            &other.http,
+            "--config",
+            &config,
+        ],
+        &[],
+    );
+    assert!(failed(&plain, 1).contains("needs a token"));
+    issue(&Authority::new("other"), &dir, later);
+    assert!(failed(&program(&["members"], &variable), 69).contains(&agent.http));
+}
+
+#[test]
+fn an_expiry_is_reported_until_the_certificate_is_renewed() {
+    let now = SystemTime::now();
+    for (until, words) in [(now + HOUR, "expires soon"), (now - HOUR, "has expired")] {
+        let (authority, dir) = (Authority::new("ca"), Dir::new());
+        let (agent, config) = start(&authority, &dir, until);
+        let reports = || {
+            let doctor = program(&["doctor", "--config", &config], &[]).stdout;
+            let check = program(&["config", "check", &config], &[]).stderr;
+            [doctor, check].map(|text| String::from_utf8_lossy(&text).contains(words))
+        };
+        assert_eq!(reports(), [true; 2], "{words}");
+        issue(&authority, &dir, now + 1000 * HOUR);
+        if until > now {
+            clean(&program(
+                &[
+                    "reload",
+                    "--config",
+                    &config,
+                    "--ca-file",
+                    &authority.file(&dir, "ca"),
+                ],
+                &[],
+            ));
+        } else {
+            agent.signal(rustix::process::Signal::HUP);
+        }
+        support::poll("a passing doctor", || {
+            program(&["doctor", "--config", &config], &[])
+                .status
+                .success()
+                .then_some(())
+        });
+        assert_eq!(reports(), [false; 2], "{words}");
+    }
+}
+
+#[test]
+fn the_authority_for_clients_does_not_vouch_for_the_agent() {
+    let (clients, dir) = (Authority::new("clients"), Dir::new());
+    let later = SystemTime::now() + 1000 * HOUR;
+    let (impostor, config) = start(&clients, &dir, later);
+    issue(&Authority::new("servers"), &dir, later);
+    let text = std::fs::read_to_string(&config).unwrap();
+    let ca = clients.file(&dir, "clients");
+    dir.write("rumord.toml", &format!("{text}\ntls_client_ca = '{ca}'"));
+    let members = program(&["members", "--config", &config], &[]);
+    assert!(failed(&members, 69).contains(&impostor.http));
+}

@@ -1,0 +1,158 @@
+//! Key ownership as a service sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+use rumord::{Node, Readiness, Selection, TestNetwork};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::fixtures::{cluster, soon};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Tracks which of 256 shards `node` holds, only from what it gains and loses.
+fn hold_shards(node: &Node) -> watch::Receiver<BTreeSet<u8>> {
+    let (held, receiver) = watch::channel(BTreeSet::new());
+    let mut rings = node.follow_ring(&Selection::all());
+    tokio::spawn(async move {
+        while let Some(change) = rings.next().await {
+            held.send_modify(|held| {
+                held.retain(|&shard| !change.lost([shard]));
+                held.extend((0..=u8::MAX).filter(|&shard| change.gained([shard])));
+            });
+        }
+    });
+    receiver
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_owns_nothing_until_it_is_ready() {
+    for (name, readiness) in [("n3", Readiness::Joining), ("n2", Readiness::Conflict)] {
+        let network = TestNetwork::new(1);
+        let [_first, second] = cluster(&network, ["n1", "n2"]).await;
+        if readiness == Readiness::Joining {
+            network.partition(&["n3"], &["n1", "n2"]);
+        }
+        let node = network
+            .node("n3")
+            .name(name)
+            .join(["n1"])
+            .spawn()
+            .await
+            .unwrap();
+        let mut held = hold_shards(&node);
+        let woken = node.wait_until(|it| it.node.readiness == readiness);
+        soon("the readiness", woken).await.unwrap();
+        assert!(timeout(MINUTE, node.wait_ready()).await.is_err());
+        assert!(!held.has_changed().unwrap() && node.ring(&Selection::all()).is_empty());
+
+        second.leave().await.unwrap();
+        network.heal();
+        timeout(MINUTE, node.wait_ready()).await.unwrap().unwrap();
+        soon("the first shards", held.changed()).await.unwrap();
+        assert!((1..200).contains(&held.borrow().len()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_for_a_value_outside_the_table() {
+    let [node, _peer] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
+    sleep(MINUTE).await;
+    let before = node.snapshot();
+    let later = node.wait_until(|it| it.members[1].version > before.members[1].version);
+    assert_eq!(
+        soon("a heartbeat", later).await.unwrap().index,
+        before.index
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_shard_ends_with_one_owner_after_joins_leaves_and_crashes() {
+    const HOSTS: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "n6"];
+    for seed in 0..20 {
+        let (network, mut rng) = (
+            TestNetwork::new(seed),
+            Xoshiro256PlusPlus::seed_from_u64(seed),
+        );
+        network.set_loss(0.02);
+        let (mut running, mut holdings) = (BTreeMap::<_, Node>::new(), Vec::new());
+        for _ in 0..20 {
+            let host = HOSTS[rng.random_range(0..HOSTS.len())];
+            if !running.contains_key(host) {
+                let padding = "x".repeat(rng.random_range(0..600));
+                let builder = network.node(host).join(HOSTS).tag("padding", padding);
+                let weight = rng.random_range(1..4).to_string();
+                let node = builder.tag("weight", weight).spawn().await.unwrap();
+                holdings.push(hold_shards(&node));
+                running.insert(host, node);
+            // A lone survivor cannot tell crashes from its own isolation.
+            } else if running.len() > 2 {
+                let node = running.remove(host).unwrap();
+                match rng.random_range(0..3) {
+                    0 => _ = node.leave().await.unwrap(),
+                    1 => network.crash(&node).await,
+                    _ => node.stop().await,
+                }
+            }
+            sleep(Duration::from_millis(1 << rng.random_range(0..14))).await;
+        }
+        sleep(MINUTE).await;
+        let mut held: Vec<u8> = holdings.iter().flat_map(|it| it.borrow().clone()).collect();
+        held.sort_unstable();
+        assert_eq!(held, Vec::from_iter(0..=u8::MAX), "seed {seed}");
+    }
+}
+
+/// The reply to a join only announces metadata with this many tags.
+#[tokio::test(start_paused = true)]
+async fn the_first_ring_has_the_members_whose_metadata_must_be_fetched() {
+    let network = TestNetwork::new(1);
+    let nodes = cluster(&network, ["n1", "n2", "n3"]).await;
+    for node in &nodes {
+        let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
+        node.set_tags(tags.collect()).await.unwrap();
+    }
+    sleep(Duration::from_secs(5)).await;
+    let node = network.node("n4").join(["n1"]).spawn().await.unwrap();
+    let first = soon("a ring", node.follow_ring(&Selection::all()).next()).await;
+    assert_eq!(first.unwrap().current.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_unobtainable_metadata_ends_with_a_new_index() {
+    let network = TestNetwork::new(1);
+    let nodes = cluster(&network, ["n1", "n2"]).await;
+    let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
+    nodes[1].set_tags(tags.collect()).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    let node = network.node("n3").join(["n1"]).spawn().await.unwrap();
+    let joined = node.wait_until(|it| it.node.readiness == Readiness::Ready);
+    assert!(!soon("the join", joined).await.unwrap().is_complete());
+    network.partition(&["n3"], &["n1", "n2"]);
+    let mut indexes = Vec::new();
+    let complete = node.wait_until(|it| {
+        indexes.push(it.index);
+        it.is_complete()
+    });
+    soon("the timeout", complete).await.unwrap();
+    assert!(indexes.pop() > indexes.pop());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaving_node_keeps_its_shards_until_peers_take_them() {
+    let nodes = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
+    let holdings = nodes.each_ref().map(hold_shards);
+    nodes[1].set_tag("state", "last").await.unwrap();
+    assert!(
+        timeout(Duration::from_millis(500), nodes[1].leave())
+            .await
+            .is_err()
+    );
+    let counts = || holdings.each_ref().map(|it| it.borrow().len());
+    assert!(counts()[1] > 0 && counts()[0] + counts()[1] == 256);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(counts(), [256, 0]);
+}

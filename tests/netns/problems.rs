@@ -1,0 +1,71 @@
+//! Network faults in the list of problems and in the history.
+
+use support::netns::{Host, v4};
+use support::poll;
+use support::problems::{await_problem, failed_checks, history, problems};
+use support::tools::clean;
+
+use crate::cluster::cluster;
+use crate::reachability::block;
+
+pub fn both_sides_of_a_partition_are_told_so() {
+    let lab = cluster(5);
+    let (small, large) = lab.hosts.split_at(2);
+    small
+        .iter()
+        .for_each(|it| it.filter(&format!("ip saddr {}-{} drop", v4(3), v4(5))));
+    large
+        .iter()
+        .for_each(|it| it.filter(&format!("ip saddr {}-{} drop", v4(1), v4(2))));
+    for (host, title) in [(&small[0], "3 members"), (&large[0], "2 members")] {
+        host.ask(|agent| await_problem(agent, "partition", title));
+        for text in [
+            host.ask(failed_checks),
+            clean(&host.client(&["reachability"])),
+        ] {
+            assert!(
+                text.contains("may be a partition") && !text.contains("rumord forget"),
+                "{text}"
+            );
+        }
+    }
+    lab.hosts.iter().for_each(Host::clear_filter);
+    lab.on_all(|host| poll("no problem", || host.ask(problems).is_empty().then_some(())));
+}
+
+pub fn a_broken_path_and_its_repair_are_in_the_history() {
+    let lab = cluster(3);
+    let await_entry = |kind: &str| {
+        let read = || lab.hosts[2].ask(|agent| history(agent, "--member n2"));
+        poll(kind, || read().contains(kind).then_some(()));
+    };
+    block(&lab, 2, 1, "meta l4proto udp");
+    await_entry("path-broken");
+    lab.hosts[2].ask(|agent| await_problem(agent, "path-broken", "cannot fully reach"));
+    lab.hosts[1].clear_filter();
+    await_entry("path-repaired");
+}
+
+pub fn failed_udp_sends_are_a_problem() {
+    let lab = cluster(3);
+    lab.hosts[0].nft(
+        "table inet sends {
+            chain output {
+                type filter hook output priority 0
+                meta l4proto udp numgen random mod 2 == 0 drop
+            }
+        }\n",
+    );
+    lab.hosts[0].ask(|agent| await_problem(agent, "udp-sends-failing", "UDP"));
+    assert!(
+        lab.hosts[0]
+            .ask(failed_checks)
+            .contains("Operation not permitted")
+    );
+    let failures =
+        lab.on_all(|host| host.ask(|agent| agent.metric("rumord_udp_send_failures_total", &[])));
+    assert!(
+        failures[0] >= 5.0 && failures[1..] == [0.0; 2],
+        "{failures:?}"
+    );
+}

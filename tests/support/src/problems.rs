@@ -1,0 +1,47 @@
+//! An agent's problems and history.
+
+use serde_json::Value;
+
+use crate::tools::clean;
+use crate::{Agent, poll};
+
+/// The current problems.
+pub fn problems(agent: &Agent) -> Vec<Value> {
+    let body = agent.json("/v1/problems");
+    body["problems"].as_array().expect("a list").clone()
+}
+
+/// Waits until the list and its metric have a problem of `kind` whose title contains `title`.
+#[track_caller]
+pub fn await_problem(agent: &Agent, kind: &str, title: &str) -> Value {
+    poll(&format!("{kind}: {title}"), || {
+        let is_counted = agent.metric("rumord_problems", &[&format!("kind=\"{kind}\"")]) >= 1.0;
+        problems(agent)
+            .into_iter()
+            .find(|it| is_counted && it["kind"] == kind && it["title"].to_string().contains(title))
+    })
+}
+
+/// The output of `rumord history` with these space-separated flags.
+#[track_caller]
+pub fn history(agent: &Agent, flags: &str) -> String {
+    let output = agent.command(&Vec::from_iter(
+        ["history"].into_iter().chain(flags.split_whitespace()),
+    ));
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into()
+}
+
+/// The FAIL lines of `rumord doctor`.
+pub fn failed_checks(agent: &Agent) -> String {
+    let output = agent.command(&["doctor"]);
+    let text = String::from_utf8_lossy(&output.stdout);
+    let failed = String::from_iter(
+        text.split_inclusive('\n')
+            .filter(|it| it.starts_with("FAIL")),
+    );
+    if failed.is_empty() {
+        clean(&output);
+    }
+    failed
+}
