@@ -25,8 +25,8 @@ need() {
     done
 }
 
-# The path of the binary with symbols for a target.
-unstripped() { echo "$builds/$1/$1/release/rumord"; }
+# unstripped TARGET PROGRAM: prints the path of a binary with symbols.
+unstripped() { echo "$builds/$1/$1/release/$2"; }
 
 # Makes the directory `work`. At exit, it is removed and all agents are stopped.
 start_work() {

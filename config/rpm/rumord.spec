@@ -39,6 +39,7 @@ fi
 %dir /etc/rumord
 %config(noreplace) /etc/rumord/rumord.toml
 /usr/bin/rumord
+/usr/bin/rumord-sim
 /usr/lib/systemd/system/rumord.service
 /usr/lib/sysusers.d/rumord.conf
 /usr/share/bash-completion/completions/rumord
@@ -50,4 +51,5 @@ fi
 %doc /usr/share/doc/rumord/*.md*
 %doc /usr/share/doc/rumord/config
 %doc /usr/share/doc/rumord/docs
+%doc /usr/share/doc/rumord/simulations
 %doc /usr/share/doc/rumord/src

@@ -1,4 +1,9 @@
-# Functions for the scenario. The service is the member n1; n2 and n3 are plain processes.
+# Settings and functions for the scripts in this directory, which run only in the guest of
+# .ci/check-systemd. The service is the member n1; n2 and n3 are plain processes.
+set -Eeuo pipefail
+trap 'echo "failed at ${BASH_SOURCE[0]}:$LINENO: $BASH_COMMAND" >&2' ERR
+trap '(($? == 0)) || journalctl --no-pager --lines 40 --unit rumord >&2' EXIT
+systemctl is-system-running --wait >/dev/null || true
 
 config=/etc/rumord/rumord.toml
 drop_ins=/etc/systemd/system/rumord.service.d
@@ -36,9 +41,9 @@ own() { rumord info --format json | jq -r "$1"; }
 
 property() { systemctl show --value --property "$1" rumord; }
 
-# manual HEADING LANGUAGE: prints a section's code blocks in one language from the installed manual.
+# manual HEADING LANGUAGE: prints a section's code blocks in one language from the packaged `page`.
 manual() {
-    zcat -f /input/next/usr/share/doc/rumord/docs/installing.md* |
+    zcat -f /input/next/usr/share/doc/rumord/docs/"$page".md* |
         awk -v heading="$1" -v fence="\`\`\`$2" '
         /^##+ / { sub(/^#+ /, ""); in_section = $0 == heading }
         /^```/ { in_block = in_section && $0 == fence; next }
@@ -47,7 +52,11 @@ manual() {
 }
 
 # Runs the shell commands of a section.
-follow() { manual "$1" sh | bash -e >/dev/null; }
+follow() {
+    local commands output
+    commands=$(manual "$1" sh)
+    output=$(bash -ec "$commands" 2>&1) || fail "$1: $output"
+}
 
 # Like `systemctl edit rumord`, with the text from stdin.
 override() {
