@@ -5,6 +5,7 @@
 //! few members regularly, so it [fetches](refresh) the other coordinates when a caller wants them.
 //!
 //! Coordinates are not part of the member table and influence no protocol decision.
+//! They take 14 bytes in an ack, and are not stored on disk.
 
 mod map;
 mod refresh;

@@ -3,6 +3,8 @@
 //! A lost ack calls for another probe, but a late one calls for fewer. Each back-off level doubles
 //! the probe timeouts, the cost of probes in the budget and the time over which updates are
 //! batched. Packet loss, dead members, paused members and a few slow ones do not raise the level.
+//!
+//! A node that backs off forwards suspicions only on its probes, except for process exits.
 
 use std::time::Duration;
 

@@ -2,6 +2,10 @@
 //!
 //! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
 //! from a known member leads to an ordinary join. Only seeds lead to strangers.
+//!
+//! Forgotten members are not probed, with one exception. A node that forgets a dead member while at
+//! least half of its table is gone may be on the small side of a partition. For the dead retention,
+//! it sends that member an occasional ping that only the same process can answer.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Handles the loss of contact with all members.
+//!
+//! A node that reaches nobody cannot tell their failure from its own, so it keeps its verdicts to
+//! itself. After half of the dead retention they become ordinary ones, so that it cannot bring back
+//! members that the cluster has forgotten. A host that refuses connections is evidently reachable,
+//! so its member is declared dead without witnesses.
 
 use super::Membership;
 use super::suspicion::Suspicion;
