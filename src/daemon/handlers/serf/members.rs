@@ -1,4 +1,6 @@
 //! Queues Serf's member events.
+//!
+//! They are derived from the member table and have no log entry, so rapid changes are combined.
 
 use std::net::IpAddr;
 use std::sync::Arc;
