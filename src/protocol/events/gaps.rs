@@ -3,6 +3,12 @@
 //! A receiver sends its gaps to the origin, which echoes them as confirmation. Until then the
 //! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
 //! the report. A restarted origin has forgotten the reports and receives them again.
+//!
+//! Events are lost at once if the origin and every other member deny having them; five members
+//! suffice if the origin has not restarted. They are lost 30 s after the first denial if five
+//! members, or all alive ones if there are fewer, deny it. An alive origin must be among those, and
+//! suffices alone if it has not restarted. An event that was overtaken after its origin lost its
+//! data directory is lost once a member has answered a fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
