@@ -94,7 +94,7 @@ spec:
                   fieldPath: metadata.annotations['batch.kubernetes.io/job-completion-index']
           resources:
             # One CPU per thread. `detect` with 128 members needs little memory; `converge` with
-            # 4096 members needs 5 GB per thread.
+            # 4096 members needs 1.3 GiB per thread.
             requests:
               cpu: "2"
               memory: 256Mi

@@ -3,7 +3,7 @@
 use super::workspace::Workspace;
 
 /// The commands that take any size.
-const SIZED: [&str; 12] = [
+const SIZED: [&str; 13] = [
     "report",
     "converge",
     "textbook",
@@ -15,6 +15,7 @@ const SIZED: [&str; 12] = [
     "compare",
     "scale",
     "exchange",
+    "scenario crash",
     "scenario partition",
 ];
 
