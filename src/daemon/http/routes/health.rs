@@ -23,7 +23,8 @@ const TEXT: [(HeaderName, HeaderValue); 2] = [
 ];
 
 const JOINING: &str = "this node has not joined a cluster yet and keeps retrying; check the join \
-                       addresses and that an agent is running at one of them";
+                       addresses and that an agent is running at one of them, with the same \
+                       cluster name and key";
 const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of its seed's clock, \
                            so the join was refused; set the clock that is wrong. If it was this \
                            host's, restart the agent with an empty data directory";
