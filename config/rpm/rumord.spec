@@ -11,7 +11,7 @@ Name: rumord
 Version: %{rumord_version}
 Release: 1
 Summary: Gossip cluster-membership daemon with accrual failure detection
-License: MIT OR Apache-2.0
+License: (MIT OR Apache-2.0) AND MPL-2.0
 Requires(post): systemd
 
 %description
