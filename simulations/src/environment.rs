@@ -135,6 +135,12 @@ impl Environment {
         sum
     }
 
+    /// The median one-way latency of the slowest link.
+    pub(crate) fn highest_latency(&self) -> Duration {
+        let medians = self.latencies.iter().flatten().map(|it| it.median);
+        medians.max().unwrap_or_default()
+    }
+
     /// The mean size of a member's tags and services.
     pub fn metadata_bytes(&self) -> usize {
         let members = &self.spec.members;

@@ -52,9 +52,17 @@ impl Names<'_> {
             return Ok(vec![member]);
         }
         let (first, last) = item.split_once("..").unwrap_or((item, item));
-        match index(first).zip(index(last)) {
-            Some((first, last)) if first <= last && last < nodes => Ok((first..=last).collect()),
-            _ => Err(format!(
+        let last = match last {
+            "" => index(first).map(|first| first.max(nodes.saturating_sub(1))),
+            name => index(name),
+        };
+        match index(first).zip(last).filter(|(first, last)| first <= last) {
+            Some((first, last)) if last < nodes => Ok((first..=last).collect()),
+            Some((_, last)) => Err(format!(
+                "unknown member {item:?}; use n1 to n{nodes}, or a cluster of at least {} members",
+                last + 1
+            )),
+            None => Err(format!(
                 "unknown member {item:?}; use n1 to n{nodes}, a range such as n1..n2, or zone:NAME"
             )),
         }

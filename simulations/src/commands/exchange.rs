@@ -43,7 +43,7 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     Ok(writeln!(
         out,
         "sizes are bytes without IP, UDP and TCP headers; full tables: sending both tables instead\n\
-         syncs: 2 if both members start one at the same time, which doubles the cost"
+         initiators: 2 if both members start a sync, which can double the cost"
     )?)
 }
 
@@ -54,7 +54,7 @@ fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), 
     )?;
     writeln!(
         out,
-        "{:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {:>11} {:>11} syncs",
+        "{:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {:>11} {:>11} initiators",
         "differing",
         "records sent",
         "digest",
@@ -65,16 +65,16 @@ fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), 
         "full tables"
     )?;
     for differing in distinct(differing.iter().map(|&it| (it as usize).min(members - 2))) {
-        let (spent, syncs) = exchange_with_initiators(members, differing);
-        print(differing, syncs, &spent, out)?;
-        judge(differing, syncs, &spent)?;
+        let (spent, initiators) = exchange_with_initiators(members, differing);
+        print(differing, initiators, &spent, out)?;
+        judge(differing, initiators, &spent)?;
     }
     Ok(())
 }
 
 fn print(
     differing: usize,
-    syncs: usize,
+    initiators: usize,
     spent: &Spent,
     out: &mut impl Write,
 ) -> Result<(), Trouble> {
@@ -84,7 +84,7 @@ fn print(
     });
     writeln!(
         out,
-        "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11} {syncs:>5}",
+        "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11} {initiators:>10}",
         spent.records,
         of("digest"),
         of("difference"),
@@ -109,12 +109,12 @@ fn quiet_bytes(spent: &Spent) -> u64 {
     carried.div_ceil(WINDOW.as_secs())
 }
 
-fn judge(differing: usize, syncs: usize, spent: &Spent) -> Result<(), Trouble> {
+fn judge(differing: usize, initiators: usize, spent: &Spent) -> Result<(), Trouble> {
     let broken = if differing == 0 && quiet_bytes(spent) > QUIET_BYTES_MAX {
         format!("{} bytes a period between equal tables", quiet_bytes(spent))
     } else if spent.equal_after.is_none() {
         format!("{differing} differing: the tables stay different")
-    } else if spent.records > VERSIONS * differing * syncs {
+    } else if spent.records > VERSIONS * differing * initiators {
         format!("{differing} differing: {} records were sent", spent.records)
     } else {
         return Ok(());

@@ -43,16 +43,9 @@ impl Spreader {
     /// The length of one gossip round: the time in which a member passes a change on.
     pub(crate) fn round(self, environment: &Environment) -> Duration {
         match self {
-            Spreader::Product if self.is_chain(environment) => environment.config.push_gap,
             Spreader::Product => environment.config.push_delay + environment.typical_latency(),
             Spreader::Infection => environment.config.probe_period,
         }
-    }
-
-    /// Whether the first push has one receiver. It then forms a chain that ends at the first member
-    /// that is already informed, so retransmissions set the pace.
-    pub(crate) fn is_chain(self, environment: &Environment) -> bool {
-        self == Spreader::Product && environment.spec.fanout.is_some_and(|it| it.get() == 1)
     }
 
     fn config(self, base: Config) -> Config {

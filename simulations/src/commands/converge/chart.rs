@@ -90,7 +90,7 @@ pub fn informed(groups: &[Group]) -> Chart {
     }
     Chart {
         title: format!("Informed fraction per round, {nodes} members"),
-        across: "round (dots are measured, lines predicted)".to_owned(),
+        across: "round (dots are measured, any lines predicted)".to_owned(),
         up: "fraction of members".to_owned(),
         marks: (0..rounds).map(|k| (k as f64, k.to_string())).collect(),
         series,

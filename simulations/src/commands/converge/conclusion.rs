@@ -1,6 +1,6 @@
 //! Writes the conclusion and notes of the dissemination experiment.
 
-use super::summary::{Group, Metric, Row};
+use super::summary::{Group, Metric, Row, Wait};
 use crate::experiments::converge::{NARROW_MAX, Spreader};
 use crate::report::fit::{Line, Sample};
 use crate::report::number::significant;
@@ -23,92 +23,90 @@ pub fn conclusions(groups: &[Group]) -> Vec<String> {
 
 /// The conclusion from one protocol's groups.
 fn conclusion(groups: &[Group]) -> String {
-    let first = &groups[0];
-    let (protocol, unit) = (first.protocol(), first.unit(Metric::Time));
-    let lost: usize = groups
-        .iter()
-        .flat_map(|it| &it.rows)
-        .map(|it| it.lost)
-        .sum();
+    let protocol = groups[0].protocol();
+    let rows = groups.iter().flat_map(|it| &it.rows);
+    let lost: usize = rows.map(|it| it.lost).sum();
     if lost > 0 {
-        return format!("With {protocol}, {lost} changes did not reach all members.");
+        return format!("With {protocol}, {lost} of the changes did not reach all members.");
     }
-    let largest = &first.rows[first.rows.len() - 1];
+    let subject = match groups[0].together() {
+        1 => format!("With {protocol}"),
+        many => format!("With {protocol} and up to {many} changes at once"),
+    };
+    let waits = [Wait::Retransmission, Wait::Batch].map(|wait| describe_wait(groups, wait));
+    format!("{subject}, {}{}", describe_growth(groups), waits.concat())
+}
+
+fn describe_growth(groups: &[Group]) -> String {
+    let first = &groups[0];
+    let (largest, unit) = (&first.rows[first.rows.len() - 1], first.unit(Metric::Time));
     let reach = format!(
         "a change reaches {} members in a median of {} {unit} {}",
         largest.nodes,
         significant(median(largest.sample(Metric::Time))),
         at_loss(first)
     );
-    let subject = match first.together() {
-        1 => format!("With {protocol}"),
-        many => format!("With {protocol} and up to {many} changes at once"),
-    };
-    if first.is_chain {
+    if first.rows.len() < 3 {
         return format!(
-            "{subject}, {reach}. With --fanout 1, the first push is a single chain that ends at a \
-             member that is already informed. The others wait for retransmissions, which go to \
-             several peers every {:?}. The time therefore grows in steps, and does not test \
-             O(log N). For one peer in every round, run `rumord-sim textbook`.",
-            first.round
+            "{reach}; to test for O(log N), give three or more sizes, such as --nodes 16..512."
         );
     }
-    let Some(fits) = groups.iter().map(Growth::of).collect::<Option<Vec<_>>>() else {
+    let fits = groups.iter().filter_map(|it| Some((it, Growth::of(it)?)));
+    let (good, poor): (Vec<_>, Vec<_>) = fits.partition(|(_, fit)| fit.is_logarithmic());
+    if !poor.is_empty() {
+        let poor = poor
+            .iter()
+            .map(|(group, fit)| format!("{} (R² {:.2})", at_loss(group), fit.line.r_squared));
+        let remedy = match (first.spreader, first.together()) {
+            (Spreader::Product, 2..) => "members batch concurrent changes, so leave out --together",
+            _ => "try more --runs, or sizes well above the fanout",
+        };
         return format!(
-            "{subject}, {reach}; to test for O(log N), give three or more sizes, such as --nodes \
-             16..512."
-        );
-    };
-    let fits = groups.iter().zip(&fits);
-    let poor: Vec<String> = fits
-        .clone()
-        .filter(|(_, fit)| !fit.is_logarithmic())
-        .map(|(group, fit)| format!("{} (R² {:.2})", at_loss(group), fit.line.r_squared))
-        .collect();
-    if poor.is_empty() {
-        let slopes = fits.clone().map(|(group, fit)| {
-            format!("{} {unit} {}", significant(fit.line.slope), at_loss(group))
-        });
-        return format!(
-            "{subject}, convergence takes O(log N) time: {reach}, and each doubling of the cluster \
-             adds {}.{}",
-            list(slopes.collect()),
-            larger_sizes(fits)
+            "{reach}, but these runs do not show O(log N) growth {}; {remedy}.",
+            list(poor.collect())
         );
     }
-    let remedy = match (first.spreader, first.together()) {
-        (Spreader::Product, 2..) => "members batch concurrent changes, so leave out --together",
-        _ => "try more --runs, or sizes well above the fanout",
-    };
-    format!(
-        "{subject}, {reach}, but these runs do not show O(log N) growth {}; {remedy}.",
-        list(poor)
-    )
+    if good.is_empty() {
+        return format!("{reach}.");
+    }
+    let slopes = good
+        .iter()
+        .map(|(group, fit)| format!("{} {unit} {}", significant(fit.line.slope), at_loss(group)));
+    let mut text = format!(
+        "convergence takes O(log N) time: {reach}, and each doubling of the cluster adds {}.",
+        list(slopes.collect())
+    );
+    if good.iter().any(|(_, fit)| !fit.is_complete) {
+        text += &format!(
+            " The trend is fitted up to {NARROW_MAX} members, and larger clusters keep to it or are \
+             faster."
+        );
+    }
+    text
 }
 
-/// Describes the sizes that were left out of the fits, if any.
-fn larger_sizes<'a>(fits: impl Iterator<Item = (&'a Group, &'a Growth)> + Clone) -> String {
-    if fits.clone().all(|(_, fit)| fit.is_complete) {
+/// Names the rows that were left out of the fits because of `wait`, if any.
+fn describe_wait(groups: &[Group], wait: Wait) -> String {
+    let rows = groups.iter().filter_map(|group| {
+        let rows = group.rows.iter().filter(|row| row.wait == Some(wait));
+        let sizes = list(rows.map(|row| row.nodes.to_string()).collect());
+        (!sizes.is_empty()).then(|| format!("{sizes} members {}", at_loss(group)))
+    });
+    let rows = list(rows.collect());
+    if rows.is_empty() {
         return String::new();
     }
-    let late: Vec<String> = fits
-        .flat_map(|(group, fit)| fit.late.iter().map(move |late| (group, late)))
-        .map(|(group, &(size, time))| {
-            let (nodes, time) = (libm::exp2(size).round(), significant(time));
-            format!("{nodes} members {} ({time} ms)", at_loss(group))
-        })
-        .collect();
-    let exceptions = match late.is_empty() {
-        true => String::new(),
-        false => format!(
-            ", except that most changes wait for a retransmission with {}",
-            list(late)
-        ),
+    let cause = match wait {
+        Wait::Retransmission => {
+            "the first push usually misses a member, which waits for a retransmission, so the time \
+             grows in steps. For one peer in every round, run `rumord-sim textbook`"
+        }
+        Wait::Batch => {
+            "round trips exceed ack_timeout, so members back off and batch changes, which the \
+             prediction leaves out. Use --profile wan or a longer ack_timeout"
+        }
     };
-    format!(
-        " The trend is fitted up to {NARROW_MAX} members, and larger clusters keep to it or are \
-         faster{exceptions}."
-    )
+    format!(" The test for O(log N) excludes {rows}: {cause}.")
 }
 
 /// Fits of the median time against the cluster size.
@@ -119,15 +117,21 @@ struct Growth {
     linear: f64,
     /// Whether the fits include the sizes above [`NARROW_MAX`].
     is_complete: bool,
-    /// The points outside the fits at which most changes wait for a retransmission.
-    late: Vec<(f64, f64)>,
 }
 
 impl Growth {
     fn of(group: &Group) -> Option<Self> {
-        let points = group.points(Metric::Time, median);
+        let rows = group.rows.iter().filter(|row| row.wait.is_none());
+        let points: Vec<_> = rows
+            .map(|row| {
+                (
+                    libm::log2(row.nodes as f64),
+                    median(row.sample(Metric::Time)),
+                )
+            })
+            .collect();
         let narrow = match group.spreader {
-            Spreader::Product => Self::of_narrow(&points, group.loss > 0.0),
+            Spreader::Product => Self::of_narrow(&points),
             Spreader::Infection => None,
         };
         narrow.or_else(|| Self::through(&points))
@@ -139,26 +143,18 @@ impl Growth {
             line: Line::through(points)?,
             linear: Line::through(&by_size)?.r_squared,
             is_complete: true,
-            late: Vec::new(),
         })
     }
 
     /// Fits the sizes up to [`NARROW_MAX`], because the larger fanout above it lowers the time by a
-    /// step. Returns `None` if a larger size is slower than the trend for another reason than loss.
-    fn of_narrow(points: &[(f64, f64)], is_lossy: bool) -> Option<Self> {
+    /// step. Returns `None` if a larger size is slower than the trend.
+    fn of_narrow(points: &[(f64, f64)]) -> Option<Self> {
         let count = points.partition_point(|&(x, _)| x <= libm::log2(NARROW_MAX as f64));
         let (narrow, wide) = points.split_at(count);
         let mut growth = Self::through(narrow)?;
         growth.is_complete = wide.is_empty();
-        for &(x, time) in wide {
-            let trend = growth.line.start + growth.line.slope * x;
-            if is_lossy && time > LATE_FACTOR * trend {
-                growth.late.push((x, time));
-            } else if time > TREND_FACTOR * trend {
-                return None;
-            }
-        }
-        Some(growth)
+        let keeps_trend = |&(x, time): &(f64, f64)| time <= TREND_FACTOR * growth.line.at(x);
+        wide.iter().all(keeps_trend).then_some(growth)
     }
 
     fn is_logarithmic(&self) -> bool {
@@ -169,7 +165,7 @@ impl Growth {
 /// Explains the effects of loss on single changes that would otherwise look like errors.
 pub fn notes(groups: &[Group], adaptive_fanout: bool) -> Vec<String> {
     let single = |it: &&Group| it.spreader == Spreader::Product && it.together() == 1;
-    let groups = || groups.iter().filter(single).filter(|it| !it.is_chain);
+    let groups = || groups.iter().filter(single);
     let Some(base) = groups().min_by(|one, other| one.loss.total_cmp(&other.loss)) else {
         return Vec::new();
     };
@@ -247,16 +243,15 @@ mod tests {
     fn the_step_of_the_larger_fanout_does_not_hide_logarithmic_growth() {
         let points = points(&[1.22, 1.6, 1.94, 2.29, 2.57, 2.94, 3.17, 2.77, 2.96]);
         assert!(!Growth::through(&points).unwrap().is_logarithmic());
-        let growth = Growth::of_narrow(&points, false).unwrap();
-        assert!(growth.is_logarithmic() && !growth.is_complete && growth.late.is_empty());
+        let growth = Growth::of_narrow(&points).unwrap();
+        assert!(growth.is_logarithmic() && !growth.is_complete);
     }
 
     #[test]
-    fn only_retransmissions_excuse_a_size_that_is_slower_than_the_trend() {
+    fn a_size_that_is_slower_than_the_trend_stays_in_the_fit() {
         let up_to = |last| points(&[1.16, 1.47, 1.8, 2.12, 2.4, 2.8, 3.08, 3.31, last]);
-        let growth = Growth::of_narrow(&up_to(122.0), true).unwrap();
-        assert_eq!(growth.late, [(12.0, 122.0)]);
-        assert!(Growth::of_narrow(&up_to(122.0), false).is_none());
-        assert!(Growth::of_narrow(&up_to(7.0), true).is_none());
+        assert!(Growth::of_narrow(&up_to(3.7)).is_some());
+        assert!(Growth::of_narrow(&up_to(7.0)).is_none());
+        assert!(Growth::of_narrow(&up_to(122.0)).is_none());
     }
 }

@@ -6,9 +6,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::commands::conditions::Conditions;
+use crate::environment::Environment;
 use crate::experiments::converge::{Dissemination, NARROW_MAX, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
 use crate::report::svg::short;
+
+/// The factor by which a median may exceed its prediction by chance.
+const PREDICTION_FACTOR: f64 = 1.25;
 
 type Run = (Trial, Dissemination);
 
@@ -26,13 +30,20 @@ impl Metric {
     pub const ALL: [Metric; 3] = [Metric::Time, Metric::Hops, Metric::Rounds];
 }
 
+/// A timer for which most changes wait, so that their time does not measure gossip rounds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// The first push misses a member.
+    Retransmission,
+    /// Late acks make members back off.
+    Batch,
+}
+
 /// The results of one protocol at one loss rate.
 pub struct Group {
     pub spreader: Spreader,
     pub loss: f64,
     pub round: Duration,
-    /// See [`Spreader::is_chain`].
-    pub is_chain: bool,
     /// One row per size, smallest first.
     pub rows: Vec<Row>,
 }
@@ -54,6 +65,7 @@ pub struct Row {
     pub predicted: Vec<f64>,
     /// The predicted median of [`Metric::Time`].
     pub predicted_median: Option<f64>,
+    pub wait: Option<Wait>,
     first_seed: u64,
     /// Indexed by [`Metric`].
     samples: [Sample; 3],
@@ -72,12 +84,14 @@ pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
             {
                 sizes.entry(run.0.nodes).or_default().push(run);
             }
-            let rows = sizes.values().map(|runs| Row::new(runs, round)).collect();
+            let rows = sizes
+                .values()
+                .map(|runs| Row::new(runs, &conditions.environment))
+                .collect();
             groups.push(Group {
                 spreader,
                 loss,
                 round,
-                is_chain: spreader.is_chain(&conditions.environment),
                 rows,
             });
         }
@@ -106,7 +120,7 @@ fn fractions<'a>(runs: impl Iterator<Item = &'a Vec<u64>> + Clone, total: usize)
 }
 
 impl Row {
-    fn new(runs: &[&Run], round: Duration) -> Self {
+    fn new(runs: &[&Run], environment: &Environment) -> Self {
         let Trial {
             nodes,
             spreader,
@@ -124,7 +138,7 @@ impl Row {
                     .collect(),
             )
         };
-        let round_ms = round.as_secs_f64() * 1000.0;
+        let round_ms = spreader.round(environment).as_secs_f64() * 1000.0;
         let unit_ms = match spreader {
             Spreader::Product => 1.0,
             Spreader::Infection => round_ms,
@@ -132,7 +146,7 @@ impl Row {
         let predictions = || results().filter_map(|it| it.predicted.as_ref());
         let predicted = predictions().flat_map(|it| &it.milliseconds);
         let predicted = Sample::new(predicted.map(|ms| ms / unit_ms).collect());
-        Row {
+        let mut row = Row {
             nodes,
             changes,
             together: runs[0].0.concurrency(),
@@ -148,6 +162,7 @@ impl Row {
                 predicted.len() * nodes,
             ),
             predicted_median: (!predicted.is_empty()).then(|| predicted.quantile(0.5)),
+            wait: None,
             first_seed: seed,
             samples: [
                 times(unit_ms),
@@ -159,6 +174,32 @@ impl Row {
                 ),
                 times(round_ms),
             ],
+        };
+        if spreader == Spreader::Product && row.together == 1 {
+            row.wait = row.find_wait(environment, runs[0].0.loss);
+        }
+        row
+    }
+
+    /// Requires a cause as well as a long time, so that a slow protocol is not excused.
+    fn find_wait(&self, environment: &Environment, loss: f64) -> Option<Wait> {
+        let (config, latency) = (&environment.config, environment.highest_latency());
+        let ms = |time: Duration| time.as_secs_f64() * 1000.0;
+        let median = self.sample(Metric::Time).quantile(0.5);
+        let expected = self.predicted_median.unwrap_or(median);
+        if 2 * latency > config.ack_timeout && median > PREDICTION_FACTOR * expected {
+            return Some(Wait::Batch);
+        }
+        let in_transit = self.mean(Metric::Hops) * ms(config.push_delay + latency);
+        let can_miss = loss > 0.0 || environment.spec.fanout.is_some();
+        (can_miss && median > in_transit + ms(config.push_gap / 2)).then_some(Wait::Retransmission)
+    }
+
+    /// The mean rounds for a table.
+    pub fn rounds(&self) -> String {
+        match self.wait {
+            Some(_) => "-".to_owned(),
+            None => format!("{:.1}", self.mean(Metric::Rounds)),
         }
     }
 
@@ -213,7 +254,6 @@ impl Group {
 
     pub fn round_definition(&self) -> String {
         let meaning = match self.spreader {
-            Spreader::Product if self.is_chain => "the interval between retransmissions",
             Spreader::Product => "the push delay plus the one-way latency",
             Spreader::Infection => "the probe period",
         };
@@ -229,7 +269,8 @@ impl Group {
         let rows = self
             .rows
             .iter()
-            .filter(|row| !row.sample(metric).is_empty());
+            .filter(|row| !row.sample(metric).is_empty())
+            .filter(|row| metric != Metric::Rounds || row.wait.is_none());
         rows.map(|row| (libm::log2(row.nodes as f64), statistic(row.sample(metric))))
             .collect()
     }

@@ -56,6 +56,10 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         return Vec::new();
     };
     let [time, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
+    let rounds = match row.wait {
+        Some(_) => "mostly waiting".to_owned(),
+        None => format!("{rounds:.1} rounds"),
+    };
     vec![
         (
             "cluster",
@@ -67,9 +71,7 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         ),
         (
             "convergence",
-            format!(
-                "{time:.1} ms on average to reach all members ({hops:.1} hops, {rounds:.1} rounds)"
-            ),
+            format!("{time:.1} ms on average to reach all members ({hops:.1} hops, {rounds})"),
         ),
         (
             "detection",
@@ -122,7 +124,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
                 format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
                 format!("{:.1}", median * group.round.as_secs_f64() * 1000.0),
                 format!("{:.1}", row.mean(Metric::Hops)),
-                format!("{rounds:.1}"),
+                row.rounds(),
                 format!("{:.1}", row.datagrams),
                 format!("{:.0}", row.bytes),
                 row.lost.to_string(),

@@ -74,7 +74,7 @@ struct Push {
     offset: usize,
 }
 
-/// rumord's push schedule.
+/// rumord's push schedule, as in `protocol::common::fanout`.
 fn pushes(environment: &Environment, trial: &Trial) -> Vec<Push> {
     let acked = (1.0 - trial.loss) * (1.0 - trial.loss);
     let mut schedule = if 1.0 - acked >= LOSSY {

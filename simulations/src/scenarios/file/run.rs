@@ -116,10 +116,14 @@ fn record_deaths(
 ) -> Option<String> {
     let unexplained = verdicts.unexplained_deaths(&environment.config);
     stage.record("members declared dead", verdicts.summary());
+    let [false_deaths, evictions] = verdicts.false_deaths_and_evictions();
+    if evictions > 0 {
+        stage.record("members evicted for packet loss", evictions);
+    }
     stage.record_as(
-        "running members declared dead",
+        "members falsely declared dead",
         "false deaths",
-        verdicts.false_deaths(),
+        false_deaths,
     );
     // Released versions export the unexplained deaths under this key.
     stage.record_as("false deaths", "unexplained deaths", unexplained.len());

@@ -144,12 +144,14 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// The number of members that were declared dead while they were running. As in the agent's
-    /// statistics, an eviction does not count.
-    pub fn false_deaths(&self) -> usize {
-        let mistakes = self.survived.iter().filter(|(_, evicted)| !**evicted);
-        let members: BTreeSet<_> = mistakes.map(|((member, ..), _)| member).collect();
-        members.len()
+    /// The numbers of running members with a false death and with an eviction. The agent's
+    /// statistics separate the two in the same way.
+    pub fn false_deaths_and_evictions(&self) -> [usize; 2] {
+        [false, true].map(|evicted| {
+            let deaths = self.survived.iter().filter(|(_, it)| **it == evicted);
+            let members: BTreeSet<_> = deaths.map(|((member, ..), _)| member).collect();
+            members.len()
+        })
     }
 
     /// Describes the first death of each member that no fault explains.

@@ -1,9 +1,9 @@
 //! The defaults, predictions and conclusions of `converge` and `textbook`.
 
-use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
 use std::time::Duration;
+
+use fixtures::{Lines, Process};
 
 use super::workspace::{Workspace, assert_contains, figure};
 
@@ -93,13 +93,29 @@ fn the_prediction_follows_the_protocol_and_the_network() {
 }
 
 #[test]
-fn a_fanout_of_one_is_counted_in_retransmissions() {
-    let space = Workspace::new("chain");
-    let text = space.run("converge --nodes 16..64 --loss 0 --runs 1 --fanout 1 --out .");
-    assert_contains(&text, "120ms, the interval between retransmissions");
-    assert_contains(&conclusion(&text), "does not test O(log N)");
-    let rounds = space.records("converge.jsonl")[2]["mean_rounds"].as_f64();
-    assert!((1.0..4.0).contains(&rounds.unwrap()), "{text}");
+fn waiting_for_a_timer_is_explained_and_not_counted_in_rounds() {
+    let space = Workspace::new("waits");
+    for (options, cause) in [
+        ("--loss 0 --fanout 1", "waits for a retransmission"),
+        ("--loss 0.3 --fanout 2", "waits for a retransmission"),
+        ("--loss 0.7", "waits for a retransmission"),
+        ("--loss 0 --latency 40ms", "members back off"),
+    ] {
+        let text = space.run(&format!(
+            "converge --nodes 16..64 --runs 2 --out . {options}"
+        ));
+        let sentence = conclusion(&text);
+        assert_contains(&sentence, cause);
+        assert!(
+            !sentence.contains("do not show") && !sentence.contains("takes O(log N)"),
+            "{text}"
+        );
+        let row = text
+            .lines()
+            .find(|it| it.trim().starts_with("64 "))
+            .unwrap();
+        assert_eq!(row.split_whitespace().nth_back(1), Some("-"), "{text}");
+    }
 }
 
 #[test]
@@ -124,28 +140,14 @@ fn textbook_gossip_takes_log2_n_plus_ln_n_rounds_and_a_constant() {
 fn a_row_is_printed_while_larger_clusters_still_run() {
     let space = Workspace::new("rows");
     for command in ["converge", "report"] {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_rumord-sim"))
-            .args([
-                command,
-                "--nodes",
-                "1024,2",
-                "--runs",
-                "200",
-                "--threads",
-                "1",
-            ])
-            .current_dir(&*space.0)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || {
-            sender.send(lines.any(|it| it.unwrap().trim().starts_with("2 ")))
-        });
-        let printed = receiver.recv_timeout(Duration::from_secs(60));
-        child.kill().unwrap();
-        child.wait().unwrap();
-        assert_eq!(printed, Ok(true), "{command}");
+        let mut child = Process::spawn(
+            Command::new(env!("CARGO_BIN_EXE_rumord-sim"))
+                .args([command, "--nodes=1024,2", "--runs=200", "--threads=1"])
+                .current_dir(&*space.0)
+                .stdout(Stdio::piped()),
+        );
+        Lines::of(&mut child.stdout)
+            .with_timeout(Duration::from_secs(60))
+            .wait_for("the row of 2 members", |it| it.trim().starts_with("2 "));
     }
 }

@@ -100,10 +100,36 @@ fn a_death_is_false_if_the_member_was_running() {
         let figures = &space.records("scenario.jsonl")[0]["figures"];
         assert_eq!(figures["false deaths"], "0");
         assert_eq!(
-            figures["running members declared dead"],
+            figures["members falsely declared dead"],
             running.to_string()
         );
     }
+}
+
+#[test]
+fn an_eviction_is_reported_and_is_no_false_death() {
+    let text = Workspace::new("evictions").run("scenario lossy-node");
+    let labels = ["members evicted for packet loss", "false deaths"];
+    assert_eq!(labels.map(|it| figure(&text, it)), [1.0, 0.0]);
+}
+
+#[test]
+fn a_scenario_follows_the_size_or_names_a_larger_one() {
+    let space = Workspace::new("ranges");
+    let fault =
+        |nodes| format!("faults = [{{ at = 1, for = 30, fault = 'crash', nodes = '{nodes}' }}]");
+    space.write("open.toml", &fault("n6.."));
+    assert_eq!(
+        figure(
+            &space.run("scenario open.toml --nodes 8"),
+            "members declared dead"
+        ),
+        3.0
+    );
+    assert_contains(
+        &space.exits(2, "scenario open.toml --nodes 5"),
+        "at least 6 members",
+    );
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use fixtures::Run;
+
 use crate::support::{Directory, directory, printed};
 
 /// Commands to shard, each with several runs.
@@ -278,8 +280,7 @@ fn a_short_command_shows_no_progress_in_pipes() {
     let program = env!("CARGO_BIN_EXE_rumord-sim");
     let output = std::process::Command::new(program)
         .args(["detect", "--nodes", "4", "--runs", "2"])
-        .output()
-        .unwrap();
+        .run();
     assert!(output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     let table = printed(&["detect", "--nodes", "4", "--runs", "2"]).0;

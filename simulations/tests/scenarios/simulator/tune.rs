@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use fixtures::Run;
 use serde_json::json;
 
 use super::workspace::{Workspace, assert_contains};
@@ -61,8 +62,7 @@ fn the_output_passes_the_config_check_of_the_agent() {
         let output = Command::new(&agent)
             .args(["config", "check", "tune.toml"])
             .current_dir(&*space.0)
-            .output()
-            .expect("the agent starts");
+            .run();
         assert!(output.status.success(), "{text}\n{output:?}");
         assert_eq!(String::from_utf8_lossy(&output.stderr), "", "{text}");
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use fixtures::Run;
 use serde_json::Value;
 
 use crate::support::{Directory, directory};
@@ -21,8 +22,7 @@ pub fn shell(directory: &Path, command: &str) -> Output {
             env!("CARGO_BIN_EXE_rumord-sim"),
         ])
         .current_dir(directory)
-        .output()
-        .expect("the shell starts")
+        .run()
 }
 
 pub struct Workspace(pub Directory);
