@@ -244,3 +244,10 @@ fn a_member_of_unknown_age_may_get_old_events_before_it_is_replaced() {
     assert_passes(&Plan::draw(273_006_215));
     assert_passes(&Plan::draw(273_007_496));
 }
+
+#[test]
+fn a_reverted_member_rejoins_through_its_only_peer_which_has_moved() {
+    let plan = Plan::draw(273_102_671);
+    assert_passes(&plan.keeping(&[].into()));
+    assert_passes(&plan);
+}

@@ -34,6 +34,11 @@ impl Subsystems {
         if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
             return;
         }
+        if let Message::Join(join) = &message
+            && cx.is_silent()
+        {
+            self.lifecycle.join_through_joiner(cx, &join.record.record);
+        }
         match message {
             Message::Ping(ping) => {
                 let mut answer = self.answer_ping(cx, &ping, cx.datagram_budget());
@@ -42,9 +47,6 @@ impl Subsystems {
             }
             message if cx.is_silent() && !self.lifecycle.serves_while_silent(cx, &message) => {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
-                if let Message::Join(join) = message {
-                    self.lifecycle.join_through_joiner(cx, &join.record.record);
-                }
             }
             Message::Join(join) => {
                 let mut marks = join.extensions.iter();

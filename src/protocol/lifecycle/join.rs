@@ -98,7 +98,7 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through a listed member whose own join this silent node refuses. It may have moved, and
+    /// Joins through a listed member that asks to join this silent node. It may have moved, and
     /// be the only one that could admit this node. A node that lists nobody takes any joiner.
     pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
         let member = joiner.name.hash();
