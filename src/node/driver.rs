@@ -61,6 +61,9 @@ use waiters::Waiters;
 /// Maximum datagrams per wake-up. A flood cannot starve the timers, yet after a stall the queued
 /// acks are read before probes time out.
 const RECEIVE_BATCH_MAX: usize = 1024;
+/// Maximum time for which replies wait for the rest of that batch. A busy host can take seconds
+/// over the backlog of a pause, and silence meanwhile would count against the pause tolerance.
+const REPLY_DELAY_MAX: Duration = Duration::from_millis(20);
 /// Maximum TCP inputs per wake-up.
 const STREAM_BATCH_MAX: usize = 32;
 /// Maximum time for them. Merging a large table takes seconds, during which probes must be answered
@@ -302,6 +305,7 @@ impl Driver {
 
     /// Returns whether more datagrams may be queued.
     fn receive_datagrams(&mut self) -> bool {
+        let mut flushed_at = self.clock.now();
         for _ in 0..RECEIVE_BATCH_MAX {
             let now = self.clock.now();
             match self.transport.receive(&mut self.advertised, now) {
@@ -313,6 +317,10 @@ impl Driver {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 // A delayed error from an earlier send. The socket is still usable.
                 Err(error) => tracing::debug!(%error, "UDP receive failed"),
+            }
+            if now.since(flushed_at) >= REPLY_DELAY_MAX {
+                self.flush();
+                flushed_at = self.clock.now();
             }
         }
         true
