@@ -29,6 +29,8 @@ const CANDIDATES_MAX: usize = 16;
 const UNCONFIRMED_PERIODS: u32 = 2;
 /// The same for an address that has worked before.
 const CONFIRMED_PERIODS: u32 = 10;
+/// Probe periods for which an address counts as in use after its latest datagram.
+const IN_USE_PERIODS: u32 = 4;
 /// Minimum interval between periodic reviews. They need no timer of their own, because the driver
 /// wakes at least once per probe period.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
@@ -206,7 +208,7 @@ impl Advertised {
         }
         self.check_still_local();
         let (ip, reason) = match &self.policy {
-            Policy::Detect => self.detect_again(members, probe_period)?,
+            Policy::Detect => self.detect_again(members, probe_period, now)?,
             Policy::Interface(spec) if !self.is_local => {
                 // The interface's other family would cut off peers that lack it.
                 let same_family = |ip: IpAddr| ip.is_ipv4() == self.address.is_ipv4();
@@ -253,8 +255,9 @@ impl Advertised {
         &mut self,
         members: impl Iterator<Item = SocketAddr>,
         probe_period: Duration,
+        now: Instant,
     ) -> Option<(IpAddr, Reason)> {
-        let alternative = self.traffic.alternative(probe_period);
+        let alternative = self.traffic.alternative(probe_period, now);
         if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
             return Some((ip, Reason::ReachedThere));
         }
@@ -298,9 +301,10 @@ impl InboundTraffic {
         }
     }
 
-    /// An address that kept receiving traffic while the advertised one received none. Every member
-    /// is probed about once per period, so that silence means that probes do not arrive.
-    fn alternative(&self, probe_period: Duration) -> Option<IpAddr> {
+    /// An address that is in use while the advertised one receives nothing. Every member is probed
+    /// about once per period, so that silence means that probes do not arrive. The decision does
+    /// not wait for another datagram, because the peers' pause tolerance is already running.
+    fn alternative(&self, probe_period: Duration, now: Instant) -> Option<IpAddr> {
         let periods = if self.is_confirmed {
             CONFIRMED_PERIODS
         } else {
@@ -308,7 +312,8 @@ impl InboundTraffic {
         };
         self.elsewhere
             .iter()
-            .filter(|(_, (first, latest))| latest.since(*first) >= probe_period * periods)
+            .filter(|(_, (first, _))| now.since(*first) >= probe_period * periods)
+            .filter(|(_, (_, latest))| now.since(*latest) <= probe_period * IN_USE_PERIODS)
             .max_by_key(|(_, (_, latest))| *latest)
             .map(|(ip, _)| *ip)
     }
@@ -425,12 +430,22 @@ mod tests {
     }
 
     #[test]
-    fn only_sustained_traffic_from_remote_members_suggests_another_address() {
+    fn an_unused_address_is_replaced_on_time_and_a_working_one_outlasts_an_outage() {
+        let (mut unused, mut working) = (InboundTraffic::default(), InboundTraffic::confirmed());
+        unused.note_elsewhere(ip(2), at(0));
+        working.note_elsewhere(ip(2), at(0));
+        assert_eq!(unused.alternative(PERIOD, at(1)), None);
+        assert_eq!(unused.alternative(PERIOD, at(2)), Some(ip(2)));
+        assert!((0..60).all(|time| working.alternative(PERIOD, at(time)).is_none()));
+    }
+
+    #[test]
+    fn only_traffic_from_remote_members_suggests_another_address() {
         let mut advertised = on_loopback(None);
         advertised.address.set_ip(ip(1));
         let mut observe = |from, to, is_member, time| {
             advertised.observe(ip(from), ip(to), is_member, at(time));
-            advertised.traffic.alternative(PERIOD)
+            advertised.traffic.alternative(PERIOD, at(time))
         };
         for time in 0..10 {
             assert_eq!(observe(9, 2, false, time), None, "not a member");

@@ -18,8 +18,10 @@ const PACE: Duration = Duration::from_millis(1);
 const BURST: Duration = Duration::from_secs(2);
 /// Maximum hosts tracked individually. All others share one allowance.
 const HOSTS_MAX: usize = 4096;
-/// Minimum interval between the linear scans that refresh members and expire idle hosts.
-const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
+/// Minimum interval between the linear scans that expire idle hosts.
+const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
+/// Minimum interval between refreshes of the members, per member: a second for 10,000.
+const REFRESH_PAUSE: Duration = Duration::from_micros(100);
 
 /// Per-host rate limiter that exempts members.
 #[derive(Debug, Default)]
@@ -56,8 +58,8 @@ impl RateLimiter {
         self.refused
     }
 
-    /// Refreshes the member addresses if their `revision` changed, at most once a second. Until
-    /// then a new member is rate limited.
+    /// Refreshes the member addresses if their `revision` changed. A large cluster does so less
+    /// often, and until then a new member is rate limited.
     pub(in crate::node) fn follow<A>(
         &mut self,
         revision: u64,
@@ -66,7 +68,8 @@ impl RateLimiter {
     ) where
         A: IntoIterator<Item = SocketAddr>,
     {
-        let fresh = |(of, at)| of == revision || now.since(at) < RENEWAL_PERIOD;
+        let pause = REFRESH_PAUSE.mul_f64(self.members.len() as f64);
+        let fresh = |(of, at)| of == revision || now.since(at) < pause;
         if self.members_of.is_some_and(fresh) {
             return;
         }
@@ -88,7 +91,7 @@ impl RateLimiter {
     }
 
     fn forget_silent(&mut self, now: Instant) {
-        if now.since(self.forgotten_at) >= RENEWAL_PERIOD {
+        if now.since(self.forgotten_at) >= EXPIRY_PERIOD {
             self.forgotten_at = now;
             self.hosts.retain(|_, host| !host.level(now).is_zero());
         }
@@ -163,14 +166,12 @@ mod tests {
     }
 
     #[test]
-    fn members_are_never_refused_and_known_a_second_after_they_joined() {
+    fn members_are_never_refused() {
         let mut rate_limiter = RateLimiter::default();
         let (first, second) = (at("192.0.2.1:7480"), at("192.0.2.1:7481"));
         rate_limiter.follow(1, NOW, || [first]);
         assert_eq!(admitted(&mut rate_limiter, first, NOW, 9000), 9000);
         assert_eq!(admitted(&mut rate_limiter, second, NOW, 9000), 2000);
-        let soon = NOW + Duration::from_millis(999);
-        rate_limiter.follow(2, soon, || -> [SocketAddr; 1] { panic!("asked too often") });
         let later = NOW + Duration::from_secs(1);
         rate_limiter.follow(2, later, || [second]);
         assert_eq!(admitted(&mut rate_limiter, second, later, 9000), 9000);
@@ -179,6 +180,18 @@ mod tests {
         rate_limiter.follow(2, again, || -> [SocketAddr; 1] {
             panic!("nothing has changed")
         });
+    }
+
+    #[test]
+    fn only_a_large_cluster_delays_the_refresh_of_its_members() {
+        let member = |n: u32| SocketAddr::from((n.to_be_bytes(), 7480));
+        for (size, millis, is_known) in [(3, 1, true), (10_000, 999, false), (10_000, 1000, true)] {
+            let mut rate_limiter = RateLimiter::default();
+            rate_limiter.follow(1, NOW, || (0..size).map(member));
+            let later = NOW + Duration::from_millis(millis);
+            rate_limiter.follow(2, later, || (0..=size).map(member));
+            assert_eq!(rate_limiter.has_member(member(size)), is_known, "{size}");
+        }
     }
 
     /// Forged sources must not exhaust memory.
