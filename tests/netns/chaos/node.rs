@@ -40,6 +40,8 @@ pub struct Node<'a> {
     pid: AtomicU32,
     /// Number of active faults that keep it from serving clients.
     mute: AtomicUsize,
+    /// The end of the latest such fault.
+    unmuted_at: Mutex<Instant>,
     /// Whether it is meant to be a member.
     member: AtomicBool,
     tail: Mutex<Tail>,
@@ -66,6 +68,7 @@ impl<'a> Node<'a> {
             agent: Mutex::new(None),
             pid: AtomicU32::new(0),
             mute: AtomicUsize::new(0),
+            unmuted_at: Mutex::new(Instant::now()),
             member: AtomicBool::new(false),
             tail: Mutex::new(Tail::default()),
             samples: Mutex::new(Samples::default()),
@@ -231,6 +234,7 @@ impl<'a> Node<'a> {
     pub fn while_mute<T>(&self, work: impl FnOnce() -> T) -> T {
         self.mute.fetch_add(1, Ordering::Relaxed);
         let done = work();
+        *lock(&self.unmuted_at) = Instant::now();
         self.mute.fetch_sub(1, Ordering::Relaxed);
         done
     }
@@ -266,8 +270,9 @@ impl<'a> Node<'a> {
         let latency = self.answers().then(|| {
             let asked = Instant::now();
             let answered = api::client().get("/livez").is_some();
-            // It may have been stopped or killed meanwhile.
-            (self.answers() && answered).then(|| asked.elapsed())
+            // It may have been killed meanwhile, or stopped and even resumed.
+            let is_undisturbed = self.answers() && *lock(&self.unmuted_at) <= asked;
+            (is_undisturbed && answered).then(|| asked.elapsed())
         });
         lock(&self.samples).take(usage, latency.flatten());
     }

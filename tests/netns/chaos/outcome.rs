@@ -145,14 +145,17 @@ impl Account {
         let outages = stage.outages.lock();
         let outages = outages.unwrap_or_else(PoisonError::into_inner);
         let tail = node.tail();
-        let unexcused = tail.deaths.iter().filter(|(member, time)| {
-            !index(member).is_some_and(|member| {
-                outages.excuse(stage.timeline, node.number - 1, member, *time)
+        let unexcused = tail.deaths.iter().filter(|death| {
+            !index(&death.member).is_some_and(|member| {
+                outages.excuse(stage.timeline, node.number - 1, member, death.time)
             })
         });
-        let told = unexcused.map(|(member, time)| {
-            let time = humantime::format_rfc3339_millis(*time);
-            format!("declared {member} dead at {time} without a long outage")
+        let told = unexcused.map(|death| {
+            let at = stage.seconds() - death.time.elapsed().unwrap_or_default().as_secs_f64();
+            format!(
+                "declared {} dead at {at:.1} s without a long outage: {}",
+                death.member, death.entry
+            )
         });
         Account {
             held: tail.events.len(),

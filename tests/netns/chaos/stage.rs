@@ -117,6 +117,7 @@ impl<'a> Stage<'a> {
         self.inject(id, fault);
         if fault.until.is_some() {
             lock(&self.outages).end(place);
+            println!("{:>6.1} s  lifted {}", self.seconds(), fault.text);
         }
     }
 

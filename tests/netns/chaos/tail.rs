@@ -10,6 +10,14 @@ use super::api;
 /// Entries per request.
 const PAGE: usize = 1000;
 
+/// A `member-dead` entry.
+pub struct Death {
+    pub member: String,
+    pub time: SystemTime,
+    /// The whole entry, which names the rule and the evidence.
+    pub entry: Value,
+}
+
 /// A summary of the entries read so far.
 #[derive(Default)]
 pub struct Tail {
@@ -18,8 +26,7 @@ pub struct Tail {
     pub events: BTreeMap<String, u32>,
     /// Total duplicate user events.
     pub doubled: u64,
-    /// Members that were declared dead, and when.
-    pub deaths: Vec<(String, SystemTime)>,
+    pub deaths: Vec<Death>,
     /// Key conflicts, gaps and events out of order. Every sender has a data directory and nothing
     /// expires during a run, so none of these is ever expected.
     pub violations: Vec<String>,
@@ -69,8 +76,11 @@ impl Tail {
             }
             Some("member-dead") => {
                 let time = humantime::parse_rfc3339(&text("time"));
-                self.deaths
-                    .push((text("member"), time.expect("`time` is in RFC 3339 format")));
+                self.deaths.push(Death {
+                    member: text("member"),
+                    time: time.expect("`time` is in RFC 3339 format"),
+                    entry: event.clone(),
+                });
             }
             Some("conflict" | "gap") => self.violations.push(event.to_string()),
             _ => {}
