@@ -18,7 +18,8 @@ use crate::daemon::start_problems;
 pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), SettingsError> {
     let unit = Unit::installed().unwrap_or_default();
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
-    let config = if unit.reads(paths) {
+    let is_of_unit = unit.reads(paths);
+    let mut config = if is_of_unit {
         let mut config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
         config.warnings.extend(unit_problems(&unit, &config, paths));
         config
@@ -28,11 +29,13 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), Sett
         };
         let flags = Flags::default();
         let alone = AgentConfig::check(paths, &flags, |_| None);
-        let mut config = alone.or_else(|_| AgentConfig::check(paths, &flags, location))?;
-        // Stored data says nothing about a cluster name that a flag may supply.
-        config.data_dir.take_if(|_| config.cluster == "default");
-        config
+        alone.or_else(|_| AgentConfig::check(paths, &flags, location))?
     };
+    config.warnings.extend(secret_problems(&unit, &config));
+    // Stored data says nothing about a cluster name that a flag may supply.
+    if !is_of_unit && config.cluster == "default" {
+        config.data_dir = None;
+    }
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
@@ -97,6 +100,12 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
             ));
         }
     }
+    problems
+}
+
+/// The key and token files that would stop a start, whichever user runs the agent.
+fn secret_problems(unit: &Unit, config: &AgentConfig) -> Vec<String> {
+    let mut problems = Vec::new();
     for file in [&config.key_file, &config.http_security.tokens]
         .into_iter()
         .flatten()

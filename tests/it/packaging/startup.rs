@@ -146,6 +146,10 @@ fn config_check_warns_about_a_key_file_that_the_service_would_refuse() {
     std::fs::set_permissions(&keys, std::fs::Permissions::from_mode(0o644)).unwrap();
     let own = dir.write("rumord.toml", &format!("key_file = '{keys}'"));
     assert_result(&check(&dir, "", &own, &[]), 0, "has mode 644");
+    for setting in ["key_file", "http_token_file"] {
+        let other = dir.write("other.toml", &format!("{setting} = '{keys}'"));
+        assert_result(&check(&dir, "", &other, &[]), 0, "has mode 644");
+    }
     let misspelt = format!("LoadCredential=key:{keys}\nEnvironment=RUMORD_KEY_FILE=%d/key2\n");
     assert_result(&check(&dir, &misspelt, &own, &[]), 0, "key2");
 }
@@ -165,6 +169,15 @@ fn config_check_warns_about_a_key_file_from_before_a_rotation() {
             .contains("would stop the next start")
             .then_some(())
     });
+    let other = dir.write(
+        "other.toml",
+        &format!("key_file = '{keys}'\ndata_dir = '{data}'"),
+    );
+    assert_result(
+        &check(&dir, "", &other, &[]),
+        0,
+        "would stop the next start",
+    );
     support::write_keys(&keys, &[&new]);
     assert_result(&check(&dir, "", &own, &[]), 0, "");
 }
