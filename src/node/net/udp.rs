@@ -6,6 +6,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use socket2::SockRef;
 use tokio::net::UdpSocket;
 
 use super::recent::Recent;
@@ -119,7 +120,8 @@ impl Udp {
         {
             return self.tally.count(Ok(payload.len()));
         }
-        let result = socket.try_send_to(payload, destination);
+        // Tokio refuses to send until it has first polled the socket.
+        let result = SockRef::from(socket).send_to(payload, &destination.into());
         self.tally
             .count(result.inspect_err(|error| tracing::debug!(%to, %error, "UDP send failed")));
     }
@@ -139,4 +141,21 @@ impl Udp {
 pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
     address.set_ip(address.ip().to_canonical());
     address
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_new_socket_sends_at_once() {
+        let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        peer.set_read_timeout(Some(Duration::from_secs(10)))
+            .unwrap();
+        let mut udp = Udp::new(UdpSocket::bind("127.0.0.1:0").await.unwrap()).unwrap();
+        udp.send(b"ping", peer.local_addr().unwrap(), Instant::ORIGIN);
+        assert_eq!(peer.recv(&mut [0; 8]).unwrap(), 4);
+    }
 }
