@@ -113,6 +113,16 @@ impl EventStore {
         self.last.insert(sequence(&reference), reference.sequence);
     }
 
+    /// Records that the origin of `event` is running with the `listed` generation. If that precedes
+    /// its delivered events, the member cannot tell a reverted origin from one whose clock was
+    /// corrected, and must deliver.
+    pub(crate) fn note_running_origin(&mut self, event: &UserEvent, listed: Generation) {
+        let key = (event.origin.hash(), event.delivery);
+        if self.newest.get(&key).is_some_and(|it| it.0 > listed) {
+            self.newest.remove(&key);
+        }
+    }
+
     /// Records an emitted event and checks it against `published`.
     ///
     /// Events must arrive at most once, in order per origin, and unmodified. An at-least-once event

@@ -428,6 +428,12 @@ impl World {
         if let Some(event) = user_event(&event) {
             process.store.stored_ms.insert(event, now_ms);
         }
+        if let Event::User(event) = &event
+            && let Some(origin) = process.node.record_of(&event.origin).map(|it| it.standing)
+            && origin.status.is_active()
+        {
+            process.store.note_running_origin(event, origin.generation);
+        }
         let taken = process.store.take(&event, &self.published);
         let kept = self.checker.invariant_events(self.now, process, taken);
         self.trace

@@ -251,3 +251,8 @@ fn a_reverted_member_rejoins_through_its_only_peer_which_has_moved() {
     assert_passes(&plan.keeping(&[].into()));
     assert_passes(&plan);
 }
+
+#[test]
+fn a_restarted_member_takes_the_events_of_a_reverted_origin() {
+    assert_passes(&Plan::draw(273_301_721).keeping(&[4, 5, 7, 9].into()));
+}
