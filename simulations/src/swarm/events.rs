@@ -248,7 +248,7 @@ fn held_up(faults: &[Planned], from: Duration, to: Duration) -> Duration {
 }
 
 /// Checks that an origin that completed a leave or restart has reported every event that no other
-/// process has. A member that joined after an event acknowledges it without storing it.
+/// process has, if one of its members is owed the event.
 ///
 /// # Errors
 /// Names such an origin.
@@ -271,8 +271,8 @@ pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
             })
         };
         let is_owed = |sending: &&Sent| {
-            let mut listed = others().filter(is_listed).filter(was_met).peekable();
-            listed.peek().is_some() && listed.all(|it| sending.is_owed_to(it))
+            let mut listed = others().filter(is_listed).filter(was_met);
+            listed.any(|it| sending.is_owed_to(it))
         };
         let own = sent.iter().filter(|it| it.sender == origin.id);
         let events = own.filter(is_owed).flat_map(|it| &it.events);
@@ -318,8 +318,6 @@ fn all_have(
         let obliged = sending.is_owed_to(process);
         let accepts = |process: &Process| match process.node.record_of(origin) {
             Some(record) if record.standing.generation >= event.generation => true,
-            // A running origin with an earlier generation has had its clock set back.
-            Some(record) if record.standing.status.is_active() => false,
             _ => is_retained,
         };
         let lost = process.store.has_lost(event);

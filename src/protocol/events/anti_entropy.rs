@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::departed::is_listed;
 use super::receive::{accept_sender, may_exist};
+use super::revert::is_of_later_run;
 use super::sequencer::Horizon;
 use super::series::{SEQUENCE_MAX, Series};
 use super::{EVENTS_FIXED_BYTES, UserEvents, datagram_room};
@@ -293,12 +294,13 @@ impl UserEvents {
         self.has_joined = true;
         for head in heads {
             let series = Series::of_head(&head);
-            if may_exist(cx, series) && head.upto < SEQUENCE_MAX {
+            if (may_exist(cx, series) || is_of_later_run(cx, series)) && head.upto < SEQUENCE_MAX {
                 let event = EventRef {
                     delivery: head.delivery,
                     ..series.event(head.upto)
                 };
                 self.start_after(cx, &event);
+                self.check_own_head(cx, &event);
                 if !is_listed(cx, head.origin) {
                     self.keep_heads(cx, head.origin);
                 }

@@ -8,6 +8,9 @@
 //!   so events and acks come with samples: hashes of the events to which they connect.
 //! - The peer's head in the origin's series is beyond the origin's own.
 //! - The cluster lists a later run, which the lifecycle handles.
+//! - The peer has events of a later run, whose record is gone. Members accept no events beyond the
+//!   generation of a running origin, so those would otherwise never reach the rest. An origin that
+//!   has lost its data directory after a clock correction is in the same position.
 //!
 //! The origin then takes a new generation, and publishes again the events that no member has stored.
 //! They form a series of their own in the generation before the new one, so the caller numbers the
@@ -36,6 +39,8 @@ const CONTENT_DOMAIN: u64 = 8;
 pub struct Reverts {
     /// The first event that may have reused a number, from detection until the next generation.
     first_reused: Option<EventRef>,
+    /// The latest run of this name that is known only by its events.
+    later_run: Option<Generation>,
     renumberings: Vec<Renumbering>,
 }
 
@@ -64,6 +69,13 @@ impl Reverts {
             }),
         }
     }
+}
+
+/// Whether `series` has this node's name and a later generation that it could pass.
+pub fn is_of_later_run(cx: &Context, series: Series) -> bool {
+    series.origin == cx.local.hash
+        && series.generation > cx.local.generation
+        && !cx.wall.is_ahead(cx.now, series.generation)
 }
 
 fn content_hash(event: &UserEvent) -> u64 {
@@ -186,7 +198,9 @@ impl UserEvents {
     /// Checks a peer's claim to have the local events up to `event`.
     pub(super) fn check_own_head(&mut self, cx: &Context, event: &EventRef) {
         let series = Series::of(event);
-        if is_local(cx, series)
+        if is_of_later_run(cx, series) {
+            self.reverts.later_run = self.reverts.later_run.max(Some(series.generation));
+        } else if is_local(cx, series)
             && event.delivery == Delivery::AtLeastOnce
             && event.sequence > self.sequencer.head(series)
         {
@@ -204,6 +218,13 @@ impl UserEvents {
         let known = reused.into_iter().chain(earlier).filter(|&it| it > 0);
         let series = Series::new(cx.local.hash, cx.local.generation);
         self.reverts.first_reused = Some(series.event(known.fold(unstored, u64::min)));
+    }
+
+    /// The generation that this node must pass for the sake of its events, if any.
+    pub fn generation_to_pass(&self, cx: &Context) -> Option<Generation> {
+        let is_later = |&it: &Generation| is_of_later_run(cx, Series::new(cx.local.hash, it));
+        let later = self.reverts.later_run.filter(is_later);
+        later.or(self.is_reverted().then_some(cx.local.generation))
     }
 
     /// Whether this node must take a new generation, and reserve the one before it.

@@ -137,15 +137,17 @@ impl Lifecycle {
         is_copy
     }
 
-    /// Takes a new generation if a peer has shown that this node was reverted to a snapshot.
+    /// Takes a new generation if a peer has shown that this node's state is from the past.
     pub fn supersede_discarded_run(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         membership: &mut Membership,
     ) {
-        if cx.life == Life::Ready && piggyback.events.is_reverted() {
-            self.raise_past(cx, piggyback, membership, cx.local.generation);
+        if cx.life == Life::Ready
+            && let Some(past) = piggyback.events.generation_to_pass(cx)
+        {
+            self.raise_past(cx, piggyback, membership, past);
         }
     }
 

@@ -164,6 +164,36 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
     }
 }
 
+#[test]
+fn an_event_outlives_an_origin_that_returns_empty_with_an_earlier_clock() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let dir = Dir::new();
+    let holder = Member::new("n1", &dir, &[]);
+    let mut seed = holder.start();
+    let address = seed.gossip.clone();
+    let join = ["--join", &address];
+    let member = Member::new("n2", &dir, &join);
+    let mut absent = member.start();
+    let wrapper = tools::with_fake_clock("FAKETIME=+2h");
+    let mut origin = Starting::spawn_by(&wrapper, "n3", &join).ready();
+    all_alive([&seed, &absent, &origin]);
+    terminate(&mut absent);
+    publish(&origin, "missed");
+    terminate(&mut origin);
+    // The restart drops the last record of the origin.
+    terminate(&mut seed);
+    let seed = holder.start();
+    let origin = Agent::start("n3", &join);
+    all_alive([&seed, &origin]);
+    let member = member.start();
+    all_alive([&seed, &member, &origin]);
+    publish(&origin, "new");
+    assert_eq!(wait_for_payloads(&member, 2), ["missed", "new"]);
+    assert_eq!(wait_for_payloads(&origin, 1), ["new"]);
+}
+
 /// A peer states for how long it has known a member, which must not grow when its clock is set.
 #[test]
 fn a_peer_that_restarts_with_a_later_clock_causes_no_replay() {
