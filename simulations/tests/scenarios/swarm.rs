@@ -256,3 +256,8 @@ fn a_reverted_member_rejoins_through_its_only_peer_which_has_moved() {
 fn a_restarted_member_takes_the_events_of_a_reverted_origin() {
     assert_passes(&Plan::draw(273_301_721).keeping(&[4, 5, 7, 9].into()));
 }
+
+#[test]
+fn evicted_survivors_return_despite_a_short_retention() {
+    assert_passes(&Plan::draw(273_405_276).keeping(&[5, 6].into()));
+}

@@ -211,9 +211,7 @@ impl Membership {
         match quarantine.step(cx.now) {
             Step::Wait => {}
             Step::Ask(probes) => {
-                let active = cx.table.active();
-                let asked = active.sample(&mut cx.rngs.relays, probes);
-                let asked: Vec<NameHash> = asked.copied().collect();
+                let asked = recovery_targets(cx, probes);
                 quarantine.asked(asked.len(), cx.now);
                 for member in asked {
                     prober.ping(cx, piggyback, member, Purpose::Recovery);
@@ -265,6 +263,18 @@ impl Membership {
     /// Whether this node is evicted and has not returned.
     pub(super) fn is_evicted(&self, cx: &Context) -> bool {
         cx.life == Life::Ready && self.quarantine.is_some()
+    }
+}
+
+/// The targets of up to `count` recovery probes. An evicted node declares no deaths, so its active
+/// members may all be gone. If another evicted member was the last to answer, it serves instead.
+fn recovery_targets(cx: &mut Context, count: usize) -> Vec<NameHash> {
+    match cx.contacts.iter().max_by_key(|(_, it)| it.answered_at) {
+        Some((member, _)) if was_evicted(cx, member) => vec![member; count],
+        _ => {
+            let drawn = cx.table.active().sample(&mut cx.rngs.relays, count);
+            drawn.copied().collect()
+        }
     }
 }
 

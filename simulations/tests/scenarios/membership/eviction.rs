@@ -9,7 +9,7 @@ use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
 use rumord_sim::report::fit::Sample;
 use rumord_sim::{Options, ProcessId, World};
 
-use crate::support::{deaths, other_deaths, quiet_cluster, seconds, settled};
+use crate::support::{deaths, evict, other_deaths, quiet_cluster, seconds, settled};
 
 /// The rules by which any member declared `subject` dead.
 fn rules(world: &World, subject: ProcessId) -> Vec<String> {
@@ -113,6 +113,20 @@ fn a_survivor_beside_an_evicted_member_reaches_final_verdicts() {
         // Contact is lost and regained before the other crashes are detected, and again before the
         // last is.
         assert!(flaps <= 4, "seed {seed}: {flaps}");
+    }
+}
+
+#[test]
+fn evicted_members_return_if_they_are_the_only_survivors() {
+    for seed in 1..=8 {
+        let (mut world, nodes) = settled(seed, 18);
+        let (survivors, gone) = nodes.split_at(2 + seed as usize % 2);
+        evict(&mut world, survivors);
+        gone.iter().for_each(|&id| world.crash(id));
+        let agreed = world.run_until(seconds(180.0), |world| {
+            world.all_alive() && gone.iter().all(|&id| world.everyone_buries(id))
+        });
+        assert!(agreed.is_some(), "seed {seed}");
     }
 }
 
