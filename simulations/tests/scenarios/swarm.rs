@@ -261,3 +261,8 @@ fn a_restarted_member_takes_the_events_of_a_reverted_origin() {
 fn evicted_survivors_return_despite_a_short_retention() {
     assert_passes(&Plan::draw(273_405_276).keeping(&[5, 6].into()));
 }
+
+#[test]
+fn an_original_that_takes_a_new_generation_while_it_is_probed_keeps_its_name() {
+    assert_passes(&Plan::draw(273_501_628));
+}

@@ -261,6 +261,11 @@ impl Subsystems {
                 self.membership
                     .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
             }
+            Purpose::Admission(stream)
+                if self.lifecycle.is_name_holder(cx, stream, &answer.sender) =>
+            {
+                self.lifecycle.refuse_admission(cx, stream, responder);
+            }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),
             Purpose::Remembered { address } if is_acquainted => {
                 self.lifecycle

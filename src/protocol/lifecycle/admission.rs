@@ -14,7 +14,7 @@ use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::{Queue, Rejection};
 use crate::time::Instant;
-use crate::wire::{List, Message, RecordUpdate, RefusalCode, Superseded};
+use crate::wire::{List, Message, RecordUpdate, RefusalCode, Sender, Superseded};
 
 /// The maximum number of joins waiting for a probe of their name's holder.
 pub const ADMISSIONS_MAX: usize = 64;
@@ -140,6 +140,18 @@ impl Lifecycle {
             return false;
         }
         true
+    }
+
+    /// Whether `sender` holds the name that the joiner on `stream` claims from another address. The
+    /// holder may have taken a new generation since it was probed.
+    pub fn is_name_holder(&self, cx: &Context, stream: StreamId, sender: &Sender) -> bool {
+        self.admissions.get(&stream).is_some_and(|admission| {
+            let joiner = &admission.record.record;
+            joiner.name.hash() == sender.member
+                && cx.is_current(sender)
+                && cx.table.is_active(sender.member)
+                && is_elsewhere(cx, joiner)
+        })
     }
 
     /// Refuses the joiner because the holder of the name has answered.
