@@ -266,8 +266,13 @@ pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
         let others = || world.processes().filter(|it| it.name != origin.name);
         let is_listed = |process: &&Process| {
             let standing = origin.node.record_of(&process.name).map(|it| it.standing);
+            // Clones share a node id, but not the events that they are owed.
+            let generations = process.generation..=process.node.state().generation;
             standing.is_some_and(|it| {
-                it.node_id == process.node_id && it.status != Status::Left && !it.forgotten
+                it.node_id == process.node_id
+                    && generations.contains(&it.generation)
+                    && it.status != Status::Left
+                    && !it.forgotten
             })
         };
         let is_owed = |sending: &&Sent| {

@@ -266,3 +266,8 @@ fn evicted_survivors_return_despite_a_short_retention() {
 fn an_original_that_takes_a_new_generation_while_it_is_probed_keeps_its_name() {
     assert_passes(&Plan::draw(273_501_628));
 }
+
+#[test]
+fn a_leaver_owes_nothing_to_a_clone_that_a_new_member_has_replaced() {
+    assert_passes(&Plan::draw(273_600_339).keeping(&[0, 2, 3, 7].into()));
+}
