@@ -64,7 +64,7 @@ pub struct Stranger {
     /// Time of the latest rejection.
     pub last: SystemTime,
     /// Whether the source is a member or was contacted by this node.
-    expected: bool,
+    pub(crate) expected: bool,
     /// Whether a warning was logged.
     logged: bool,
 }

@@ -68,3 +68,22 @@ fn a_former_member_does_not_rotate_without_its_peers() {
     write_keys(&file, &[&keygen(), &old]);
     assert!(failed(&n1.command(&["reload"]), 1).contains("n2 did not answer"));
 }
+
+#[test]
+fn a_wrong_key_that_two_agents_share_stays_out_of_the_cluster() {
+    let (cluster, right) = (Cluster::new(&[]).persistent(), keygen());
+    let n1 = cluster.launch(
+        0,
+        &["--key-file", &key_file(&cluster.dir, "right", &[&right])],
+    );
+    let file = key_file(&cluster.dir, "own", &[&keygen()]);
+    let flags = ["--key-file", &file, "--join", &n1.gossip];
+    let n2 = cluster.launch(1, &["--key-file", &file]);
+    let n3 = cluster.launch(2, &[&flags[..], &["--join", &n2.gossip]].concat());
+    all_alive([&n2, &n3]);
+    await_problem(&n3, "key-mismatch", "rejected");
+    write_keys(&file, &[&right]);
+    assert!(failed(&n3.command(&["reload"]), 1).contains("restart the agent"));
+    drop((n2, n3));
+    assert_one_key([&n1, &cluster.launch(2, &flags)]);
+}

@@ -15,7 +15,7 @@ use crate::daemon::keyring::key_file::{outdated, read_keys};
 use crate::daemon::settings::AgentConfig;
 use crate::daemon::startup;
 use crate::member::{KeyId, Keyring, KeyringChange};
-use crate::node::{KeysError, Node};
+use crate::node::{KeysError, Node, Strangeness};
 
 /// The key file and its state at the last load.
 pub(super) struct KeyFile {
@@ -57,6 +57,26 @@ impl KeyFile {
         is_replaced
     }
 
+    /// Updates the keyring from the keys `given` in the file at `path`.
+    async fn update(&mut self, node: &Node, path: &Path, given: &Keyring, report: &mut Report) {
+        let file = path.display();
+        if self.first != Some(given.primary().0) && would_spread_wrong_key(node, given) {
+            return report.fail(format!(
+                "cannot apply {file}: a seed has another key, and a rotation would install the \
+                 current one there; restart the agent if the current key is wrong, or else list it \
+                 second in the file"
+            ));
+        }
+        if let Err(error) = self.apply(node, path, given, report).await {
+            let primary = node.snapshot().node.sealing.primary;
+            let advice = primary.and_then(|primary| outdated(path, given, primary));
+            let advice = advice.map_or_else(String::new, |it| format!(". Meanwhile, {it}"));
+            report.fail(format!(
+                "cannot apply {file} to the keyring: {error}{advice}"
+            ));
+        }
+    }
+
     /// Reads the file and updates the keyring.
     pub(super) async fn reread(
         &mut self,
@@ -72,15 +92,8 @@ impl KeyFile {
         let read = move || (!is_special(&source)).then(|| read_keys(&source));
         match read_files("the key file", read).await {
             Ok(Some(Ok(given))) => {
-                if !self.correct(node, settings, &given).await
-                    && let Err(error) = self.apply(node, &path, &given, report).await
-                {
-                    let primary = node.snapshot().node.sealing.primary;
-                    let advice = primary.and_then(|primary| outdated(&path, &given, primary));
-                    let advice = advice.map_or_else(String::new, |it| format!(". Meanwhile, {it}"));
-                    report.fail(format!(
-                        "cannot apply {file} to the keyring: {error}{advice}"
-                    ));
+                if !self.correct(node, settings, &given).await {
+                    self.update(node, &path, &given, report).await;
                 }
             }
             Ok(Some(Err(error))) => report.fail(format!("{error} (keeping the current keys)")),
@@ -129,4 +142,15 @@ impl KeyFile {
         }
         Ok(())
     }
+}
+
+/// Whether `given` drops the primary key while that fails with a seed. Agents that share a wrong
+/// key have met each other, and their keyring would merge with the cluster's.
+fn would_spread_wrong_key(node: &Node, given: &Keyring) -> bool {
+    let sealing = &node.snapshot().node.sealing;
+    let mut rejected = sealing.strangers.iter();
+    sealing.primary.is_some_and(|it| given.key(it).is_none())
+        && rejected.any(|(_, member, it)| {
+            it.expected && member.is_none() && it.strangeness == Strangeness::Key
+        })
 }
