@@ -27,7 +27,6 @@ impl LocalAgent {
         if !(path.is_file() || path.is_dir()) || File::open(&path).is_err() {
             return None;
         }
-        // The agent keeps running after a bad edit, so its commands must too.
         let warn = |failure: Failure| {
             print_stderr(&format!(
                 "warning: using the default address: {}",
@@ -41,13 +40,13 @@ impl LocalAgent {
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
         let config = if unit.reads(paths) {
-            AgentConfig::load(Phase::Startup, &unit.flags(), |name| {
+            load(&unit.flags(), |name| {
                 unit.variable(name).map(OsString::from)
             })?
         } else {
             // In a command's environment, this variable is the address of some agent.
             let variable = |name: &str| env::var_os(name).filter(|_| name != "RUMORD_HTTP");
-            AgentConfig::load(Phase::Startup, &Flags::of_config(paths), variable)?
+            load(&Flags::of_config(paths), variable)?
         };
         let message = "these settings turn the HTTP API off; set http in them, or omit --config";
         Ok(LocalAgent {
@@ -69,4 +68,13 @@ impl LocalAgent {
             false => format!("{scheme}://{}", self.address),
         }
     }
+}
+
+/// The agent keeps running after a bad edit, so its commands must too.
+fn load(flags: &Flags, env: impl Fn(&str) -> Option<OsString>) -> Result<AgentConfig, Failure> {
+    AgentConfig::load(Phase::Startup, flags, &env).or_else(|error| {
+        let config = AgentConfig::load_connection(flags, &env);
+        let config = config.inspect(|_| print_stderr(&format!("warning: {error}")));
+        config.ok_or_else(|| error.into())
+    })
 }

@@ -200,6 +200,25 @@ impl AgentConfig {
         Ok(config)
     }
 
+    /// Loads only what a client needs, from settings that are invalid. `None` if they say nothing of it.
+    pub(crate) fn load_connection(
+        flags: &Flags,
+        env: impl Fn(&str) -> Option<OsString>,
+    ) -> Option<Self> {
+        let names = ["http", "http_token_file", "tls_cert", "tls_key"];
+        let overrides = environment::read(&env)
+            .ok()?
+            .overridden_by(flags.raw().ok()?);
+        let paths = overrides.all("config").iter().map(|path| &path.text);
+        let raw = file::read_only(paths, &names)?.overridden_by(overrides);
+        let mut config = raw.apply().ok()?;
+        addresses::resolve_listeners(&mut config, &raw).ok()?;
+        names
+            .iter()
+            .any(|it| raw.last(it).is_some())
+            .then_some(config)
+    }
+
     /// Validates files as an agent with `flags` and `env` would, but resolves no addresses. The
     /// warnings include referenced files and programs that are missing on this host.
     pub(crate) fn check(

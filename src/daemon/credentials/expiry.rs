@@ -1,4 +1,4 @@
-//! The end of the validity of the HTTP server's certificates.
+//! The validity of the HTTP server's certificates.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -19,6 +19,7 @@ const NOTICE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Expiry {
     pub(crate) at: SystemTime,
+    from: SystemTime,
     notice: Duration,
     file: PathBuf,
 }
@@ -27,7 +28,13 @@ impl Expiry {
     /// The first expiry that stops clients: that of any certificate in the server's chain, or that
     /// of the last client CA.
     pub(crate) fn of(files: &HttpSecurity) -> Option<Self> {
-        let client_cas = Self::all_in(files.client_ca.as_ref()).max();
+        // The next client CA may be installed before its time.
+        let client_cas = Self::all_in(files.client_ca.as_ref())
+            .max()
+            .map(|it| Expiry {
+                from: SystemTime::UNIX_EPOCH,
+                ..it
+            });
         Self::all_in(files.certificate.as_ref())
             .chain(client_cas)
             .min()
@@ -45,14 +52,24 @@ impl Expiry {
                 [validity.not_before, validity.not_after].map(|it| it.to_unix_duration());
             Some(Expiry {
                 at: SystemTime::UNIX_EPOCH + end,
+                from: SystemTime::UNIX_EPOCH + start,
                 notice: (end.saturating_sub(start) / NOTICE_SHARE).clamp(NOTICE_MIN, NOTICE_MAX),
                 file: file?.clone(),
             })
         })
     }
 
-    /// The problem, once the expiry is near.
+    /// The problem, before the validity begins and once the expiry is near.
     pub(crate) fn finding(&self) -> Option<Finding> {
+        if self.from > SystemTime::now() {
+            let from = humantime::format_rfc3339_seconds(self.from);
+            return Some(Finding::new(
+                FindingKind::CertificateExpired,
+                "An HTTP certificate is not yet valid",
+                format!("{} is valid from {from}", self.file.display()),
+                "check the clocks of this host and of the issuer",
+            ));
+        }
         let (kind, title) = match self.at.duration_since(SystemTime::now()) {
             Ok(left) if left > self.notice => return None,
             Ok(_) => (

@@ -56,6 +56,37 @@ pub(super) fn read(
     Ok(raw)
 }
 
+/// Reads only the settings called `names` from the TOML files in `paths`, whatever else is wrong there.
+pub(super) fn read_only(
+    paths: impl IntoIterator<Item = impl AsRef<Path>>,
+    names: &[&str],
+) -> Option<RawSettings> {
+    let mut raw = RawSettings::default();
+    for path in paths {
+        for path in expand(path.as_ref(), &[".toml"]).ok()?.0 {
+            if is_special(&path) {
+                // A pipe can be read only once.
+                return None;
+            }
+            let bytes = contents(&path, Phase::Startup).ok()?;
+            let text = String::from_utf8_lossy(&bytes);
+            // Lines are parsed one by one, so that a syntax error hides no other.
+            for text in text
+                .lines()
+                .take_while(|it| !it.trim_start().starts_with('['))
+            {
+                let name = text
+                    .split_once('=')
+                    .map(|it| it.0.trim_start_matches('\u{feff}').trim());
+                if name.is_some_and(|it| names.contains(&it)) {
+                    File { path: &path, text }.merge_into(&mut raw).ok()?;
+                }
+            }
+        }
+    }
+    Some(raw)
+}
+
 fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), SettingsError> {
     let bytes = contents(path, phase)?;
     let text = decode(path, &bytes)?;

@@ -114,3 +114,41 @@ fn the_authority_for_clients_does_not_vouch_for_the_agent() {
     let members = program(&["members", "--config", &config], &[]);
     assert!(failed(&members, 69).contains(&impostor.http));
 }
+
+#[test]
+fn commands_reach_the_agent_after_a_bad_edit_of_its_settings() {
+    let (authority, dir) = (Authority::new("ca"), Dir::new());
+    let (_agent, config) = start(&authority, &dir, SystemTime::now() + 1000 * HOUR);
+    let text = std::fs::read_to_string(&config).unwrap();
+    for mistake in [
+        "bogus = 1",
+        "probe_period = 'soon'",
+        "cluster = 'open",
+        "cluster",
+    ] {
+        dir.write("rumord.toml", &format!("{mistake}\n{text}"));
+        let output = program(&["tags", "set", "a=b"], &[("RUMORD_CONFIG", &config)]);
+        assert!(output.status.success(), "{mistake}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("rumord.toml:1"));
+    }
+    let other = dir.write("other.toml", "bogus = 1");
+    assert!(failed(&program(&["members", "--config", &other], &[]), 78).contains("bogus"));
+}
+
+#[test]
+fn a_certificate_that_is_not_yet_valid_is_reported() {
+    let dir = Dir::new();
+    let mut params = CertificateParams::new(["n1.example".to_owned()]).unwrap();
+    params.not_before = (SystemTime::now() + HOUR).into();
+    let usage = ExtendedKeyUsagePurpose::ServerAuth;
+    let [certificate, key] = Authority::new("ca").issue(&dir, "server", params, usage);
+    let config = dir.write(
+        "rumord.toml",
+        &format!("tls_cert = '{certificate}'\ntls_key = '{key}'"),
+    );
+    let check = program(&["config", "check", &config], &[]);
+    assert!(
+        String::from_utf8_lossy(&check.stderr).contains("not yet valid"),
+        "{check:?}"
+    );
+}
