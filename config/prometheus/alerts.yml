@@ -214,8 +214,19 @@ groups:
           description: "The cluster may be partitioned, and those members may still be running."
           runbook: "`rumord doctor` names them. Check the network before you forget any of them."
 
+      - alert: RumordAgentsExcluded
+        expr: count by (job) (rumord_build_info) - max by (job) (rumord_members{status="alive"}) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} running agents of {{ $labels.job }} are not alive members"
+          description: "They are partitioned, evicted or refused, or have not joined."
+          runbook: "Run `rumord doctor` on a host that `rumord members --status alive` omits."
+
+      # At least half of the agents must agree, because the others may be cut off from the service.
       - alert: RumordServiceDown
-        expr: max by (job, service) (rumord_service_down) > 0
+        expr: max by (job, service) (rumord_service_down) > 0 unless 2 * count by (job, service) (rumord_service_down > 0) < on (job) group_left count by (job) (rumord_service_down{service=""})
         for: 1m
         labels:
           severity: critical

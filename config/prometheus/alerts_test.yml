@@ -406,3 +406,43 @@ tests:
     alert_rule_test:
       - eval_time: 4m
         alertname: RumordMemberDead
+
+  - name: equal halves of ephemeral members
+    interval: 1m
+    input_series:
+      - {series: 'rumord_build_info{job="rumord", instance="a"}', values: 1x9}
+      - {series: 'rumord_build_info{job="rumord", instance="b"}', values: 1x9}
+      - {series: 'rumord_build_info{job="rumord", instance="c"}', values: 1x9}
+      - {series: 'rumord_build_info{job="rumord", instance="d"}', values: 1x9}
+      - {series: 'rumord_members{job="rumord", instance="a", status="alive"}', values: 4x4 2x4}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RumordAgentsExcluded
+      - eval_time: 8m
+        alertname: RumordAgentsExcluded
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord}
+            exp_annotations:
+              summary: "2 running agents of rumord are not alive members"
+              description: "They are partitioned, evicted or refused, or have not joined."
+              runbook: "Run `rumord doctor` on a host that `rumord members --status alive` omits."
+
+  - name: a service that only a minority misses is not down
+    interval: 1m
+    input_series:
+      - {series: 'rumord_service_down{job="rumord", instance="a", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="b", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="c", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="a", service="db"}', values: 1x9}
+      - {series: 'rumord_service_down{job="rumord", instance="b", service="db"}', values: _x5 1x4}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RumordServiceDown
+      - eval_time: 8m
+        alertname: RumordServiceDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, service: db}
+            exp_annotations:
+              summary: "Service db has no healthy instance"
+              description: "An alert without a name stands for the services beyond the first 20."
+              runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
