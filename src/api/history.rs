@@ -11,12 +11,14 @@ pub(crate) const PATH_BROKEN: &str = "path-broken";
 pub(crate) const PATH_REPAIRED: &str = "path-repaired";
 pub(crate) const AGENT_STALLED: &str = "agent-stalled";
 pub(crate) const AGENT_CRASHED: &str = "agent-crashed";
-pub(crate) const NOTE_KINDS: [&str; 5] = [
+pub(crate) const INSTANCE_LOST: &str = "instance-lost";
+pub(crate) const NOTE_KINDS: [&str; 6] = [
     API_CHANGE,
     PATH_BROKEN,
     PATH_REPAIRED,
     AGENT_STALLED,
     AGENT_CRASHED,
+    INSTANCE_LOST,
 ];
 
 /// One page of the history.
@@ -45,7 +47,7 @@ pub(crate) struct Note {
     pub(crate) time: String,
     #[schema(value_type = NoteKind)]
     pub(crate) kind: String,
-    /// This node or, for a path, the member that observed it.
+    /// This node, the member that observed a path, or the host of a lost instance.
     pub(crate) member: String,
     /// The other end of a path, or the member that a change is about.
     #[serde(skip_serializing_if = "Option::is_none")]

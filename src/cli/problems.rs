@@ -27,7 +27,7 @@ fn of_older_agent(client: &Client) -> Result<Vec<Finding>, Failure> {
     all.extend(reachability.pairs.iter().map(members::broken_path));
     #[cfg(feature = "locks")]
     if let Ok(group) = client.get("/v1/voters") {
-        all.extend(problems::locks::find(&group, |_| false));
+        all.extend(problems::locks::find(&group, false, |_| false));
     }
     Ok(problems::sorted(all))
 }

@@ -15,11 +15,13 @@ use crate::member::NodeName;
 use crate::node::{Node, Snapshot};
 use crate::protocol::ReachCause;
 
-/// The interval at which paths and certificates are reviewed.
+/// The interval at which members, paths and certificates are reviewed.
 const REVIEW_PERIOD: Duration = Duration::from_secs(2);
 /// Clients poll the removal of a member by repeating it. Within this time, that is recorded once.
 const REPEAT_TIME: Duration = Duration::from_secs(10);
 const DETAIL_CHARS_MAX: usize = 300;
+/// Maximum lost instances recorded per review, which bounds the work after a mass failure.
+const LOST_MAX: usize = 2000;
 
 /// The default only writes log lines, because the store belongs to another program.
 #[derive(Clone, Default)]
@@ -76,7 +78,7 @@ impl History {
     pub(super) fn start(
         node: &Node,
         store: &Arc<SqliteStore>,
-        metrics: &Metrics,
+        metrics: &Arc<Metrics>,
         credentials: Arc<Credentials>,
     ) -> (Self, impl Future<Output = ()> + use<>) {
         let recorder = Arc::new(Recorder {
@@ -89,10 +91,17 @@ impl History {
             History(Some(Arc::clone(&recorder))),
             metrics.stalls.subscribe(),
         );
+        let (metrics, mut snapshot) = (Arc::clone(metrics), node.snapshot());
         let task = async move {
             let (mut broken, mut warned) = (BTreeMap::new(), None);
             loop {
-                recorder.review_paths(&recorder.node.snapshot(), &mut broken);
+                let before = std::mem::replace(&mut snapshot, recorder.node.snapshot());
+                recorder.review_hosts(before, &snapshot);
+                recorder.review_paths(&snapshot, &mut broken);
+                metrics.incidents().excuse(|name| {
+                    let member = snapshot.member(name.as_str());
+                    member.is_some_and(|it| it.maintenance_until.is_some())
+                });
                 let expiry = credentials.expiry().and_then(|it| it.finding());
                 if let Some(problem) = expiry.as_ref().filter(|_| expiry != warned) {
                     tracing::warn!("{problem}");
@@ -164,6 +173,30 @@ impl Recorder {
              the host for CPU limits, swapping and VM pauses"
         );
         self.append(self.note(api::AGENT_STALLED, detail));
+    }
+
+    /// Records the instances of the members that have died or left. The log does not name them, and
+    /// their member may return without them.
+    fn review_hosts(&self, before: Arc<Snapshot>, snapshot: &Snapshot) {
+        let ended = snapshot.members.iter().filter(|member| {
+            !member.status.is_active()
+                && !member.isolated_verdict
+                && before
+                    .member(member.name.as_str())
+                    .is_some_and(|it| it.status.is_active())
+        });
+        let hosts = ended.filter_map(|it| Some((&it.name, it.metadata.as_ref()?.service_set())));
+        let notes = hosts.flat_map(|(member, services)| {
+            Vec::from_iter(services.instances().iter().map(|instance| Note {
+                member: member.to_string(),
+                service: Some(instance.name.clone()),
+                ..self.note(
+                    api::INSTANCE_LOST,
+                    format!("was the host of {}", instance.id),
+                )
+            }))
+        });
+        notes.take(LOST_MAX).for_each(|note| self.append(note));
     }
 
     /// Records the differences between the paths that were `broken` and those that are now.

@@ -1,11 +1,11 @@
 //! Network faults in the list of problems and in the history.
 
-use support::netns::{Host, v4};
+use support::netns::{Host, Lab, status, v4};
 use support::poll;
 use support::problems::{await_problem, failed_checks, history, problems};
 use support::tools::clean;
 
-use crate::cluster::cluster;
+use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
 
 pub fn both_sides_of_a_partition_are_told_so() {
@@ -68,4 +68,36 @@ pub fn failed_udp_sends_are_a_problem() {
         failures[0] >= 5.0 && failures[1..] == [0.0; 2],
         "{failures:?}"
     );
+}
+
+pub fn the_lost_route_of_an_ephemeral_member_is_no_problem() {
+    let (mut lab, seed) = (Lab::new(3), v4(1).to_string());
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2", "n3"]) {
+        host.start(name, &["--join", &seed, "--ephemeral", "1h"]);
+    }
+    all_alive(&lab);
+    lab.hosts[2].kill();
+    let host = &lab.hosts[0];
+    host.ip(&format!("route add blackhole {}/32\n", v4(3)));
+    host.wait_for("a death", |table| status(table, "n3") == "dead");
+    poll("failed sends", || {
+        let failed = host.ask(|agent| agent.metric("rumord_udp_send_failures_total", &[]));
+        (failed >= 10.0).then_some(())
+    });
+    let found = host.ask(problems);
+    assert!(
+        found.iter().all(|it| it["kind"] != "udp-sends-failing"),
+        "{found:?}"
+    );
+}
+
+pub fn an_isolated_agent_reports_no_remote_service_as_down() {
+    let lab = cluster(3);
+    clean(&lab.hosts[1].client(&["service", "add", "db", "--port", "1"]));
+    let host = &lab.hosts[0];
+    host.wait_for("db", |table| table.to_string().contains("\"db\""));
+    host.filter(&format!("ip saddr {}-{} drop", v4(2), v4(3)));
+    host.ask(|agent| await_problem(agent, "isolated", ""));
+    let found = host.ask(problems);
+    assert!(found.iter().all(|it| it["service"].is_null()), "{found:?}");
 }

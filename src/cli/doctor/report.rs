@@ -1,6 +1,6 @@
 //! The checks, as text and as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde::Serialize;
@@ -148,8 +148,11 @@ impl Report {
 /// Replaces each large group by one check, at the position of its first.
 fn merge_groups(checks: &[Check]) -> Vec<Check> {
     let mut groups: BTreeMap<&Group, Vec<&str>> = BTreeMap::new();
+    let (mut listed, mut shown) = (BTreeSet::new(), BTreeSet::new());
     for check in checks {
-        if let (Some(group), Some(peer)) = (&check.group, &check.peer) {
+        if let (Some(group), Some(peer)) = (&check.group, &check.peer)
+            && listed.insert((group, peer))
+        {
             groups.entry(group).or_default().push(peer);
         }
     }
@@ -159,7 +162,7 @@ fn merge_groups(checks: &[Check]) -> Vec<Check> {
         else {
             return Some(check.clone());
         };
-        (check.peer.as_deref() == peers.first().copied()).then(|| Check {
+        shown.insert(Group::clone(group)).then(|| Check {
             peer: None,
             detail: format!(
                 "{} members ({}): {}",
@@ -213,5 +216,18 @@ fn painted(line: &str, outcome: Outcome) -> String {
     match line.strip_prefix(word) {
         Some(rest) => colour.paint(word) + rest,
         None => line.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_appears_once_and_names_each_member_once() {
+        let check = Check::note("reachability", "", "").grouped("not reached by all", "");
+        let merged = merge_groups(&["n5", "n5", "n1", "n3"].map(|it| check.clone().about(it)));
+        let details = Vec::from_iter(merged.iter().map(|it| &it.detail));
+        assert_eq!(details, ["3 members (n5, n1, n3): not reached by all"]);
     }
 }

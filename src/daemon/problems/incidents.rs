@@ -1,9 +1,12 @@
 //! Problems that come and go: pauses, crashes and failed sends.
 
+use std::collections::BTreeSet;
+
+use super::named;
 use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::telemetry::incidents::{Incident, Incidents, WINDOW};
-use crate::member::{NodeName, Status};
-use crate::node::{SendFailures, Snapshot};
+use crate::member::Status;
+use crate::node::{MemberView, Snapshot};
 
 /// The number of equal incidents that make a problem.
 const REPEATS_MIN: usize = 3;
@@ -18,9 +21,29 @@ pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec
         .into_iter()
         .filter(|&(_, count)| count >= REPEATS_MIN);
     let repeated = frequent.filter_map(|(incident, count)| repeated(incident, count, snapshot));
-    repeated
-        .chain(incidents.send_failures().and_then(failed_sends))
-        .collect()
+    let (flapping, mut all): (Vec<_>, Vec<_>) =
+        repeated.partition(|it| it.kind() == Some(Kind::MemberFlapping));
+    all.extend(merge_flapping(flapping));
+    all.extend(failed_sends(incidents, snapshot));
+    all
+}
+
+/// Several members that flap probably have a common cause.
+fn merge_flapping(mut each: Vec<Finding>) -> Option<Finding> {
+    if each.len() < 2 {
+        return each.pop();
+    }
+    let names = Vec::from_iter(each.iter().flat_map(|it| &it.members).map(String::as_str));
+    let finding = Finding::new(
+        Kind::MemberFlapping,
+        format!("{} members are flapping", names.len()),
+        format!(
+            "{} stopped answering and came back repeatedly",
+            named(&names)
+        ),
+        "check the network between them and this host, then their load; `rumord history` shows when",
+    );
+    Some(names.iter().fold(finding, Finding::about))
 }
 
 fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Finding> {
@@ -36,7 +59,9 @@ fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Fi
             format!("it was paused for over a second {often}"),
             format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
         ),
-        Incident::Pause(name) | Incident::Crash(name) if !is_expected(name, snapshot) => {
+        Incident::Pause(name) | Incident::Crash(name)
+            if !snapshot.member(name.as_str()).is_some_and(is_expected) =>
+        {
             return None;
         }
         Incident::Pause(name) => Finding::new(
@@ -59,20 +84,28 @@ fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Fi
     })
 }
 
-/// Whether the member is meant to be running without interruption.
-fn is_expected(name: &NodeName, snapshot: &Snapshot) -> bool {
-    snapshot.member(name.as_str()).is_some_and(|it| {
-        it.status != Status::Left && it.maintenance_until.is_none() && !it.is_ephemeral()
-    })
+/// Whether the member is meant to be running without interruption. Only an ephemeral member itself can
+/// tell its crash from its replacement.
+fn is_expected(member: &MemberView) -> bool {
+    member.status != Status::Left
+        && member.maintenance_until.is_none()
+        && (member.local || !member.is_ephemeral())
 }
 
-fn failed_sends(
-    SendFailures {
-        sends,
-        failed,
-        error,
-    }: SendFailures,
-) -> Option<Finding> {
+/// Once the node has joined, only sends to members count: a host's route may go with the host.
+fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
+    let error = &incidents.send_failures().last()?.error;
+    let members = snapshot.members.iter();
+    let present =
+        members.filter(|it| it.status == Status::Alive || it.isolated_verdict || is_expected(it));
+    let addresses = BTreeSet::from_iter(present.filter_map(|it| it.address));
+    let sends: u64 = incidents.send_failures().map(|it| it.sends).sum();
+    let failed: u64 = incidents
+        .send_failures()
+        .flat_map(|it| &it.destinations)
+        .filter(|(to, _)| addresses.contains(to) || !snapshot.is_complete())
+        .map(|(_, failed)| failed)
+        .sum();
     (failed >= FAILED_SENDS_MIN && failed * 100 >= sends * FAILED_PERCENT_MIN).then(|| {
         Finding::new(
             Kind::UdpSendsFailing,

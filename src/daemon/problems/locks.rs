@@ -8,15 +8,20 @@ const FAILED: &str =
 const UNREACHABLE: &str = "does not answer; check its host and network, or run \
                            `rumord voters replace` if it or its data is gone";
 
-/// A voter that `is_restarting` may be away, and may cause an election.
-pub(crate) fn find(group: &Overview, is_restarting: impl Fn(&str) -> bool) -> Vec<Finding> {
+/// A voter that `is_excused` may be away, and may cause an election. An agent that `is_new` may have
+/// missed the restart that caused one.
+pub(crate) fn find(
+    group: &Overview,
+    is_new: bool,
+    is_excused: impl Fn(&str) -> bool,
+) -> Vec<Finding> {
     let working = group
         .voters
         .iter()
         .filter(|it| it.role == Role::Follower)
         .count();
-    let is_electing =
-        2 * working > group.voters.len() && group.voters.iter().any(|it| is_restarting(&it.name));
+    let is_electing = 2 * working > group.voters.len()
+        && (is_new || group.voters.iter().any(|it| is_excused(&it.name)));
     let state = match group.state {
         GroupState::Ready => None,
         GroupState::NoGroup if group.voters.is_empty() => None,
@@ -42,7 +47,7 @@ pub(crate) fn find(group: &Overview, is_restarting: impl Fn(&str) -> bool) -> Ve
         let (kind, state, message) = match (voter.role, voter.problem.as_deref()) {
             (Role::Failed, problem) => (Kind::VoterFailed, "has failed", problem.unwrap_or(FAILED)),
             (_, Some(problem)) => (Kind::VoterImpaired, "has a problem", problem),
-            (Role::Unreachable, _) if !is_restarting(&voter.name) => {
+            (Role::Unreachable, _) if !is_excused(&voter.name) => {
                 (Kind::VoterUnreachable, "is unreachable", UNREACHABLE)
             }
             _ => continue,

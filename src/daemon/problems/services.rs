@@ -2,7 +2,7 @@
 
 use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::catalog::table::{Instance, ServiceTable, routable};
-use crate::daemon::telemetry::incidents::Incidents;
+use crate::daemon::telemetry::incidents::{Incidents, RESTART_TIME};
 use crate::member::{CheckRef, Health, Status};
 
 pub(in crate::daemon) fn find(table: ServiceTable<'_>, incidents: &Incidents) -> Vec<Finding> {
@@ -17,8 +17,11 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     let all = Vec::from_iter(table.instances(name));
     let mut failing = Vec::from_iter(all.iter().filter(|it| it.health() != Health::Passing));
     let service = failing.first()?.indexed.name();
+    // An isolated node does not know the health of other members' instances.
+    let is_known = !all.iter().any(|it| it.host.member.isolated_verdict);
+    failing.retain(|it| !it.host.member.isolated_verdict);
     let healthy = routable(all.iter().copied()).len();
-    let (kind, title) = if healthy == 0 {
+    let (kind, title) = if healthy == 0 && is_known {
         (
             Kind::ServiceDown,
             format!("{service} has no healthy instance"),
@@ -45,12 +48,17 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     })
 }
 
-/// Whether the instance or its member is in maintenance, or that is ephemeral and has failed.
+/// Whether the instance or its member is in maintenance, or that is ephemeral and comes or goes.
 fn is_planned(instance: &Instance<'_>) -> bool {
     let of_node = instance.host.checks().iter().map(CheckRef::from);
     let mut checks = instance.service().checks.iter().chain(of_node);
     let host = instance.host;
-    (host.status != Status::Alive && host.member.is_ephemeral())
+    let is_starting = host
+        .member
+        .since
+        .elapsed()
+        .is_ok_and(|it| it < RESTART_TIME);
+    (host.member.is_ephemeral() && (host.status != Status::Alive || is_starting))
         || host.is_in_maintenance()
         || checks.any(|check| check.kind == "maintenance")
 }

@@ -13,7 +13,7 @@ pub(in crate::daemon) const WINDOW: Duration = Duration::from_secs(30 * 60);
 const SENDS_WINDOW: Duration = Duration::from_secs(30);
 /// The time after a leave or an announcement for which a member counts as restarting.
 #[cfg(feature = "status")]
-const RESTART_TIME: Duration = Duration::from_secs(60);
+pub(in crate::daemon) const RESTART_TIME: Duration = Duration::from_secs(60);
 /// A running member refutes a suspicion sooner than this.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The lateness of timers from which the agent counts as stalled.
@@ -132,15 +132,17 @@ impl Incidents {
         })
     }
 
-    /// The sum of the recent intervals with failed sends.
-    pub(in crate::daemon) fn send_failures(&self) -> Option<SendFailures> {
-        self.sends
-            .iter()
-            .map(|(_, it)| it.clone())
-            .reduce(|sum, it| SendFailures {
-                sends: sum.sends + it.sends,
-                failed: sum.failed + it.failed,
-                ..it
-            })
+    /// The recent intervals with failed sends.
+    pub(in crate::daemon) fn send_failures(&self) -> impl Iterator<Item = &SendFailures> {
+        self.sends.iter().map(|(_, it)| it)
+    }
+
+    /// Drops the pauses and crashes of the members that `is_excused` selects.
+    #[cfg(feature = "daemon")]
+    pub(in crate::daemon) fn excuse(&mut self, is_excused: impl Fn(&NodeName) -> bool) {
+        self.recent.retain(|(_, incident)| match incident {
+            Incident::Pause(member) | Incident::Crash(member) => !is_excused(member),
+            Incident::Stall => true,
+        });
     }
 }

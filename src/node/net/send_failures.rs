@@ -1,12 +1,16 @@
 //! Counts the datagrams that the kernel refuses to send.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::time::Instant;
 
 /// The minimum interval between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum destinations listed per interval.
+const DESTINATIONS_MAX: usize = 1024;
 
 /// The UDP sends of an interval in which some failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +20,8 @@ pub struct SendFailures {
     pub sends: u64,
     /// The sends that failed.
     pub failed: u64,
+    /// The failed sends of each of the first 1,024 destinations.
+    pub destinations: BTreeMap<SocketAddr, u64>,
     /// The last error.
     pub error: String,
 }
@@ -27,11 +33,15 @@ pub(in crate::node) struct SendTally {
 }
 
 impl SendTally {
-    pub(in crate::node) fn count(&mut self, result: io::Result<usize>) {
+    pub(in crate::node) fn count(&mut self, to: SocketAddr, result: io::Result<usize>) {
         self.current.sends += 1;
         if let Err(error) = result {
             self.current.failed += 1;
-            self.current.error = error.to_string();
+            self.current.error = format!("{error}, to {to}");
+            let destinations = &mut self.current.destinations;
+            if destinations.len() < DESTINATIONS_MAX || destinations.contains_key(&to) {
+                *destinations.entry(to).or_default() += 1;
+            }
         }
     }
 
@@ -44,6 +54,7 @@ impl SendTally {
                 sends,
                 failed,
                 error,
+                ..
             } = &taken;
             tracing::warn!(
                 failed,

@@ -118,12 +118,14 @@ impl Udp {
         if let Some(source) = self.contacted.get(to, now)
             && packet_info::try_send(socket, payload, source, destination).is_ok()
         {
-            return self.tally.count(Ok(payload.len()));
+            return self.tally.count(to, Ok(payload.len()));
         }
         // Tokio refuses to send until it has first polled the socket.
         let result = SockRef::from(socket).send_to(payload, &destination.into());
-        self.tally
-            .count(result.inspect_err(|error| tracing::debug!(%to, %error, "UDP send failed")));
+        self.tally.count(
+            to,
+            result.inspect_err(|error| tracing::debug!(%to, %error, "UDP send failed")),
+        );
     }
 
     /// Discards the datagrams queued in the kernel.

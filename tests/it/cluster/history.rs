@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 use support::problems::history;
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, Dir, poll};
+use support::{Agent, Cluster, Dir, all_alive, poll};
 
 use super::logging::start_logging_to;
 
@@ -176,4 +176,23 @@ fn pages_neither_lose_nor_repeat_the_retained_notes() {
     let changes = text.lines().filter(|it| it.contains("api-change"));
     let numbers = changes.map(|it| it.rsplit_once('k').unwrap().1.parse::<u32>().unwrap());
     assert_eq!(Vec::from_iter(numbers), Vec::from_iter(100..2100));
+}
+
+#[test]
+fn an_outage_stays_in_the_history_after_its_host_returns_without_the_service() {
+    let cluster = Cluster::new(&["--profile", "local"]);
+    let mut agents: [_; 2] = cluster.start();
+    let shows = |agent: &Agent, flags, text| history(agent, flags).contains(text).then_some(());
+    clean(&agents[1].command(&["service", "add", "db", "--id", "pg1", "--port", "1"]));
+    poll("the registration", || {
+        shows(&agents[0], "--service db", "pg1")
+    });
+    agents[1].kill();
+    poll("the loss", || {
+        shows(&agents[0], "--service db", "n2 was the host of pg1")
+    });
+    cluster.restart(&mut agents, 1);
+    all_alive(&agents);
+    assert!(shows(&agents[0], "--service db", "member-dead").is_some());
+    assert!(shows(&agents[0], "", "instance-lost").is_none());
 }

@@ -155,6 +155,48 @@ fn repeated_crashes_are_a_problem_on_both_sides() {
 }
 
 #[test]
+fn an_ephemeral_member_reports_its_own_crashes() {
+    let cluster = Cluster::new(&["--ephemeral", "1h"]).persistent();
+    for _ in 0..3 {
+        let agent = cluster.launch(0, &[]);
+        run(&agent, "event first");
+        run(&agent, "event second");
+    }
+    await_problem(&cluster.launch(0, &[]), "member-crashing", "n1");
+}
+
+#[test]
+fn members_that_flap_together_are_one_problem_until_their_maintenance() {
+    let agents: [_; 4] = Cluster::new(&["--profile", "local"]).start();
+    let (n1, paused) = (&agents[0], &agents[2..]);
+    for _ in 0..3 {
+        paused.iter().for_each(|it| it.signal(Signal::STOP));
+        for name in ["n3", "n4"] {
+            await_status(n1, name, "dead");
+        }
+        // The length of the pause is the input.
+        thread::sleep(Duration::from_millis(500));
+        paused.iter().for_each(|it| it.signal(Signal::CONT));
+        all_alive(&agents);
+    }
+    await_problem(n1, "member-flapping", "members are flapping");
+    let blames_n4 = || {
+        lasting(n1)
+            .iter()
+            .any(|it| it["members"].to_string().contains("n4"))
+    };
+    poll("the pauses to be excused", || {
+        run(&agents[3], "maintenance on --for 3s");
+        for is_over in [false, true] {
+            n1.wait_for("maintenance", |it| {
+                member(it, "n4")["maintenance"].is_null() == is_over
+            });
+        }
+        (!blames_n4()).then_some(())
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn slow_rolling_restarts_and_ephemeral_members_are_no_problem() {
     let _cpu = support::cpu::exclusive();
@@ -190,6 +232,11 @@ fn slow_rolling_restarts_and_ephemeral_members_are_no_problem() {
     let flags = ["--ephemeral", "1h", "--join", &agents[0].gossip];
     let spots = [4, 5].map(|index| cluster.launch(index, &flags));
     all_alive(agents.iter().chain(&spots));
+    run(
+        &spots[0],
+        "service add web --id starting --port 81 --check-ttl 1h",
+    );
+    assert_calm(&spots[0]);
     drop(spots);
     for name in ["n5", "n6"] {
         agents[0].wait_for("a suspicion", |table| {
@@ -199,4 +246,14 @@ fn slow_rolling_restarts_and_ephemeral_members_are_no_problem() {
         await_status(&agents[0], name, "dead");
     }
     agents.iter().for_each(assert_calm);
+
+    // A new observer does not excuse the voter for its restart.
+    let observer = cluster.launch(6, &["--join", &agents[0].gossip]);
+    run(&agents[2], "maintenance on --for 1h");
+    observer.wait_for("maintenance", |it| {
+        !member(it, "n3")["maintenance"].is_null()
+    });
+    agents[2].kill();
+    observer.wait_for("a suspicion", |it| member(it, "n3")["status"] != "alive");
+    assert_calm(&observer);
 }

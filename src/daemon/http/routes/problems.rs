@@ -42,7 +42,14 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     #[cfg(feature = "locks")]
     if let Some(gateway) = &app.process.locks {
         let group = gateway.overview().await;
-        all = problems::locks::find(&group, |name| app.metrics.incidents().is_restarting(name));
+        let snapshot = app.node.snapshot();
+        let is_new = uptime < crate::daemon::telemetry::incidents::RESTART_TIME;
+        all = problems::locks::find(&group, is_new, |name| {
+            snapshot
+                .member(name)
+                .is_some_and(|it| it.maintenance_until.is_some())
+                || app.metrics.incidents().is_restarting(name)
+        });
     }
     all.extend(known(&app, &*app.sampled().await).await);
     let body = api::Findings {

@@ -28,7 +28,7 @@ pub(super) struct Filter {
 
 struct Service {
     name: String,
-    /// The IDs of its instances, by listed member.
+    /// Its present and former hosts, with the IDs of their listed instances.
     hosts: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -64,7 +64,7 @@ impl Filter {
             .query(
                 "service",
                 string(),
-                "Only entries about this service and the status of its listed hosts.",
+                "Only entries about this service and the status of its hosts.",
             )
     }
 
@@ -79,7 +79,11 @@ impl Filter {
     pub(super) fn takes_note(&self, note: &Note) -> bool {
         let time = humantime::parse_rfc3339(&note.time).unwrap_or(SystemTime::UNIX_EPOCH);
         let mut members = note.peer.iter().chain([&note.member]);
-        members.any(|member| self.takes(&note.kind, time, member))
+        // Without a filter, these notes only repeat the end of their member.
+        let is_redundant =
+            note.kind == api::INSTANCE_LOST && self.service.is_none() && self.kinds.is_empty();
+        !is_redundant
+            && members.any(|member| self.takes(&note.kind, time, member))
             && self.service.as_ref().is_none_or(|it| match &note.service {
                 Some(name) => name.eq_ignore_ascii_case(&it.name),
                 // A note about a whole host concerns all of its services.
@@ -123,6 +127,15 @@ impl Service {
                     .entry(member.name.to_string())
                     .or_default()
                     .insert(instance.id().to_owned());
+            }
+        }
+        for note in app.store.notes().filter(|it| it.kind == api::INSTANCE_LOST) {
+            if note
+                .service
+                .as_ref()
+                .is_some_and(|it| it.eq_ignore_ascii_case(name))
+            {
+                hosts.entry(note.member.clone()).or_default();
             }
         }
         Service {
