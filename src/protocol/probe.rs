@@ -205,7 +205,9 @@ impl Prober {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
         let member = ping.sender.member;
         let clocks = incoming.zip(cx.wall.seconds(cx.now));
-        let Some((theirs, own)) = clocks.filter(|_| cx.table.is_active(member)) else {
+        // A ping that was queued during a local stall shows an old time.
+        let is_fresh = cx.now.since(cx.next_deadline()) < cx.config.probe_period;
+        let Some((theirs, own)) = clocks.filter(|_| is_fresh && cx.table.is_active(member)) else {
             return;
         };
         let own = (own & 0xffff) as u16;

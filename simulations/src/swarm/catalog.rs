@@ -24,8 +24,8 @@ const TAGS: usize = 30;
 #[derive(Default)]
 pub struct Catalog {
     members: BTreeMap<ProcessId, Member>,
-    /// The metadata that resulted from each change.
-    published: BTreeMap<(NodeId, Generation, u32), Arc<Metadata>>,
+    /// The metadata that resulted from each change. A revert makes several processes use one version.
+    published: BTreeMap<(NodeId, Generation, u32), BTreeMap<ProcessId, Arc<Metadata>>>,
     /// The table revision at which each process was last checked.
     checked: BTreeMap<ProcessId, u64>,
 }
@@ -112,13 +112,22 @@ impl Catalog {
 
     fn record(&mut self, world: &World, id: ProcessId) -> Result<(), String> {
         if let Some(metadata) = world.process(id).node.own_metadata() {
-            self.published.insert(key(metadata), Arc::clone(metadata));
+            let runs = self.published.entry(key(metadata)).or_default();
+            runs.insert(id, Arc::clone(metadata));
         }
         self.check_model(world, &[id])
     }
 
     /// Checks that no node holds other contents under a version than its owner published.
     pub fn check_copies(&mut self, world: &World) -> Result<(), String> {
+        // A node also changes its metadata by itself, such as its address.
+        for owner in world.processes() {
+            if let Some(own) = owner.node.own_metadata()
+                && let Some(runs) = self.published.get_mut(&key(own))
+            {
+                runs.entry(owner.id).or_insert_with(|| Arc::clone(own));
+            }
+        }
         for observer in world.up() {
             let revision = observer.node.revision();
             if self.checked.insert(observer.id, revision) == Some(revision) {
@@ -126,7 +135,8 @@ impl Catalog {
             }
             for record in observer.node.records() {
                 if let Some(held) = record.current_metadata()
-                    && self.published.get(&key(held)).is_some_and(|it| it != held)
+                    && let Some(runs) = self.published.get(&key(held))
+                    && runs.values().all(|it| it != held)
                 {
                     return Err(format!(
                         "{} has a wrong copy of version {} of {}",
@@ -222,7 +232,11 @@ mod tests {
             world.run_for(Duration::from_secs(5));
             assert_eq!(catalog.check_model(&world, &nodes), Ok(()), "{edit:?}");
         }
-        for metadata in catalog.published.values_mut() {
+        for metadata in catalog
+            .published
+            .values_mut()
+            .flat_map(BTreeMap::values_mut)
+        {
             Arc::make_mut(metadata).tags.clear();
         }
         assert!(catalog.check_copies(&world).is_err());

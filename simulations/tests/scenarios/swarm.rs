@@ -271,3 +271,30 @@ fn an_original_that_takes_a_new_generation_while_it_is_probed_keeps_its_name() {
 fn a_leaver_owes_nothing_to_a_clone_that_a_new_member_has_replaced() {
     assert_passes(&Plan::draw(273_600_339).keeping(&[0, 2, 3, 7].into()));
 }
+
+#[test]
+fn metadata_that_died_with_its_owner_does_not_hide_the_previous_version() {
+    let faults = (0..=21).filter(|&fault| fault != 9).collect();
+    assert_passes(&Plan::draw(273_700_356).keeping(&faults));
+}
+
+#[test]
+fn a_reverted_member_may_use_a_metadata_version_again() {
+    assert_passes(&Plan::draw(273_702_363).keeping(&[2].into()));
+}
+
+#[test]
+fn events_of_a_node_that_has_lost_its_name_become_a_gap() {
+    assert_passes(&Plan::draw(273_704_512).keeping(&[8, 11, 12].into()));
+}
+
+#[test]
+fn events_are_not_given_up_while_fetches_from_their_holders_time_out() {
+    assert_passes(&Plan::draw(273_705_944).keeping(&[7, 12].into()));
+}
+
+#[test]
+fn a_short_retention_forces_no_verdict_on_a_member_whose_heartbeats_arrive() {
+    let faults = (0..=11).filter(|&fault| fault != 7).collect();
+    assert_passes(&Plan::draw(273_707_774).keeping(&faults));
+}

@@ -251,7 +251,8 @@ impl Context {
     }
 
     /// The address, digest and holder of metadata that is still being fetched. Forwarding them at
-    /// once keeps other members from waiting for this node's fetch.
+    /// once keeps other members from waiting for this node's fetch. An owner that is gone may have
+    /// had the only copy, and its announcement would circulate for ever.
     fn pending_announcement(
         &self,
         member: NameHash,
@@ -266,7 +267,7 @@ impl Context {
             (held.generation, held.node_id) == instance && held.version < digest.version
         });
         let holder = self.announced.holder(member)?;
-        newer.then_some((address, digest, holder))
+        (newer && entry.record.standing.status.is_active()).then_some((address, digest, holder))
     }
 }
 

@@ -5,10 +5,11 @@
 //! the report. A restarted origin has forgotten the reports and receives them again.
 //!
 //! Events are lost at once if the origin and every other member deny having them; five members
-//! suffice if the origin has not restarted. They are lost 30 s after the first denial if five
-//! members, or all alive ones if there are fewer, deny it. An alive origin must be among those, and
-//! suffices alone if it has not restarted. An event that was overtaken after its origin lost its
-//! data directory is lost once a member has answered a fetch.
+//! suffice if the origin has not restarted. They are lost 30 s after the first denial if an origin
+//! that has not restarted denies it, or else all alive members, up to 32 and including an alive
+//! origin. A fetch that times out is no denial: it is the holders whose replies are large and slow.
+//! An event that was overtaken after its origin lost its data directory is lost once a member has
+//! answered a fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +26,7 @@ use crate::protocol::stats::EventCount;
 use crate::time::Instant;
 use crate::wire::{EventSpan, Extension, News};
 
-/// Members that must deny having an event before it counts as lost.
+/// Denials after which an event that its running origin lacks is lost at once.
 const DENIALS_MIN: usize = 5;
 /// How long to keep asking after the first denial, in case a holder turns up.
 const DENIED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -171,21 +172,16 @@ impl UserEvents {
             // The origin may yet return with them, and waiting delays nothing.
             None => return None,
         };
-        let quorum = denials.members >= DENIALS_MIN.min(active).max(1);
         // A running origin retains its events for as long as a typical member does. A restarted one
         // may have lost them, so only the word of every member ends the search early.
         let certain = denials.by_origin
             && (denials.members >= active + dead || (running && denials.members >= DENIALS_MIN));
-        let denied = if origin_is_up {
-            denials.by_origin && (quorum || running)
-        } else {
-            quorum
-        };
         // A timeout that was carried over says nothing about who holds these events.
-        let searched =
-            denials.members >= ASKED_MAX.min(active) || elapsed(stall.searched_at, DENIED_TIMEOUT);
+        let searched = denials.members >= ASKED_MAX.min(active).max(1)
+            || (running && elapsed(stall.searched_at, DENIED_TIMEOUT));
+        let denied = searched && (denials.by_origin || !origin_is_up);
         let lost = certain
-            || (denied && searched && elapsed(stall.denied_at, DENIED_TIMEOUT))
+            || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
             || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
         let buffered = self.sequencer.first_buffered(series);
         lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))

@@ -31,10 +31,7 @@ pub struct Route {
 /// Accepts event messages only from the current generation of an active member, and only while
 /// this node is in the cluster. Counts a rejection otherwise.
 pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
-    let current = cx
-        .target(sender.member)
-        .is_some_and(|it| it.generation == sender.generation);
-    let accepted = current
+    let accepted = cx.is_current(sender)
         && cx.table.is_active(sender.member)
         && matches!(cx.life, Life::Ready | Life::Leaving);
     if accepted {

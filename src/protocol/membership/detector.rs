@@ -426,8 +426,8 @@ impl Membership {
             old.map(|(&member, _)| member).collect()
         };
         for member in overdue {
-            // Its heartbeats still arrive, so only the outgoing direction is blocked.
-            if self.silence_of(cx, member) <= limit {
+            // A member whose heartbeats still arrive is running, so its record is not stale.
+            if cx.now.since(last_sign_of(cx, member)) <= limit {
                 continue;
             }
             let evidence = self.evidence(cx, "own", member);
@@ -438,13 +438,9 @@ impl Membership {
     /// The time since `member` last answered, or since its last heartbeat before the suspicion
     /// began. Later heartbeats do not count, because the member may be unable to receive.
     pub(super) fn silence_of(&self, cx: &Context, member: NameHash) -> Duration {
-        cx.table.get(member).map_or(Duration::ZERO, |entry| {
-            let answered_at = cx.answered_at(member).unwrap_or_default();
-            let sign = entry.counted_at.max(answered_at);
-            let suspicion = self.suspicions.get(&member);
-            cx.now
-                .since(suspicion.map_or(sign, |suspicion| sign.min(suspicion.began)))
-        })
+        let (sign, suspicion) = (last_sign_of(cx, member), self.suspicions.get(&member));
+        cx.now
+            .since(suspicion.map_or(sign, |it| sign.min(it.began)))
     }
 
     /// Closes the suspicion of a member that answered. Its status changes only when its refutation
@@ -532,4 +528,10 @@ impl Membership {
             cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
     }
+}
+
+/// The time of the latest answer or heartbeat of `member`.
+fn last_sign_of(cx: &Context, member: NameHash) -> Instant {
+    let counted_at = cx.table.get(member).map_or(cx.now, |it| it.counted_at);
+    counted_at.max(cx.answered_at(member).unwrap_or_default())
 }

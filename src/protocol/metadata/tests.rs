@@ -1,7 +1,9 @@
 //! Announcing, fetching and serving large metadata.
 
 use super::*;
+use crate::member::Status;
 use crate::protocol::MetadataChange;
+use crate::protocol::context::restated;
 use crate::protocol::context::testing::{context, member};
 use crate::protocol::gossip::Disseminator;
 use crate::wire::Update;
@@ -51,4 +53,15 @@ fn a_reset_abandons_the_fetch() {
     assert!(!peer.announced.is_idle());
     reset(&mut peer);
     assert!(peer.announced.is_idle());
+}
+
+#[test]
+fn an_unfetched_announcement_is_forwarded_only_while_its_owner_is_active() {
+    for status in [Status::Suspect, Status::Dead, Status::Left] {
+        let (_, mut peer) = announced();
+        let entry = peer.table.get(member(0)).unwrap();
+        peer.merge(&restated(entry, entry.record.standing.with_status(status)));
+        let update = peer.datagram_update(member(0), peer.table.get(member(0)).unwrap());
+        assert_eq!(matches!(update, Update::Announced(_)), status.is_active());
+    }
 }

@@ -151,8 +151,9 @@ impl World {
     pub(super) fn note_unobtainable(&mut self, id: ProcessId, first: &EventRef, last: u64) {
         let node = &self.processes[id.0].node;
         let alive = |peer: &Process| {
-            node.record_of(&peer.name)
-                .is_some_and(|it| it.standing.status.is_active())
+            node.record_of(&peer.name).is_some_and(|it| {
+                it.standing.status.is_active() && it.standing.node_id == peer.node_id
+            })
         };
         let gap = self.published.range(
             *first..=EventRef {

@@ -202,3 +202,12 @@ fn a_node_hours_ahead_is_admitted_and_can_restart() {
         assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "seed {seed}");
     }
 }
+
+#[test]
+fn pings_that_were_queued_during_a_pause_cause_no_warning() {
+    let (mut world, nodes) = settled(1, 5);
+    world.pause(nodes[1], seconds(30.0));
+    world.run_for(seconds(60.0));
+    let mut events = world.process(nodes[1]).events.iter();
+    assert!(!events.any(|(_, it)| matches!(it, Event::ClockSkew { .. })));
+}
