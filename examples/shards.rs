@@ -33,21 +33,31 @@ struct Worker {
     steps: BTreeMap<u32, u64>,
 }
 
-/// Works on the shards of `node` until it stops. A node that is not ready has none.
+/// Works on the shards of `node` until it leaves or stops. A node that is not ready has none.
 pub async fn work(node: &Node) -> Result<(), DescribeError> {
     let mut rings = node.follow_ring(&Selection::all().with_service(SERVICE));
     let mut progress = node.follow_tags(PREFIX);
     let mut timer = tokio::time::interval(STEP_INTERVAL);
     let mut worker = Worker::default();
     loop {
-        tokio::select! {
+        let outcome = tokio::select! {
             biased;
-            Some(tag) = progress.next() => worker.note_progress(&tag),
+            Some(tag) = progress.next() => {
+                worker.note_progress(&tag);
+                continue;
+            }
             change = rings.next() => match change {
-                Some(change) => worker.rebalance(&change),
+                Some(change) => {
+                    worker.rebalance(&change);
+                    worker.adopt(node).await
+                }
                 None => return Ok(()),
             },
-            _ = timer.tick() => worker.step(node).await?,
+            _ = timer.tick() => worker.step(node).await,
+        };
+        match outcome {
+            Err(DescribeError::Stopped(_)) => return Ok(()),
+            other => other?,
         }
     }
 }
@@ -73,6 +83,16 @@ impl Worker {
             held - kept,
             before - kept
         );
+    }
+
+    /// Publishes the progress of the held shards, because their former owners' tags go with them.
+    async fn adopt(&self, node: &Node) -> Result<(), DescribeError> {
+        let held = self.steps.iter().filter(|it| self.held.contains(it.0));
+        let progress = held.map(|(shard, steps)| (format!("{PREFIX}{shard}"), steps.to_string()));
+        let progress = Vec::from_iter(progress);
+        node.update_tags(|tags| tags.extend(progress.clone()))
+            .await
+            .map(drop)
     }
 
     /// Advances the shard that is furthest behind.

@@ -15,7 +15,7 @@ use crate::node::driver::results::{DescribeError, Described, Expected};
 use crate::node::error::Stopped;
 use crate::node::events::store::{Accepted, Draft};
 use crate::node::snapshot::selection::Selection;
-use crate::node::snapshot::{Explained, MemberView, Readiness, Snapshot};
+use crate::node::snapshot::{Explained, MemberView, Snapshot};
 use crate::protocol::{AgreementState, MetadataChange};
 
 /// Duration of one request for faster convergence reports.
@@ -88,7 +88,7 @@ impl Node {
 
     /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
     /// name is taken or whose seeds are down keeps trying, so limit the wait with
-    /// `tokio::time::timeout`. The snapshot's [`Readiness`] then gives the reason.
+    /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
@@ -104,7 +104,7 @@ impl Node {
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_for(&self, count: usize) -> Result<Arc<Snapshot>, Stopped> {
         self.wait_until(|snapshot| {
-            let has_joined = snapshot.node.readiness != Readiness::Joining;
+            let has_joined = snapshot.knows_owners();
             let counts = |it: &&MemberView| {
                 it.status == Status::Alive && it.metadata.is_some() && (it.local || has_joined)
             };

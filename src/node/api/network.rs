@@ -54,8 +54,12 @@ impl TestNetwork {
     }
 
     /// Stops `node` as a power cut would: its host is silent until a node starts there again.
-    /// [`Node::stop`] ends only the process, which peers notice sooner.
+    /// [`Node::stop`] ends only the process, which peers notice sooner. A node that has stopped is
+    /// ignored, since another may run on its host by now.
     pub async fn crash(&self, node: &Node) {
+        if node.stop_cause().is_some() {
+            return;
+        }
         self.0
             .fabric()
             .crashed
@@ -63,7 +67,7 @@ impl TestNetwork {
         node.stop().await;
     }
 
-    /// Drops all packets between two groups of hosts.
+    /// Drops all packets between two groups of hosts. Give host names, even if the members have others.
     pub fn partition(&self, one: &[impl AsRef<str>], other: &[impl AsRef<str>]) {
         for one in one {
             for other in other {

@@ -8,6 +8,7 @@ use super::{Driver, metadata};
 use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange, Tags};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::StopCause;
+use crate::node::error::Stopped;
 use crate::node::queries::query::Query;
 use crate::protocol::{
     Command, Event, Forgetting, Input, KeyringReport, MetadataChange, MetadataOutcome, Node,
@@ -160,6 +161,10 @@ impl Driver {
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
+        // Peers might never get these tags, since the departure waits only for earlier ones.
+        if matches!(change, MetadataChange::Tags(_)) && self.core().state().leaving {
+            return Err(Stopped.into());
+        }
         let id = match change {
             MetadataChange::PutService(Service { name, .. })
             | MetadataChange::RemoveService(name) => Some(name.as_str()),

@@ -40,7 +40,7 @@ pub struct Described {
 /// The reason a metadata change was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DescribeError {
-    /// The node has stopped.
+    /// The node has stopped. Changes of tags get this once it has begun to leave.
     #[error(transparent)]
     Stopped(#[from] Stopped),
     /// The current version is not the expected one.

@@ -86,18 +86,41 @@ async fn shards_later(node: &Node) -> (Vec<String>, BTreeMap<String, BTreeSet<St
     ((0..shards::SHARDS).map(owner).collect(), steps)
 }
 
+async fn start_worker(network: &TestNetwork, host: &str) -> Node {
+    let builder = network
+        .node(host)
+        .join(["n0", "n1"])
+        .service(shards::SERVICE, 1);
+    let node = builder.spawn().await.unwrap();
+    let working = node.clone();
+    tokio::spawn(async move { shards::work(&working).await.unwrap() });
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_keep_their_progress_through_a_rolling_restart() {
+    let (network, hosts) = (TestNetwork::new(1), ["n0", "n1", "n2"]);
+    let mut nodes = Vec::new();
+    for host in hosts {
+        nodes.push(start_worker(&network, host).await);
+    }
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    let mut before = shards_later(&nodes[0]).await.1;
+    for (node, host) in nodes.iter_mut().zip(hosts) {
+        node.leave().await.unwrap();
+        *node = start_worker(&network, host).await;
+        let after = shards_later(node).await.1;
+        assert!(before.keys().all(|step| after.contains_key(step)), "{host}");
+        before = after;
+    }
+}
+
 /// Adding or removing one of N instances moves at most 1/N + 10 % of the shards, all to or from
 /// that instance.
 #[tokio::test(start_paused = true)]
 async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
     let network = TestNetwork::new(1);
-    let worker = async |host| {
-        let builder = network.node(host).join(["n0"]).service(shards::SERVICE, 1);
-        let node = builder.spawn().await.unwrap();
-        let working = node.clone();
-        tokio::spawn(async move { shards::work(&working).await });
-        node
-    };
+    let worker = |host| start_worker(&network, host);
     let nodes = [
         worker("n0").await,
         worker("n1").await,
@@ -114,12 +137,11 @@ async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
         assert!((1..=300).contains(&moved.len()), "{} moved", moved.len());
         assert!(moved.iter().all(|it| it.0 == cause || it.1 == cause));
         assert!(new.1.values().any(|members| members.contains("n4")));
-        for (step, members) in &new.1 {
-            assert!(
-                old.1.get(step).is_none_or(|it| members.is_subset(it)),
-                "{step} was repeated"
-            );
-        }
+        assert!(old.1.keys().all(|step| new.1.contains_key(step)));
+        // Each worker takes 30 steps in that time, and repeats none.
+        let workers = BTreeSet::from_iter(&new.0).len();
+        let added = new.1.len() - old.1.len();
+        assert!(added >= 29 * workers, "{added} steps by {workers} workers");
     }
 }
 

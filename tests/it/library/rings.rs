@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
-use rumord::{Node, Readiness, Selection, TestNetwork};
+use rumord::{Config, Node, Readiness, Selection, TestNetwork};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -121,23 +121,94 @@ async fn the_first_ring_has_the_members_whose_metadata_must_be_fetched() {
     assert_eq!(first.unwrap().current.len(), 4);
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_wait_for_unobtainable_metadata_ends_with_a_new_index() {
-    let network = TestNetwork::new(1);
-    let nodes = cluster(&network, ["n1", "n2"]).await;
-    let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
-    nodes[1].set_tags(tags.collect()).await.unwrap();
+/// Starts two members with large metadata, and n3, which has joined but not fetched it yet.
+async fn join_without_metadata(network: &TestNetwork, config: Config) -> ([Node; 2], Node) {
+    let nodes = cluster(network, ["n1", "n2"]).await;
+    for node in &nodes {
+        let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
+        node.set_tags(tags.collect()).await.unwrap();
+    }
     sleep(Duration::from_secs(5)).await;
-    let node = network.node("n3").join(["n1"]).spawn().await.unwrap();
+    let node = network
+        .node("n3")
+        .config(config)
+        .join(["n1"])
+        .spawn()
+        .await
+        .unwrap();
     let joined = node.wait_until(|it| it.node.readiness == Readiness::Ready);
     assert!(!soon("the join", joined).await.unwrap().is_complete());
+    (nodes, node)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joiner_whose_fetches_fail_does_not_claim_every_key() {
+    for is_cut_off in [false, true] {
+        let network = TestNetwork::new(1);
+        let (nodes, node) = join_without_metadata(&network, Config::default()).await;
+        let mut rings = node.follow_ring(&Selection::all());
+        if is_cut_off {
+            network.partition(&["n3"], &["n1", "n2"]);
+            assert!(timeout(2 * MINUTE, rings.next()).await.is_err());
+            network.heal();
+        } else {
+            network.crash(&nodes[0]).await;
+        }
+        let first = soon("a ring", rings.next()).await.unwrap();
+        assert!(first.current.members().count() >= 2, "{is_cut_off}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_count_only_while_the_node_knows_the_owners() {
+    let (_nodes, node) = join_without_metadata(&TestNetwork::new(1), Config::default()).await;
+    assert!(
+        soon("a peer", node.wait_for(2))
+            .await
+            .unwrap()
+            .is_complete()
+    );
+    node.stop().await;
+    assert!(node.wait_for(2).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_steady_writer_leaves_its_last_accepted_value() {
+    let [first, second] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
+    second.set_tag("large", "x".repeat(2000)).await.unwrap();
+    second.set_tag("step", "0").await.unwrap();
+    let write = async {
+        let mut last = 0;
+        while second.set_tag("step", (last + 1).to_string()).await.is_ok() {
+            last += 1;
+            sleep(Duration::from_millis(20)).await;
+        }
+        last.to_string()
+    };
+    let (last, left) = soon("the leave", async { tokio::join!(write, second.leave()) }).await;
+    left.unwrap();
+    assert_eq!(
+        first.member("n2").unwrap().metadata.unwrap().tags["step"],
+        last
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_unobtainable_metadata_ends_with_a_new_index() {
+    // This tolerance keeps the node from counting as isolated.
+    let config = Config {
+        pause_tolerance: MINUTE,
+        ..Config::default()
+    };
+    let network = TestNetwork::new(1);
+    let (_nodes, node) = join_without_metadata(&network, config).await;
     network.partition(&["n3"], &["n1", "n2"]);
     let mut indexes = Vec::new();
     let complete = node.wait_until(|it| {
         indexes.push(it.index);
         it.is_complete()
     });
-    soon("the timeout", complete).await.unwrap();
+    timeout(MINUTE, complete).await.unwrap().unwrap();
     assert!(indexes.pop() > indexes.pop());
 }
 

@@ -9,8 +9,9 @@ use crate::node::snapshot::MemberView;
 use crate::protocol::NodeState;
 use crate::time::Instant;
 
-/// Maximum wait, which is the timeout of one fetch.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Maximum wait while the node is not isolated. It allows for several failed fetches, and for noticing
+/// isolation.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The progress of the table that makes a node ready.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,11 +39,16 @@ impl Filling {
         members: &[MemberView],
         now: Instant,
     ) -> bool {
-        let is_missing = || members.iter().any(MemberView::awaits_metadata);
+        let is_missing = || {
+            members
+                .iter()
+                .any(|it| it.is_present() && it.metadata.is_none())
+        };
         *self = match *self {
             _ if state.leaving => return *self != Filling::Done,
             _ if !state.ready || state.returning => Filling::NoTable,
             Filling::NoTable if is_missing() => Filling::Until(now + PATIENCE),
+            Filling::Until(_) if is_missing() && state.isolated => Filling::Until(now + PATIENCE),
             Filling::Until(end) if is_missing() => Filling::Until(end),
             _ => Filling::Done,
         };
