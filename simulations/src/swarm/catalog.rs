@@ -20,12 +20,17 @@ const SERVICES: usize = 12;
 /// The number of tags among which one is edited.
 const TAGS: usize = 30;
 
+/// The contents of one version: by process if there are copies, and otherwise only one.
+type Contents = BTreeMap<Option<ProcessId>, Arc<Metadata>>;
+
 /// The expected tags and services of all processes.
 #[derive(Default)]
 pub struct Catalog {
     members: BTreeMap<ProcessId, Member>,
-    /// The metadata that resulted from each change. A revert makes several processes use one version.
-    published: BTreeMap<(NodeId, Generation, u32), BTreeMap<ProcessId, Arc<Metadata>>>,
+    /// The metadata that resulted from each change.
+    published: BTreeMap<(NodeId, Generation, u32), Contents>,
+    /// Whether a process was copied, after which several may use one version.
+    has_copies: bool,
     /// The table revision at which each process was last checked.
     checked: BTreeMap<ProcessId, u64>,
 }
@@ -108,12 +113,13 @@ impl Catalog {
     pub fn inherit(&mut self, copy: ProcessId, original: ProcessId) {
         let member = self.members.get(&original).cloned().unwrap_or_default();
         self.members.insert(copy, member);
+        self.has_copies = true;
     }
 
     fn record(&mut self, world: &World, id: ProcessId) -> Result<(), String> {
         if let Some(metadata) = world.process(id).node.own_metadata() {
             let runs = self.published.entry(key(metadata)).or_default();
-            runs.insert(id, Arc::clone(metadata));
+            runs.insert(self.has_copies.then_some(id), Arc::clone(metadata));
         }
         self.check_model(world, &[id])
     }
@@ -125,7 +131,8 @@ impl Catalog {
             if let Some(own) = owner.node.own_metadata()
                 && let Some(runs) = self.published.get_mut(&key(own))
             {
-                runs.entry(owner.id).or_insert_with(|| Arc::clone(own));
+                runs.entry(self.has_copies.then_some(owner.id))
+                    .or_insert_with(|| Arc::clone(own));
             }
         }
         for observer in world.up() {

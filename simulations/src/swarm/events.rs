@@ -182,6 +182,7 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
 ///   reverted one. Such members are in `taken_for_reverted`.
 /// - A restarted holder counts an event's age from when it stored it, or from the reboot.
 /// - The time that an event spends in transit is not counted, even if one of the `faults` holds it up.
+/// - An at-most-once event has no age. A large one is in transit while its hops keep fetching it.
 ///
 /// # Errors
 /// Names such an event.
@@ -195,13 +196,15 @@ pub fn none_predates_a_member(
         for (at, event) in &process.events {
             let Event::User(event) = event else { continue };
             let reference = event.event_ref();
-            let restored = world.processes().filter_map(|holder| {
+            let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
+            let is_relayed = is_large && event.delivery == Delivery::AtMostOnce;
+            let copies = world.processes().filter_map(|holder| {
                 let stored = Duration::from_millis(*holder.store.stored_ms.get(&reference)?);
                 let started = holder.clock.started;
-                (Instant::ORIGIN + stored <= started && started <= *at).then_some(stored)
+                let has_restarted = Instant::ORIGIN + stored <= started && started <= *at;
+                (has_restarted || (is_relayed && stored < first_start)).then_some(stored)
             });
-            let dated = restored.fold(Duration::from_millis(event.unix_ms), Duration::max);
-            let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
+            let dated = copies.fold(Duration::from_millis(event.unix_ms), Duration::max);
             let transit = TRANSIT * if is_large { HOPS } else { 1 };
             if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start
                 && !taken_for_reverted.contains(&process.node_id)

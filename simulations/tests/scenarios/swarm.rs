@@ -298,3 +298,13 @@ fn a_short_retention_forces_no_verdict_on_a_member_whose_heartbeats_arrive() {
     let faults = (0..=11).filter(|&fault| fault != 7).collect();
     assert_passes(&Plan::draw(273_707_774).keeping(&faults));
 }
+
+#[test]
+fn a_slow_broadcast_may_reach_a_member_that_starts_meanwhile() {
+    assert_passes(&Plan::draw(273_907_244).keeping(&[1, 2, 3, 4].into()));
+}
+
+#[test]
+fn renumbered_events_that_have_left_the_cache_are_not_lost_silently() {
+    assert_passes(&Plan::draw(273_908_105).keeping(&[4].into()));
+}

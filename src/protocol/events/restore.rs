@@ -41,7 +41,7 @@ impl UserEvents {
         self.trim_cache(cx);
     }
 
-    fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
+    pub(super) fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
         self.start_after(cx, event);
         // Generations from a clock that was ahead must not displace those that peers accept.
         let has_room = event.generation <= cx.local.generation

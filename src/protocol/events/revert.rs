@@ -251,6 +251,7 @@ impl UserEvents {
             self.sequencer
                 .note_age(&event, Duration::from_millis(age), cx.now);
         }
+        let count = self.sequencer.head(series).saturating_sub(kept);
         self.sequencer.rewind(series, kept);
         self.pending_acks.rewind(series.generation, kept);
         self.broadcasts
@@ -263,9 +264,13 @@ impl UserEvents {
         self.first_starts.local = None;
         cx.notify(Notification::Reverted(renumbering));
         self.on_publish(cx, &events);
+        // Events that have left the cache count too. Peers fetch them from the store or log a gap.
+        let renumbered = Series::new(series.origin, reserved);
+        if self.sequencer.head(renumbered) < count {
+            self.restore_head(cx, &renumbered.event(count));
+        }
         // A broadcast would make these events look new. They are only announced, and then travel
         // with their ages.
-        let renumbered = Series::new(series.origin, reserved);
         self.broadcasts
             .remove(|event| Series::of(event) == renumbered);
         self.end_collection(cx);
