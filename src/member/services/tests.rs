@@ -59,6 +59,34 @@ fn the_layout_is_fixed() {
     );
 }
 
+/// Digests cover these bytes. If a new version of the compressor changes them, it cannot be used.
+#[test]
+fn definitions_compress_to_the_released_bytes() {
+    let instance = |n: u16| {
+        let name = ["web", "checkout-api", "postgres"][usize::from(n % 3)];
+        ServiceInstance::new(name, 20_000 + n)
+            .with_id(format!("_nomad-task-{}-{name}-http", noise(n, 2)))
+            .with_address(format!("172.17.{}.{}", n / 200, n % 200))
+            .with_tag("traefik.enable=true")
+            .with_tag(format!("urlprefix-/{name}/v{}", n % 7))
+            .with_meta("commit", noise(n / 10, 1))
+            .with_health(Health::Passing, "")
+    };
+    // The largest exceeds the compressor's window of 32 KiB several times.
+    let found = [1, 17, 100, 400].map(|count| {
+        let metadata = encode((0..count).map(instance)).unwrap();
+        let compressed = compression::compress(&metadata.tags["_rumord.services"]).unwrap();
+        (compressed.len(), crc32fast::hash(compressed.as_bytes()))
+    });
+    let released = [
+        (232, 3_495_662_262),
+        (1146, 1_107_837_344),
+        (5467, 3_151_106_508),
+        (22_110, 944_220_206),
+    ];
+    assert_eq!(found, released);
+}
+
 #[test]
 fn the_summary_has_the_first_usable_instance_on_the_members_address() {
     let instances = [

@@ -1,6 +1,6 @@
 //! Measures embedded nodes that keep changing their keys, with rumord and with chitchat.
 //!
-//! `cargo bench --bench keys` runs all nodes on one runtime, in a private network namespace. Every
+//! `cargo bench -p rumord-bench-keys` runs all nodes on one runtime, in a private network namespace. Every
 //! node follows the keys of all others.
 //!
 //! | Flag | Default | Meaning |
