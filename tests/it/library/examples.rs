@@ -69,7 +69,8 @@ async fn a_web_service_knows_its_peers() {
 
 /// Lets the workers run. Returns the owner of each shard, and the members that have done each step.
 async fn shards_later(node: &Node) -> (Vec<String>, BTreeMap<String, BTreeSet<String>>) {
-    tokio::time::sleep(Duration::from_secs(15)).await;
+    // This ends between two steps of every worker, so that no step is in transit.
+    tokio::time::sleep(Duration::from_millis(15_100)).await;
     let (mut tags, mut steps) = (
         node.follow_tags("shard:"),
         BTreeMap::<_, BTreeSet<_>>::new(),
@@ -99,6 +100,7 @@ async fn start_worker(network: &TestNetwork, host: &str) -> Node {
 
 #[tokio::test(start_paused = true)]
 async fn shards_keep_their_progress_through_a_rolling_restart() {
+    support::cpu::background();
     let (network, hosts) = (TestNetwork::new(1), ["n0", "n1", "n2"]);
     let mut nodes = Vec::new();
     for host in hosts {
@@ -119,6 +121,7 @@ async fn shards_keep_their_progress_through_a_rolling_restart() {
 /// that instance.
 #[tokio::test(start_paused = true)]
 async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
+    support::cpu::background();
     let network = TestNetwork::new(1);
     let worker = |host| start_worker(&network, host);
     let nodes = [
@@ -138,10 +141,10 @@ async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
         assert!(moved.iter().all(|it| it.0 == cause || it.1 == cause));
         assert!(new.1.values().any(|members| members.contains("n4")));
         assert!(old.1.keys().all(|step| new.1.contains_key(step)));
-        // Each worker takes 30 steps in that time, and repeats none.
+        // Each worker takes 30 steps in that time. A repeated step would add nothing.
         let workers = BTreeSet::from_iter(&new.0).len();
         let added = new.1.len() - old.1.len();
-        assert!(added >= 29 * workers, "{added} steps by {workers} workers");
+        assert_eq!(added, 30 * workers, "{workers} workers");
     }
 }
 

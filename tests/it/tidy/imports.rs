@@ -209,6 +209,7 @@ fn production_sources() -> Files {
 
 #[test]
 fn imports_follow_the_layers() {
+    support::cpu::background();
     let violations = Imports::of(&production_sources()).forbidden();
     assert!(violations.is_empty(), "forbidden imports: {violations:#?}");
 }
@@ -216,6 +217,7 @@ fn imports_follow_the_layers() {
 /// A module that its row omits would be unchecked.
 #[test]
 fn layers_list_every_child_module() {
+    support::cpu::background();
     let modules = Imports::of(&production_sources()).paths;
     for (parent, children) in LAYERS {
         let mut listed: Vec<_> = children.split_whitespace().collect();
