@@ -30,14 +30,20 @@ enum Release {
     V0_1,
     V0_2,
     V0_3,
+    V0_4,
 }
 
 impl Release {
-    const ALL: [Release; 3] = [Release::V0_1, Release::V0_2, Release::V0_3];
+    const ALL: [Release; 4] = [Release::V0_1, Release::V0_2, Release::V0_3, Release::V0_4];
 
     /// This release and all later ones.
     fn and_later(self) -> impl Iterator<Item = Release> {
         Release::ALL.into_iter().filter(move |&it| it >= self)
+    }
+
+    /// This release and all earlier ones.
+    fn and_earlier(self) -> impl Iterator<Item = Release> {
+        Release::ALL.into_iter().filter(move |&it| it <= self)
     }
 
     /// The path of its binary, or `None` if the test is to be skipped.
@@ -46,6 +52,7 @@ impl Release {
             Release::V0_1 => "RUMORD_RELEASE_0_1_BIN",
             Release::V0_2 => "RUMORD_RELEASE_0_2_BIN",
             Release::V0_3 => "RUMORD_RELEASE_0_3_BIN",
+            Release::V0_4 => "RUMORD_RELEASE_0_4_BIN",
         };
         let program = std::env::var(variable).ok();
         if program.is_none() {
@@ -62,6 +69,7 @@ impl Release {
             Release::V0_1 => "5803108",
             Release::V0_2 => "c86b679",
             Release::V0_3 => "f80374af",
+            Release::V0_4 => "335f60c2",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

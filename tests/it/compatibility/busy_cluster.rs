@@ -138,7 +138,8 @@ fn converge(owners: &mut [Owner], what: &str, change: impl Fn(&mut Owner) + Sync
 }
 
 fn change_everything(flags: &[&str]) {
-    let [Some(first), Some(second), Some(third)] = Release::ALL.map(Release::program) else {
+    let [Some(first), Some(second), Some(third), Some(fourth)] = Release::ALL.map(Release::program)
+    else {
         return;
     };
     let mut seed = Owner::start("v1", &first, flags);
@@ -149,6 +150,7 @@ fn change_everything(flags: &[&str]) {
     for (name, program) in [
         ("v2", &*second),
         ("v3", &*third),
+        ("v4", &*fourth),
         ("new1", binary::path()),
         ("new2", binary::path()),
     ] {

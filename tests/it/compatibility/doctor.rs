@@ -1,4 +1,4 @@
-//! Released agents have no list of problems, so the command makes it.
+//! Agents before 0.4.0 have no list of problems, so the command makes it.
 
 use support::{Cluster, binary, poll};
 
@@ -6,7 +6,7 @@ use super::Release;
 
 #[test]
 fn doctor_finds_a_dead_member_through_a_released_agent() {
-    for program in [Release::V0_1, Release::V0_3]
+    for program in [Release::V0_1, Release::V0_3, Release::V0_4]
         .into_iter()
         .filter_map(Release::program)
     {

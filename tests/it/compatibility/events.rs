@@ -57,7 +57,7 @@ fn an_upgrade_replays_no_event_of_an_origin_that_left_before_a_member_joined() {
 }
 
 #[test]
-fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_ages() {
+fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_unknown_messages() {
     for old in Release::ALL.iter().filter_map(|it| it.program()) {
         let cluster = Cluster::new(&[]).persistent();
         let mut origin = cluster.launch(0, &[]);
@@ -87,7 +87,7 @@ fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_ages() {
 
 #[test]
 fn a_new_member_takes_the_events_that_a_release_supplies_without_ages() {
-    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+    for old in Release::V0_3.and_earlier().filter_map(Release::program) {
         let cluster = Cluster::new(&[]).persistent();
         let origin = cluster.launch_program(&old, 0, &[]);
         assert!(origin.command(&["event", "deploy"]).status.success());

@@ -1,4 +1,4 @@
-//! Keyed member state beside agents that know only whole records.
+//! Keyed member state beside released agents. Those before 0.4.0 know only whole records.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use support::{Agent, BOUND, Dir, Starting, binary, member, poll};
 
-use super::{Release, get_json, released_programs};
+use super::{Release, get_json};
 
 const INSTANCES: usize = 20;
 
@@ -50,7 +50,7 @@ fn count(table: &Value, name: &str, field: &str) -> usize {
 
 #[test]
 fn an_older_agent_joins_members_whose_tags_exceed_a_record() {
-    for program in released_programs() {
+    for program in Release::V0_3.and_earlier().filter_map(Release::program) {
         let owner = Agent::start("owner", &[]);
         register(&owner, "web", 0);
         assert_eq!(put_tags(&owner, 1000, "a"), 200);
@@ -85,6 +85,27 @@ fn an_older_agent_joins_members_whose_tags_exceed_a_record() {
         old.wait_for("the new service", |table| {
             count(table, "owner", "services") == 1
         });
+    }
+}
+
+#[test]
+fn tags_beyond_a_record_and_patches_pass_in_both_directions() {
+    for program in Release::V0_4.and_later().filter_map(Release::program) {
+        let new = Agent::start("new", &[]);
+        let old = Starting::spawn_program(&[&program], "old", &["--join", &new.gossip]).ready();
+        support::all_alive([&old, &new]);
+        for (name, owner, reader) in [("new", &new, &old), ("old", &old, &new)] {
+            for n in 0..5 {
+                assert_eq!(put_tags(owner, 1000 + n, "a"), 200);
+                register(owner, &format!("s{n}"), n);
+                reader.wait_for("both changes", |table| {
+                    count(table, name, "tags") == 1000 + n
+                        && count(table, name, "services") == n + 1
+                });
+            }
+            assert_converges(owner);
+            assert_eq!(reader.metric("rumord_rejected_total", &["metadata"]), 0.0);
+        }
     }
 }
 

@@ -16,6 +16,11 @@ fn a_rolling_upgrade_from_0_3_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_3);
 }
 
+#[test]
+fn a_rolling_upgrade_from_0_4_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_4);
+}
+
 fn upgrade_and_roll_back(release: Release) {
     let Some(released) = release.program() else {
         return;

@@ -41,7 +41,11 @@ fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
 
 #[test]
 fn an_upgrade_and_a_rollback_resume_an_announced_restart() {
-    let Some(released) = Release::V0_3.program() else {
+    Release::V0_3.and_later().for_each(assert_restart_resumed);
+}
+
+fn assert_restart_resumed(release: Release) {
+    let Some(released) = release.program() else {
         return;
     };
     let cluster = Cluster::new(&[]).persistent().program(&released);
@@ -91,7 +95,7 @@ fn a_run_of_an_older_release_outdates_the_state_from_a_restart() {
 
 #[test]
 fn a_rollback_is_refused_while_the_settings_need_this_version() {
-    for released in Release::ALL.into_iter().filter_map(Release::program) {
+    for released in Release::V0_3.and_earlier().filter_map(Release::program) {
         let cluster = Cluster::new(&[]).persistent();
         let (link, config) = (
             cluster.dir.path("link"),

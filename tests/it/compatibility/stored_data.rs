@@ -205,8 +205,28 @@ fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
                 all.contains(&"upgraded".into()).then_some(all)
             })
         };
-        assert_eq!(payloads(&first), ["early", "from-n2", "250", "upgraded"]);
-        assert_eq!(payloads(&second), ["from-n2", "250", "upgraded"]);
+        let mut expected = vec!["early", "from-n2", "250"];
+        expected.extend((release >= Release::V0_4).then_some("unshared"));
+        expected.push("upgraded");
+        assert_eq!(payloads(&first), expected);
+        assert_eq!(payloads(&second), expected[1..]);
+    }
+}
+
+/// Other members have all events of `n1` but the last.
+#[test]
+fn history_notes_and_the_handover_are_kept() {
+    for release in Release::V0_4.and_later() {
+        let dir = copy(release);
+        let Some(agent) = start_after_recording(release, &dir) else {
+            return;
+        };
+        let notes = recorded(release, "history.json")["events"].take();
+        assert!(notes[0].is_object(), "{notes}");
+        let history = get_json(&agent, "/v1/history?kind=api-change");
+        assert_contains(&history["events"], &notes, "history");
+        let message = tools::failed(&agent.command(&["leave"]), 1);
+        assert!(message.contains("1 of this node's events"), "{message}");
     }
 }
 
