@@ -2,7 +2,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-cache=${RUMORD_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/rumord-ci}
+cache=$(realpath -m "${RUMORD_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/rumord-ci}")
 export PATH="$cache/bin:$PATH:/usr/sbin:/sbin"
 export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -10,8 +10,41 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # The commits that the compatibility promises refer to, by version.
 declare -A releases=([0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2)
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+oldest_bin=$cache/rust-$oldest_rust/bin
 # The feature `runtime` must compile for these targets. No test runs on them.
 other_systems=(x86_64-apple-darwin x86_64-pc-windows-msvc)
+
+export RUMORD_CI_STARTED=${RUMORD_CI_STARTED:-$EPOCHSECONDS}
+step() { printf '\n== %s (at %d s)\n' "$*" $((EPOCHSECONDS - RUMORD_CI_STARTED)); }
+
+lint() {
+    step "format"
+    cargo fmt --all --check
+    rustfmt --edition 2024 --check fuzz/fuzz_targets/*.rs
+    step "clippy"
+    cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+}
+
+# Removes the builds of the workspace's own crates, and passes its arguments to `cargo clean`. Cargo
+# compares only timestamps, so it could take the build of another commit as up to date.
+clean_workspace() {
+    cargo metadata --no-deps --format-version 1 | jq -r '"--package=" + .packages[].name' |
+        xargs cargo clean --locked --quiet "$@"
+}
+
+# Selects a target directory in the cache, which keeps the dependency builds for other clones. It
+# starts empty after a change of the toolchain, or when outdated builds have made it too large.
+use_cached_target() {
+    local gib_max=12
+    target=$cache/target/$(rustc --version --verbose | cksum | cut -d' ' -f1)
+    export CARGO_TARGET_DIR=$target
+    if [[ -d $target ]] && (($(du -s --block-size=1G "$target" | cut -f1) <= gib_max)); then
+        clean_workspace
+        clean_workspace --profile sim
+    else
+        rm -rf "$cache/target"
+    fi
+}
 
 # Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
 # Dependencies never have debug information. Turning it off for the copy as well keeps Cargo from
