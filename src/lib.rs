@@ -126,6 +126,8 @@ pub mod node;
 pub mod protocol;
 #[doc = include_str!("security.md")]
 pub mod security {}
+#[doc(hidden)]
+pub mod situation;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod sorted;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]

@@ -10,10 +10,12 @@ mod checkpoints;
 mod coverage;
 mod crash_loop;
 mod events;
+mod expand;
 mod failure;
 mod fault;
 mod fleet;
 mod generate;
+mod grammar;
 mod heal;
 mod history;
 mod inject;
@@ -21,12 +23,15 @@ mod key_changes;
 mod liveness;
 mod metadata;
 mod operations;
+mod phrase;
 mod plan;
 mod queries;
 mod reports;
 mod run;
+mod script;
 mod shrink;
 mod snapshot;
+mod steps;
 mod subscribers;
 mod turnover;
 mod verdicts;
@@ -34,6 +39,7 @@ mod verdicts;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use rumord::situation;
 use rumord::time::Instant;
 
 pub use coverage::Coverage;
@@ -41,6 +47,7 @@ pub use failure::Failure;
 pub use fault::{Fault, Planned, Slot};
 pub use plan::{Plan, StartPlan};
 pub use run::{Manner, Outcome, digest};
+pub use script::Script;
 pub use shrink::shrink;
 
 /// A swarm with this many seeds must cover every kind of fault and event.
@@ -49,18 +56,37 @@ pub const COVERING_SEEDS: usize = 60;
 /// Runs a plan and the commands drawn from its seed. A panic of the core counts as a failure.
 #[must_use]
 pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
-    attempt_with(plan, plan.operations(), manner)
+    plan.script().run(manner)
 }
 
 /// Like [`attempt`], but runs only what the plan's fields describe: no service changes, tag edits,
 /// address changes, forced removals, clones or reverts, and no queries during the faults.
 #[must_use]
 pub fn attempt_without_commands(plan: &Plan, manner: Manner) -> Outcome {
-    attempt_with(plan, Vec::new(), manner)
+    plan.script_without_commands().run(manner)
 }
 
-fn attempt_with(plan: &Plan, operations: Vec<operations::Operation>, manner: Manner) -> Outcome {
-    let outcome = catch_unwind(AssertUnwindSafe(|| run::run(plan, operations, manner)));
+impl Script {
+    /// Runs the script. A panic of the core counts as a failure.
+    #[must_use]
+    pub fn run(&self, manner: Manner) -> Outcome {
+        let (mut outcome, situations) = situation::record(|| run_caught(self, manner));
+        for label in situations {
+            outcome.coverage.count("situation", label);
+        }
+        outcome
+    }
+
+    /// The first expected situation that did not arise in a run.
+    #[must_use]
+    pub fn missed(&self, outcome: &Outcome) -> Option<&str> {
+        let mut expected = self.expected.iter().map(String::as_str);
+        expected.find(|label| outcome.coverage.amount("situation", label) == 0)
+    }
+}
+
+fn run_caught(script: &Script, manner: Manner) -> Outcome {
+    let outcome = catch_unwind(AssertUnwindSafe(|| run::run(script, manner)));
     outcome.unwrap_or_else(|payload| Outcome {
         failure: Some(Failure {
             invariant: "no-panic".to_owned(),

@@ -44,7 +44,7 @@ use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::engine::trace::Tracing;
 use crate::engine::world::{TAMPERING_WORDS, Tampering};
-use crate::swarm::{COVERING_SEEDS, Coverage, Manner, Plan, Report, attempt, try_seed};
+use crate::swarm::{COVERING_SEEDS, Coverage, Manner, Plan, Script, attempt, shrink};
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct SwarmArguments {
@@ -57,11 +57,15 @@ pub struct SwarmArguments {
     /// Inject a known bug, to verify that it is caught
     #[arg(long, value_parser = tampering, default_value = "none")]
     broken: Tampering,
+    /// Report a failure at once, without searching for its minimal faults
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_shrink: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct ReplayArguments {
-    /// Failure file written by swarm; alternative to --seed
+    /// Script, or failure file written by swarm; alternative to --seed
     #[arg(required_unless_present = "seed", conflicts_with_all = ["seed", "faults"])]
     file: Option<PathBuf>,
     /// Seed of the run to replay
@@ -73,6 +77,9 @@ pub struct ReplayArguments {
     /// Inject a known bug, such as heartbeats-revive-the-dead; an unknown name lists the choices
     #[arg(long, value_parser = tampering, default_value = "none")]
     broken: Tampering,
+    /// Print a minimal script that fails in the same way, instead of the trace
+    #[arg(long)]
+    shrink: bool,
 }
 
 /// The result for one seed. The plan is regenerated from the seed when needed.
@@ -106,9 +113,10 @@ impl Measurement for SwarmArguments {
             tampering: self.broken,
             ..Manner::PLAIN
         };
-        let Report {
-            outcome, enough, ..
-        } = try_seed(seed, manner);
+        let plan = Plan::draw(seed);
+        let outcome = attempt(&plan, manner);
+        let failure = outcome.failure.as_ref().filter(|_| !self.no_shrink);
+        let enough = failure.map(|it| shrink(&plan, manner, &it.invariant));
         Finding {
             failure: outcome.failure.as_ref().map(ToString::to_string),
             enough,
@@ -207,8 +215,10 @@ fn print_failure(
     writeln!(out, "  FAILED {failure}")?;
     let all = || (0..plan.faults.len()).collect();
     let kept: BTreeSet<usize> = finding.enough.clone().unwrap_or_else(all);
-    writeln!(out, "  minimal faults:")?;
-    for &number in &kept {
+    if finding.enough.is_some() {
+        writeln!(out, "  minimal faults:")?;
+    }
+    for &number in finding.enough.iter().flatten() {
         if let Some(planned) = plan.faults.get(number) {
             writeln!(out, "  #{number} at {:?}: {}", planned.at, planned.fault)?;
         }
@@ -229,6 +239,8 @@ fn print_failure(
         out,
         "  rumord-sim replay --seed {seed} --faults {numbers}{also}"
     )?;
+    let script = plan.keeping(&kept).script().to_string();
+    files::write(output.directory, &format!("seed-{seed}.script"), &script)?;
     let saved = json!({"seed": seed, "faults": kept, "broken": word});
     let name = format!("seed-{seed}.json");
     files::write(output.directory, &name, &format!("{saved}\n"))
@@ -238,35 +250,38 @@ fn word_of(tampering: Tampering) -> &'static str {
     TAMPERING_WORDS[tampering as usize]
 }
 
-/// Runs one plan again, and writes its trace.
+/// Runs one script, and writes its trace.
 pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), Trouble> {
-    let (seed, faults, tampering) = match (&arguments.file, arguments.seed) {
-        (Some(path), _) => saved(path)?,
-        (None, seed) => (
-            seed.unwrap_or(1),
-            arguments.faults.clone(),
-            arguments.broken,
-        ),
+    let seed = arguments.seed.unwrap_or(1);
+    let (script, tampering) = match &arguments.file {
+        Some(path) => saved(path, arguments.broken)?,
+        None => (drawn(seed, arguments.faults.as_ref())?, arguments.broken),
     };
-    let whole = Plan::draw(seed);
-    let count = whole.faults.len();
-    if let Some(wrong) = faults.iter().flatten().find(|&&number| number >= count) {
-        let text = format!("seed {seed} has no fault {wrong}; its {count} faults count from 0");
-        return Err(Trouble::Usage(text));
-    }
-    let plan = match &faults {
-        Some(kept) => whole.keeping(kept),
-        None => whole,
-    };
-    writeln!(out, "{plan}")?;
-    let manner = Manner {
-        tracing: Tracing::On,
+    let mut manner = Manner {
         tampering,
+        ..Manner::PLAIN
     };
-    let outcome = attempt(&plan, manner);
+    if arguments.shrink {
+        let passes = || Trouble::Usage("this run passes; give --shrink one that fails".into());
+        let failure = script.run(manner).failure.ok_or_else(passes)?;
+        return Ok(write!(
+            out,
+            "{}",
+            script.shrunk(manner, &failure.invariant)
+        )?);
+    }
+    writeln!(out, "{script}")?;
+    manner.tracing = Tracing::On;
+    let outcome = script.run(manner);
     out.write_all(outcome.trace.as_bytes())?;
+    if let Some(label) = script.missed(&outcome) {
+        writeln!(
+            out,
+            "the situation {label:?} did not arise; try another seed"
+        )?;
+    }
     match (outcome.failure, outcome.agreed) {
-        (Some(failure), _) => Err(Trouble::Broken(format!("seed {seed}: {failure}"))),
+        (Some(failure), _) => Err(Trouble::Broken(failure.to_string())),
         (None, Some(agreed)) => Ok(writeln!(
             out,
             "converged after {:.1} s",
@@ -276,10 +291,27 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
     }
 }
 
-type Saved = (u64, Option<BTreeSet<usize>>, Tampering);
+/// The script of `seed`, with only these faults if any are given.
+fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, Trouble> {
+    let plan = Plan::draw(seed);
+    let Some(kept) = faults else {
+        return Ok(plan.script());
+    };
+    let count = plan.faults.len();
+    if let Some(wrong) = kept.iter().find(|&&number| number >= count) {
+        let text = format!("seed {seed} has no fault {wrong}; its {count} faults count from 0");
+        return Err(Trouble::Usage(text));
+    }
+    Ok(plan.keeping(kept).script())
+}
 
-fn saved(path: &Path) -> Result<Saved, Trouble> {
+/// Reads a script, or a failure file, which names its own injected bug.
+fn saved(path: &Path, broken: Tampering) -> Result<(Script, Tampering), Trouble> {
     let text = files::read(path)?;
+    if !text.trim_start().starts_with('{') {
+        let wrong = |error| Trouble::Usage(format!("{}: {error}", path.display()));
+        return Ok((text.parse().map_err(wrong)?, broken));
+    }
     let wrong = || {
         let path = path.display();
         Trouble::Usage(format!(
@@ -292,9 +324,6 @@ fn saved(path: &Path) -> Result<Saved, Trouble> {
     let number = |value: &Value| value.as_u64().map(|number| number as usize);
     let faults: Option<BTreeSet<usize>> = faults.iter().map(number).collect();
     let broken = value["broken"].as_str().and_then(Tampering::from_word);
-    Ok((
-        seed,
-        Some(faults.ok_or_else(wrong)?),
-        broken.ok_or_else(wrong)?,
-    ))
+    let (faults, broken) = faults.zip(broken).ok_or_else(wrong)?;
+    Ok((drawn(seed, Some(&faults))?, broken))
 }

@@ -54,7 +54,7 @@ struct Seen {
 }
 
 /// Meters the probes of one process against its budget.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct ProbeMeter {
     sent: u64,
     /// The local time at which they would all have been sent at the sustained rate.

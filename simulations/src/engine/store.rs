@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
 use rumord::protocol::{Event, EventMark, Renumbering};
+use rumord::situation;
 
 use crate::engine::process_id::ProcessId;
 
@@ -119,6 +120,7 @@ impl EventStore {
     pub(crate) fn note_running_origin(&mut self, event: &UserEvent, listed: Generation) {
         let key = (event.origin.hash(), event.delivery);
         if self.newest.get(&key).is_some_and(|it| it.0 > listed) {
+            situation::note("origin-is-listed-below-its-events");
             self.newest.remove(&key);
         }
     }

@@ -9,7 +9,8 @@ use rumord::protocol::{Command, Notification};
 use super::catalog::Catalog;
 use super::checkpoints::Checkpoints;
 use super::failure::Failure;
-use super::operations::{Kind, Operation};
+use super::fault::Slot;
+use super::operations::Kind;
 use super::queries::Queries;
 use super::run::{POLL_INTERVAL, Run};
 use super::subscribers::Subscribers;
@@ -35,14 +36,14 @@ pub(super) struct Application {
 }
 
 impl Run<'_> {
-    /// Runs `operation` if its node is running normally.
-    pub(super) fn operate(&mut self, operation: Operation) -> Result<(), Failure> {
-        let Some(id) = self.healthy(operation.slot) else {
+    /// Runs a command if its node is running normally.
+    pub(super) fn operate(&mut self, slot: Slot, kind: Kind, seed: u64) -> Result<(), Failure> {
+        let Some(id) = self.healthy(slot) else {
             return Ok(());
         };
-        let rng = &mut fork(operation.seed, Consumer::Scenario);
+        let rng = &mut fork(seed, Consumer::Scenario);
         let (world, application) = (&mut self.world, &mut self.application);
-        let applied = match operation.kind {
+        let applied = match kind {
             Kind::Edit(edit) => {
                 let edited = application.catalog.edit(world, id, edit, rng);
                 if rng.random_bool(AWAITED_SHARE) {
@@ -63,7 +64,7 @@ impl Run<'_> {
                 true
             }
             Kind::ChangeAddress => {
-                let ip = [10, 98, rng.random(), operation.slot as u8 + 1];
+                let ip = [10, 98, rng.random(), slot as u8 + 1];
                 world.change_address(id, (ip, rng.random_range(1024..=u16::MAX)).into());
                 true
             }
@@ -75,12 +76,12 @@ impl Run<'_> {
                 _ => false,
             },
             Kind::Act(act) => {
-                self.perform(act, operation.slot, id, rng);
+                self.perform(act, slot, id, rng);
                 true
             }
         };
         if applied {
-            self.coverage.count("command", operation.kind.label());
+            self.coverage.count("command", kind.label());
         }
         Ok(())
     }
@@ -103,7 +104,7 @@ impl Run<'_> {
     /// Handles the notifications since the last call, and checks the copies of metadata.
     pub(super) fn poll_applications(&mut self) -> Result<(), Failure> {
         // Corrupted packets can forge results and metadata.
-        let is_checked = !self.plan.is_damaging();
+        let is_checked = !self.script.is_damaging();
         for (id, notification) in self.world.take_notifications() {
             self.coverage.take_notification(&notification);
             if notification == Notification::CoordinatesRefreshed {
@@ -144,7 +145,7 @@ impl Run<'_> {
             return Ok(());
         };
         self.await_requests()?;
-        let rng = &mut fork(self.plan.seed, Consumer::Scenario);
+        let rng = &mut fork(self.script.seed, Consumer::Scenario);
         let queries = &mut self.application.queries;
         queries.missed = 0;
         let accepted = queries.start(&mut self.world, origin, core, TIMEOUT_MAX, rng);
@@ -186,7 +187,7 @@ impl Run<'_> {
 
     fn check_coordinates(&self, id: ProcessId) -> Result<(), String> {
         // A refresh gives up after three attempts, so it is complete only on a reliable link.
-        let is_reliable = self.plan.link.loss.share() == 0.0 && self.plan.link.reordered == 0.0;
+        let is_reliable = self.script.link.loss.share() == 0.0 && self.script.link.reordered == 0.0;
         let known = self.world.process(id).node.coordinates();
         match self.world.up().find(|it| known.get(&it.name).is_none()) {
             Some(member) if is_reliable => {

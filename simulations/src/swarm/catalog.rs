@@ -9,6 +9,7 @@ use rumord::member::{
     Generation, Metadata, MetadataError, NodeId, ServiceChange, ServiceError, ServiceInstance, Tags,
 };
 use rumord::protocol::{Command, Event, MetadataChange, Notification};
+use rumord::situation;
 
 use super::operations::Edit;
 use crate::engine::instances::{hex, instance, toggle};
@@ -135,6 +136,11 @@ impl Catalog {
                     .or_insert_with(|| Arc::clone(own));
             }
         }
+        situation::note_if("metadata-version-is-reused", || {
+            self.published
+                .values()
+                .any(|runs| runs.values().any(|it| Some(it) != runs.values().next()))
+        });
         for observer in world.up() {
             let revision = observer.node.revision();
             if self.checked.insert(observer.id, revision) == Some(revision) {

@@ -121,7 +121,7 @@ impl Coverage {
         }
     }
 
-    fn amount(&self, group: &str, word: &str) -> u64 {
+    pub(super) fn amount(&self, group: &str, word: &str) -> u64 {
         let words = self.counts.get(group);
         words
             .and_then(|words| words.get(word))

@@ -7,10 +7,12 @@ use std::time::Duration;
 use rand::RngExt;
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, NodeId, Status};
 use rumord::protocol::Event;
+use rumord::situation;
 use rumord::time::Instant;
 
-use super::fault::{Fault, Planned, Slot, name};
+use super::fault::{Fault, Slot, name};
 use super::heal::latest_accepted;
+use super::script::{Batch, Script, Step};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 use crate::rng::{Consumer, fork};
@@ -52,17 +54,35 @@ impl Sending {
     /// The coverage label.
     #[must_use]
     pub fn word(&self) -> &'static str {
-        let large = usize::from(self.bytes > DATAGRAM_PAYLOAD_BYTES);
-        let place = match self.delivery {
-            Delivery::AtMostOnce => 0,
-            Delivery::AtLeastOnce => 2,
-        };
-        Self::WORDS[place + large]
+        self.batch().word()
     }
 
     /// Payloads that are distinct for each `number`.
     #[must_use]
     pub fn bodies(&self, number: usize) -> Vec<Vec<u8>> {
+        self.batch().bodies(number)
+    }
+
+    pub(super) fn batch(&self) -> Batch {
+        Batch {
+            delivery: self.delivery,
+            events: self.events,
+            bytes: self.bytes,
+        }
+    }
+}
+
+impl Batch {
+    pub fn word(self) -> &'static str {
+        let large = usize::from(self.bytes > DATAGRAM_PAYLOAD_BYTES);
+        let place = match self.delivery {
+            Delivery::AtMostOnce => 0,
+            Delivery::AtLeastOnce => 2,
+        };
+        Sending::WORDS[place + large]
+    }
+
+    pub fn bodies(self, number: usize) -> Vec<Vec<u8>> {
         let body = |event: usize| vec![(number * EVENTS_MAX + event) as u8; self.bytes];
         (0..self.events).map(body).collect()
     }
@@ -181,14 +201,14 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
 /// - A peer cannot tell a member whose generation precedes that of the node it replaces from a
 ///   reverted one. Such members are in `taken_for_reverted`.
 /// - A restarted holder counts an event's age from when it stored it, or from the reboot.
-/// - The time that an event spends in transit is not counted, even if one of the `faults` holds it up.
+/// - The time that an event spends in transit is not counted, even if a fault holds it up.
 /// - An at-most-once event has no age. A large one is in transit while its hops keep fetching it.
 ///
 /// # Errors
 /// Names such an event.
 pub fn none_predates_a_member(
     world: &World,
-    faults: &[Planned],
+    script: &Script,
     taken_for_reverted: &BTreeSet<NodeId>,
 ) -> Result<(), String> {
     for process in world.processes().filter(|it| !it.store.has_lost_age) {
@@ -206,9 +226,15 @@ pub fn none_predates_a_member(
             });
             let dated = copies.fold(Duration::from_millis(event.unix_ms), Duration::max);
             let transit = TRANSIT * if is_large { HOPS } else { 1 };
-            if dated + transit + held_up(faults, dated, at.since(Instant::ORIGIN)) < first_start
-                && !taken_for_reverted.contains(&process.node_id)
-            {
+            let predates = |sent| {
+                sent + transit + held_up(script, sent, at.since(Instant::ORIGIN)) < first_start
+            };
+            situation::note_if("slow-broadcast-reaches-a-new-member", || {
+                is_relayed && predates(Duration::from_millis(event.unix_ms))
+            });
+            if taken_for_reverted.contains(&process.node_id) {
+                situation::note_if("old-event-for-a-member-of-unknown-age", || predates(dated));
+            } else if predates(dated) {
                 let name = &process.name;
                 return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
             }
@@ -236,17 +262,22 @@ pub fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
     generations(true).min() < generations(false).max() && world.processes().any(overestimates)
 }
 
-/// The longest that `faults` can have delayed messages between `from` and `to`.
-fn held_up(faults: &[Planned], from: Duration, to: Duration) -> Duration {
-    let delays = faults.iter().filter_map(|it| match it.fault {
-        Fault::Pause(_, length)
-        | Fault::Outage(_, length)
-        | Fault::BlockIo(_, length)
-        | Fault::Starve(_, length)
-        | Fault::SlowTimers(_, _, length)
-        | Fault::Hold(_, _, length) => (it.at <= to && from <= it.at + length).then_some(length),
-        _ => None,
-    });
+/// The longest that faults can have delayed messages between `from` and `to`.
+fn held_up(script: &Script, from: Duration, to: Duration) -> Duration {
+    let delays = script
+        .steps
+        .iter()
+        .filter_map(|&(at, ref step)| match *step {
+            Step::Fault(
+                Fault::Pause(_, length)
+                | Fault::Outage(_, length)
+                | Fault::BlockIo(_, length)
+                | Fault::Starve(_, length)
+                | Fault::SlowTimers(_, _, length)
+                | Fault::Hold(_, _, length),
+            ) => (at <= to && from <= at + length).then_some(length),
+            _ => None,
+        });
     delays.sum()
 }
 
@@ -283,6 +314,9 @@ pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
             listed.any(|it| sending.is_owed_to(it))
         };
         let own = sent.iter().filter(|it| it.sender == origin.id);
+        situation::note_if("leaver-owes-its-events-to-nobody", || {
+            own.clone().any(|it| !is_owed(&it))
+        });
         let events = own.filter(is_owed).flat_map(|it| &it.events);
         let is_stored = |event: EventRef| others().any(|it| it.store.has(&event));
         let lost =
@@ -333,6 +367,7 @@ fn all_have(
         let has_renumbered = || world.identities(*event).any(|it| process.store.has(&it));
         let justified =
             may_be_lost || (lost && has_renumbered()) || process.store.unobtainable.contains(event);
+        situation::note_if("gap-for-a-renumbered-event", || lost && has_renumbered());
         let covered = process.store.has(event) || (lost && justified);
         if obliged && accepts(process) && accepts(holder) && !covered {
             let verb = if lost { "gave up on" } else { "lacks" };

@@ -176,6 +176,12 @@ pub fn name(slot: Slot) -> String {
     format!("n{}", slot + 1)
 }
 
+/// The slot whose nodes have this name, from `n1` to `n255`.
+pub(super) fn slot_of(name: &str) -> Option<Slot> {
+    let number: u8 = name.strip_prefix('n')?.parse().ok()?;
+    Slot::from(number).checked_sub(1)
+}
+
 fn word_of(carried: Carried) -> &'static str {
     match carried {
         Carried::Datagrams => "datagrams",

@@ -7,31 +7,27 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use rumord::member::{Attribute, Status};
-use rumord::protocol::{Command, Config};
+use rumord::protocol::Command;
 
 use super::failure::Failure;
-use super::fault::{Slot, name};
+use super::fault::Slot;
 use super::liveness::{self, Convergence};
 use super::run::{Action, Run};
 use crate::engine::process::ProcessId;
 use crate::engine::world::Restart;
 use crate::rng::{Consumer, fork};
 
-/// The share of runs in which settings differ, and of their members that have other settings.
-const DIFFERING_SHARE: f64 = 0.3;
-/// The share of runs that end with a clone beside its undisturbed original.
-const CLONED_SHARE: f64 = 0.3;
 /// The longest life of a clone, and of the run that a revert discards.
 const COPY_MS_MAX: u64 = 30_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Act {
     /// Forgets every member that the node shows as dead.
     Cleanup,
-    /// Boots a copy of the node's disk at another address.
-    Clone,
-    /// Restarts the node, and later reverts its host to the moment before that.
-    Revert,
+    /// Boots a copy of the node's disk at another address, for this long.
+    Clone(Duration),
+    /// Restarts the node, and after this time reverts its host to the moment before that.
+    Revert(Duration),
     ChangeSeeds,
     BecomeEphemeral,
 }
@@ -39,18 +35,28 @@ pub enum Act {
 impl Act {
     pub const ALL: [Act; 5] = [
         Act::Cleanup,
-        Act::Clone,
-        Act::Revert,
+        Act::Clone(Duration::ZERO),
+        Act::Revert(Duration::ZERO),
         Act::ChangeSeeds,
         Act::BecomeEphemeral,
     ];
+
+    /// The same act with a random length, if it has one.
+    pub fn with_length(self, rng: &mut impl Rng) -> Act {
+        let length = Duration::from_millis(rng.random_range(1..COPY_MS_MAX));
+        match self {
+            Act::Clone(_) => Act::Clone(length),
+            Act::Revert(_) => Act::Revert(length),
+            other => other,
+        }
+    }
 
     /// The coverage label.
     pub fn label(self) -> &'static str {
         match self {
             Act::Cleanup => "cleanup",
-            Act::Clone => "clone",
-            Act::Revert => "snapshot",
+            Act::Clone(_) => "clone",
+            Act::Revert(_) => "snapshot",
             Act::ChangeSeeds => "change-seeds",
             Act::BecomeEphemeral => "become-ephemeral",
         }
@@ -58,30 +64,9 @@ impl Act {
 }
 
 impl Run<'_> {
-    /// Gives some members other settings. Tolerances only grow, because a shorter one is a promise
-    /// of more deaths.
-    pub(super) fn vary_settings(&mut self) {
-        let rng = &mut fork(self.plan.seed.rotate_left(8), Consumer::Scenario);
-        if !rng.random_bool(DIFFERING_SHARE) {
-            return;
-        }
-        let usual = &self.plan.config;
-        for slot in 0..self.slots.len() {
-            if rng.random_bool(DIFFERING_SHARE) {
-                let config = Config {
-                    pause_tolerance: usual.pause_tolerance.mul_f64(rng.random_range(1.0..2.0)),
-                    dead_retention: Duration::from_secs(60 << rng.random_range(0..3)),
-                    ..usual.clone()
-                };
-                self.world.set_config(&name(slot), config);
-                self.coverage.count("fleet", "other-settings");
-            }
-        }
-    }
-
     /// Performs `act` on the running process of `slot`.
     pub(super) fn perform(&mut self, act: Act, slot: Slot, id: ProcessId, rng: &mut impl Rng) {
-        let later = self.world.now() + Duration::from_millis(rng.random_range(1..COPY_MS_MAX));
+        let _later = Duration::from_millis(rng.random_range(1..COPY_MS_MAX));
         match act {
             Act::Cleanup => {
                 let process = self.world.process(id);
@@ -91,14 +76,14 @@ impl Run<'_> {
                     self.world.forget(id, &member);
                 }
             }
-            Act::Clone => {
+            Act::Clone(length) => {
                 let clone = self.world.boot_clone(id, self.seeds[slot].clone());
                 self.twins.push(clone);
-                self.plan_at(later, Action::Stop(clone));
+                self.plan_at(self.world.now() + length, Action::Stop(clone));
             }
-            Act::Revert => {
+            Act::Revert(length) => {
                 self.restart(slot, Restart::default());
-                self.plan_at(later, Action::Revert(slot, id));
+                self.plan_at(self.world.now() + length, Action::Revert(slot, id));
             }
             Act::ChangeSeeds => {
                 let all = self.world.processes().map(|process| process.address);
@@ -129,9 +114,10 @@ impl Run<'_> {
 
     /// Clones a member of the converged core in some runs, and checks that nothing changes.
     pub(super) fn check_clone(&mut self, demand: &Convergence) -> Result<(), Failure> {
-        let rng = &mut fork(self.plan.seed.rotate_left(16), Consumer::Scenario);
+        let rng = &mut fork(self.script.seed.rotate_left(16), Consumer::Scenario);
         let original = demand.core.choose(rng);
-        let Some(&original) = original.filter(|_| rng.random_bool(CLONED_SHARE)) else {
+        let Some(&original) = original.filter(|_| rng.random::<f64>() < self.script.clone_chance)
+        else {
             return Ok(());
         };
         let join = self.world.process(original).joins.clone();
@@ -142,7 +128,7 @@ impl Run<'_> {
             self.advance(since + Duration::from_millis(1 << rng.random_range(0..12)))?;
             self.world.join(member, &[self.world.address(clone)]);
         }
-        self.advance(self.world.now() + liveness::steady_for(&self.plan.config))?;
+        self.advance(self.world.now() + liveness::steady_for(&self.script.config))?;
         self.coverage.count("fleet", "calm-clone");
         let kept = demand.keeps_name(&self.world, original);
         self.require("the-original-keeps-its-name", kept)

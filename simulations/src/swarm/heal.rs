@@ -22,7 +22,7 @@ impl Run<'_> {
     /// those inside it. Only a node that a wrong clock has spoiled is restarted.
     pub(super) fn heal(&mut self) {
         self.history.end(self.world.now());
-        self.world.set_usual_link(calm(self.plan.link));
+        self.world.set_usual_link(calm(self.script.link));
         for twin in std::mem::take(&mut self.twins) {
             self.world.crash(twin);
         }
@@ -30,7 +30,7 @@ impl Run<'_> {
             if let Some(id) = self.slots[slot] {
                 self.world.correct_wall_clock(id);
             }
-            if !self.plan.core.contains(&slot) || self.must_restart(slot) {
+            if self.script.down.contains(&slot) || self.must_restart(slot) {
                 self.stop(slot);
             } else if let Some(id) = self.running(slot) {
                 self.world.delay_timers(id, Lateness::None);
@@ -39,7 +39,7 @@ impl Run<'_> {
         }
         // Wait for the clock to yield a new generation.
         self.world.run_for(OPERATOR_TIME);
-        for &slot in &self.plan.core {
+        for slot in self.script.core() {
             if self.running(slot).is_none() {
                 let way = Restart {
                     generation: GenerationChoice::Exactly(self.fresh_generation(slot)),
@@ -56,8 +56,8 @@ impl Run<'_> {
 
     /// Joins groups of core nodes of which none knows a current address of another.
     pub(super) fn join_islands(&mut self) {
-        let core = self.plan.core.iter();
-        let mut apart: Vec<_> = core.filter_map(|&slot| self.running(slot)).collect();
+        let core = self.script.core().into_iter();
+        let mut apart: Vec<_> = core.filter_map(|slot| self.running(slot)).collect();
         let Some(first) = apart.pop() else {
             return;
         };

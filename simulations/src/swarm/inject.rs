@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use rand::rngs::Xoshiro256PlusPlus;
-use rand::{RngExt, SeedableRng};
-use rumord::time::Instant;
-
-use super::fault::{Fault, Planned, Slot, name};
+use super::fault::{Fault, Slot, name};
 use super::history::{Interval, Peers};
 use super::run::{Action, Run, first_address};
 use crate::engine::process::{Condition, ProcessId};
@@ -23,25 +19,10 @@ const DEAF_SLOT: Duration = Duration::from_millis(100);
 const DEAF_PERIOD: Duration = Duration::from_secs(1);
 /// A node's downtime in a rolling deployment.
 const DEPLOY_DOWN: Duration = Duration::from_millis(500);
-/// A restart is announced up to two to the power of this in milliseconds ahead, 4 s.
-const ANNOUNCED_LOG2_MS_MAX: u32 = 12;
 /// The coverage label of an announced restart.
 pub(super) const ANNOUNCE_RESTART: &str = "announce-restart";
 
 impl Run<'_> {
-    /// Announces half of the crashes and restarts, some too late for the acks to arrive. The choice
-    /// depends only on the fault, so shrinking a plan does not change it.
-    pub(super) fn plan_announcement(&mut self, planned: &Planned) {
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(planned.at.as_nanos() as u64);
-        if let Fault::Crash(slot) | Fault::Restart(slot, _) = planned.fault
-            && rng.random_bool(0.5)
-        {
-            let lead = Duration::from_millis(1 << rng.random_range(0..=ANNOUNCED_LOG2_MS_MAX));
-            let at = Instant::ORIGIN + planned.at.saturating_sub(lead);
-            self.plan_at(at, Action::AnnounceRestart(slot));
-        }
-    }
-
     /// Has the node announce a restart and end, if it is healthy.
     pub(super) fn announce_restart(&mut self, slot: Slot) {
         if let Some(id) = self.healthy(slot) {

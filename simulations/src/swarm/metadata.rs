@@ -59,7 +59,13 @@ impl Saying {
     /// The metadata change, with distinct tags for each `number`.
     #[must_use]
     pub fn change(&self, number: usize) -> MetadataChange {
-        match self.what {
+        self.what.change(number)
+    }
+}
+
+impl What {
+    pub(super) fn change(self, number: usize) -> MetadataChange {
+        match self {
             What::Tags(bytes) => {
                 let key = format!("k{number}");
                 // Random text cannot be compressed or patched, so large tags must be fetched.

@@ -34,7 +34,7 @@ pub struct Operation {
     pub seed: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Kind {
     Edit(Edit),
     Query,
@@ -45,7 +45,7 @@ pub enum Kind {
 }
 
 /// A change of a member's tags or services.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Edit {
     /// Registers this many instances in one command.
     Register(usize),
@@ -143,12 +143,17 @@ fn draw_acts(nodes: usize, ends: Duration, rng: &mut impl Rng) -> Vec<Operation>
     let mut drawn = Vec::new();
     for act in Act::ALL {
         let count = rng.random_range(1..=ACTS_MAX) * usize::from(rng.random_bool(DISRUPTED_SHARE));
-        drawn.extend((0..count).map(|_| Operation {
-            at: ends.mul_f64(rng.random()),
-            slot: rng.random_range(0..nodes),
-            kind: Kind::Act(act),
-            seed: rng.next_u64(),
-        }));
+        for _ in 0..count {
+            let (at, slot) = (ends.mul_f64(rng.random()), rng.random_range(0..nodes));
+            let seed = rng.next_u64();
+            let kind = Kind::Act(act.with_length(&mut fork(seed, Consumer::Scenario)));
+            drawn.push(Operation {
+                at,
+                slot,
+                kind,
+                seed,
+            });
+        }
     }
     drawn
 }

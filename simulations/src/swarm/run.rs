@@ -1,30 +1,28 @@
-//! Executes a plan, checking safety during the faults and liveness afterwards.
+//! Executes a script, checking safety during the faults and liveness afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{Delivery, NodeId};
+use rumord::member::NodeId;
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
-use super::application::{Application, CATALOG_INVARIANT};
+use super::application::Application;
 use super::coverage::Coverage;
 use super::events::{self, Sent};
 use super::failure::Failure;
-use super::fault::{Fault, Slot, name};
+use super::fault::{Slot, name};
 use super::history::FaultHistory;
 use super::key_changes;
 use super::liveness::{self, Convergence};
-use super::operations::Operation;
-use super::plan::{Plan, StartPlan};
+use super::plan::Plan;
+use super::script::Script;
 use super::verdicts::{self, Judge};
 use crate::engine::digest::Digest;
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::trace::Tracing;
-use crate::engine::world::{
-    Checking, Keeping, OnViolation, Options, Restart, Start, Tampering, World,
-};
+use crate::engine::world::{Checking, Keeping, OnViolation, Options, Restart, Tampering, World};
 use crate::net::rules::RuleId;
 
 /// The mean time between forged signs of an exit.
@@ -66,14 +64,8 @@ impl Manner {
 
 /// A scheduled event.
 pub(super) enum Action {
-    Start(Slot),
-    Begin(usize),
-    AnnounceRestart(Slot),
-    Say(usize),
-    Send(usize),
-    Rekey(usize),
-    Report(usize),
-    Operate(Operation),
+    /// The step of the script with this index.
+    Step(usize),
     Lift(Vec<RuleId>),
     Stop(ProcessId),
     DeafSlots(Slot, u32),
@@ -85,7 +77,7 @@ pub(super) enum Action {
 
 /// A run in progress.
 pub(super) struct Run<'a> {
-    pub(super) plan: &'a Plan,
+    pub(super) script: &'a Script,
     pub(super) world: World,
     /// The latest process of each slot.
     pub(super) slots: Vec<Option<ProcessId>>,
@@ -100,15 +92,15 @@ pub(super) struct Run<'a> {
     planned: u64,
     judge: Judge,
     /// Events that were sent at least once.
-    sent: Vec<Sent>,
+    pub(super) sent: Vec<Sent>,
     /// The nodes whose age a peer could not know.
     taken_for_reverted: BTreeSet<NodeId>,
 }
 
-/// Carries out `plan`.
+/// Carries out `script`.
 #[must_use]
-pub fn run(plan: &Plan, operations: Vec<Operation>, manner: Manner) -> Outcome {
-    let mut run = Run::new(plan, operations, manner);
+pub fn run(script: &Script, manner: Manner) -> Outcome {
+    let mut run = Run::new(script, manner);
     let mut agreed = None;
     let end = run.run_faults().and_then(|()| run.heal_and_agree());
     let failure = match end {
@@ -132,7 +124,8 @@ pub fn run(plan: &Plan, operations: Vec<Operation>, manner: Manner) -> Outcome {
 /// # Errors
 /// The run broke an invariant.
 pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
-    let mut run = Run::new(plan, plan.operations(), Manner::PLAIN);
+    let script = plan.script();
+    let mut run = Run::new(&script, Manner::PLAIN);
     run.world.digest = Some(Digest::default());
     run.run_faults()?;
     run.heal_and_agree()?;
@@ -140,11 +133,11 @@ pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
 }
 
 impl<'a> Run<'a> {
-    fn new(plan: &'a Plan, operations: Vec<Operation>, manner: Manner) -> Self {
+    fn new(script: &'a Script, manner: Manner) -> Self {
         let mut world = World::new(Options {
-            seed: plan.seed,
-            config: plan.config.clone(),
-            link: plan.link,
+            seed: script.seed,
+            config: script.config.clone(),
+            link: script.link,
             tracing: manner.tracing,
             keeping: Keeping::Events,
             checking: Checking::Everything,
@@ -153,18 +146,16 @@ impl<'a> Run<'a> {
             sealing: SealingMode::Accept,
         });
         world.keep_notifications();
-        // Every other run detects exits, on a network that also forges them.
-        if plan.seed.is_multiple_of(2) {
+        if script.detects_exits {
             world.enable_watches();
             world.forge_exits(FORGED_EXIT_INTERVAL);
         }
-        let seeds = |start: &StartPlan| start.join.iter().copied().map(first_address).collect();
         let mut run = Run {
-            plan,
+            script,
             world,
-            slots: vec![None; plan.starts.len()],
+            slots: vec![None; script.nodes],
             twins: Vec::new(),
-            seeds: plan.starts.iter().map(seeds).collect(),
+            seeds: vec![Vec::new(); script.nodes],
             history: FaultHistory::default(),
             coverage: Coverage::default(),
             application: Application::default(),
@@ -174,28 +165,12 @@ impl<'a> Run<'a> {
             sent: Vec::new(),
             taken_for_reverted: BTreeSet::new(),
         };
-        run.vary_settings();
-        for (slot, start) in plan.starts.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + start.at, Action::Start(slot));
+        for &slot in script.settings.keys() {
+            run.world.set_config(&name(slot), script.config_of(slot));
+            run.coverage.count("fleet", "other-settings");
         }
-        for (number, planned) in plan.faults.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + planned.at, Action::Begin(number));
-            run.plan_announcement(planned);
-        }
-        for (number, saying) in plan.sayings.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + saying.at, Action::Say(number));
-        }
-        for (number, sending) in plan.sendings.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + sending.at, Action::Send(number));
-        }
-        for (number, rekeying) in plan.rekeyings.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + rekeying.at, Action::Rekey(number));
-        }
-        for (number, reporting) in plan.reportings.iter().enumerate() {
-            run.plan_at(Instant::ORIGIN + reporting.at, Action::Report(number));
-        }
-        for operation in operations {
-            run.plan_at(Instant::ORIGIN + operation.at, Action::Operate(operation));
+        for (index, &(at, _)) in script.steps.iter().enumerate() {
+            run.plan_at(Instant::ORIGIN + at, Action::Step(index));
         }
         run
     }
@@ -207,7 +182,7 @@ impl<'a> Run<'a> {
 
     /// Faults, with every invariant after every event.
     fn run_faults(&mut self) -> Result<(), Failure> {
-        let end = Instant::ORIGIN + self.plan.ends;
+        let end = Instant::ORIGIN + self.script.ends;
         while let Some((&(at, _), _)) = self.agenda.first_key_value() {
             if at > end {
                 break;
@@ -222,17 +197,7 @@ impl<'a> Run<'a> {
 
     fn act(&mut self, action: Action) -> Result<(), Failure> {
         match action {
-            Action::Start(slot) => self.start(slot),
-            Action::Begin(number) => {
-                let fault: &Fault = &self.plan.faults[number].fault;
-                self.begin(fault);
-            }
-            Action::AnnounceRestart(slot) => self.announce_restart(slot),
-            Action::Say(number) => self.say(number)?,
-            Action::Operate(operation) => self.operate(operation)?,
-            Action::Send(number) => self.send(number),
-            Action::Rekey(number) => self.rekey(number),
-            Action::Report(number) => self.report(number),
+            Action::Step(index) => self.take_step(index)?,
             Action::Lift(rules) => rules.into_iter().for_each(|rule| self.world.lift(rule)),
             Action::Stop(id) => self.world.exit(id),
             Action::DeafSlots(slot, left) => self.deafen_again(slot, left),
@@ -242,70 +207,6 @@ impl<'a> Run<'a> {
             Action::Revert(slot, snapshot) => self.revert(slot, snapshot),
         }
         Ok(())
-    }
-
-    fn start(&mut self, slot: Slot) {
-        let start = &self.plan.starts[slot];
-        let id = self.world.start(Start {
-            address: Some(first_address(slot)),
-            drift_ppm: start.drift_ppm,
-            ..Start::named(&name(slot)).joining(self.seeds[slot].clone())
-        });
-        self.slots[slot] = Some(id);
-    }
-
-    /// Applies a metadata change on a running node.
-    fn say(&mut self, number: usize) -> Result<(), Failure> {
-        let saying = &self.plan.sayings[number];
-        if let Some(id) = self.healthy(saying.slot) {
-            let catalog = &mut self.application.catalog;
-            let changed = catalog.describe(&mut self.world, id, saying.change(number));
-            self.require(CATALOG_INVARIANT, changed)?;
-            self.coverage.count("saying", saying.what.word());
-        }
-        Ok(())
-    }
-
-    /// A client sends events through a node that runs and takes part.
-    fn send(&mut self, number: usize) {
-        let sending = &self.plan.sendings[number];
-        let Some(id) = self.healthy(sending.slot) else {
-            return;
-        };
-        if !self.world.process(id).node.state().ready {
-            return;
-        }
-        let (delivery, bodies) = (sending.delivery, sending.bodies(number));
-        let events = self.world.publish(id, delivery, bodies);
-        if delivery == Delivery::AtLeastOnce {
-            self.sent.push(Sent::now(&self.world, id, events));
-        }
-        self.coverage.count("sending", sending.word());
-    }
-
-    /// Applies a key change on a running node.
-    fn rekey(&mut self, number: usize) {
-        let rekeying = self.plan.rekeyings[number];
-        let Some(id) = self.healthy(rekeying.slot) else {
-            return;
-        };
-        match rekeying.what.change() {
-            Some(change) => self.world.change_keyring(id, &change),
-            None => self.world.poll_keyrings(id),
-        }
-        self.coverage.count("rekeying", rekeying.what.word());
-    }
-
-    /// Submits an application report on a running node.
-    fn report(&mut self, number: usize) {
-        let reporting = self.plan.reportings[number];
-        let about = self.slots[reporting.about];
-        let (Some(id), Some(about)) = (self.healthy(reporting.slot), about) else {
-            return;
-        };
-        let answered = u32::from(reporting.answered);
-        self.world.report_traffic(id, about, answered, 1 - answered);
-        self.coverage.count("reporting", reporting.word());
     }
 
     /// Runs until `end` or the first violation.
@@ -327,7 +228,7 @@ impl<'a> Run<'a> {
             });
         }
         self.poll_applications()?;
-        if self.plan.is_damaging() {
+        if self.script.is_damaging() {
             return Ok(());
         }
         for process in self.world.processes() {
@@ -336,7 +237,7 @@ impl<'a> Run<'a> {
             }
         }
         self.judge
-            .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.plan.config)
+            .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.script.config)
     }
 
     /// Ends all faults and checks that the core reaches and keeps agreement.
@@ -348,36 +249,33 @@ impl<'a> Run<'a> {
         }
         self.heal();
         let healed = self.world.now();
-        if self.plan.is_damaging() {
+        if self.script.is_damaging() {
             self.advance(healed + liveness::WITHIN)?;
             return Ok(None);
         }
         let mut demand = Convergence {
             core: self
-                .plan
-                .core
+                .script
+                .core()
                 .iter()
                 .filter_map(|&slot| self.slots[slot])
                 .collect(),
         };
-        // Half of the runs wait for convergence explicitly. The rest rely on piggybacking.
-        if let Some(&waiter) = demand
-            .core
-            .first()
-            .filter(|_| self.plan.seed.is_multiple_of(2))
+        if self.script.awaits_convergence
+            && let Some(&waiter) = demand.core.first()
         {
             let pause = Duration::from_millis(200);
             self.world.await_agreement(waiter, liveness::WITHIN, pause);
         }
         let mut agreed = self.agree(&demand, healed)?;
-        self.advance(agreed + liveness::steady_for(&self.plan.config))?;
+        self.advance(agreed + liveness::steady_for(&self.script.config))?;
         let death = demand.last_death(&self.world, agreed);
         if death
-            .is_some_and(|(at, _)| at.since(healed) < verdicts::evidence_time(&self.plan.config))
+            .is_some_and(|(at, _)| at.since(healed) < verdicts::evidence_time(&self.script.config))
         {
             // Evidence from the last faults can still cause a death, which is then refuted.
             agreed = self.agree(&demand, healed)?;
-            self.advance(agreed + liveness::steady_for(&self.plan.config))?;
+            self.advance(agreed + liveness::steady_for(&self.script.config))?;
         }
         let watched = self.world.now();
         while let Err(reason) = demand.steady(&self.world, agreed) {
@@ -388,11 +286,8 @@ impl<'a> Run<'a> {
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
         self.check_applications(&demand.core)?;
-        let replays = events::none_predates_a_member(
-            &self.world,
-            &self.plan.faults,
-            &self.taken_for_reverted,
-        );
+        let replays =
+            events::none_predates_a_member(&self.world, self.script, &self.taken_for_reverted);
         self.require("new-members-get-no-old-events", replays)?;
         let handed_over = events::leavers_hand_over(&self.world, &self.sent);
         self.require("leaving-hands-over-events", handed_over)?;

@@ -1,46 +1,67 @@
-//! Shrinks a failing plan by removing faults while it still fails.
+//! Shrinks a failing run by removing its parts while it still fails.
 
 use std::collections::BTreeSet;
 
 use super::attempt;
 use super::plan::Plan;
-use super::run::Manner;
+use super::run::{Manner, Outcome};
+use super::script::Script;
 
-/// Runs spent on one plan at most.
-const ATTEMPTS_MAX: usize = 150;
+/// Runs spent on one plan at most, and on one script.
+const PLAN_ATTEMPTS: usize = 150;
+const SCRIPT_ATTEMPTS: usize = 600;
 
 /// The numbers of the faults without which `plan` does not fail by `invariant`.
 #[must_use]
 pub fn shrink(plan: &Plan, manner: Manner, invariant: &str) -> BTreeSet<usize> {
-    let mut kept: BTreeSet<usize> = (0..plan.faults.len()).collect();
-    let mut attempts = 0;
-    let mut part = kept.len().div_ceil(2);
+    minimise(plan.faults.len(), PLAN_ATTEMPTS, |kept| {
+        breaks(&attempt(&plan.keeping(kept), manner), invariant)
+    })
+}
+
+impl Script {
+    /// A copy without the statements that are not needed to break `invariant`.
+    pub(crate) fn shrunk(&self, manner: Manner, invariant: &str) -> Script {
+        let all = self.statements();
+        let keeping = |kept: &BTreeSet<usize>| {
+            let lines = kept.iter().map(|&index| format!("{}\n", all[index]));
+            String::from_iter(lines).parse::<Script>()
+        };
+        let kept = minimise(all.len(), SCRIPT_ATTEMPTS, |kept| {
+            keeping(kept).is_ok_and(|it| breaks(&it.run(manner), invariant))
+        });
+        keeping(&kept).unwrap_or_else(|_| self.clone())
+    }
+}
+
+fn breaks(outcome: &Outcome, invariant: &str) -> bool {
+    outcome
+        .failure
+        .as_ref()
+        .is_some_and(|it| it.invariant == invariant)
+}
+
+/// Removes ever smaller runs of the indices below `count` while the rest still `fails`.
+fn minimise(
+    count: usize,
+    mut attempts: usize,
+    fails: impl Fn(&BTreeSet<usize>) -> bool,
+) -> BTreeSet<usize> {
+    let mut kept: BTreeSet<usize> = (0..count).collect();
+    let mut part = count.div_ceil(2);
     while part > 0 {
-        let mut smaller = false;
-        let numbers: Vec<usize> = kept.iter().copied().collect();
-        for dropped in numbers.chunks(part) {
-            if attempts >= ATTEMPTS_MAX {
-                return kept;
-            }
-            attempts += 1;
-            let rest: BTreeSet<usize> = kept
-                .iter()
-                .copied()
-                .filter(|number| !dropped.contains(number))
-                .collect();
-            let outcome = attempt(&plan.keeping(&rest), manner);
-            if outcome
-                .failure
-                .is_some_and(|failure| failure.invariant == invariant)
-            {
+        let before: Vec<usize> = kept.iter().copied().collect();
+        for dropped in before.chunks(part).take(attempts) {
+            attempts -= 1;
+            let mut rest = kept.clone();
+            rest.retain(|index| !dropped.contains(index));
+            if fails(&rest) {
                 kept = rest;
-                smaller = true;
             }
         }
-        part = match (part, smaller) {
-            (1, true) => 1,
-            (part, _) => part / 2,
-        };
+        if part > 1 || kept.len() == before.len() {
+            part /= 2;
+        }
     }
     kept
 }

@@ -12,8 +12,6 @@ use super::run::{POLL_INTERVAL, Run};
 use crate::engine::process::ProcessId;
 use crate::rng::{Consumer, fork};
 
-/// The share of runs with such a revert.
-const SHARE: f64 = 0.2;
 /// The seconds that the revert discards.
 const DISCARDED_SECONDS: std::ops::Range<u64> = 0..20;
 /// Starts the payloads of this check, whose second byte is their number.
@@ -23,9 +21,10 @@ const INVARIANT: &str = "a-revert-loses-no-event";
 impl Run<'_> {
     /// Checks that the events before and after the revert reach every other member once, in order.
     pub(super) fn check_snapshot(&mut self, demand: &mut Convergence) -> Result<(), Failure> {
-        let rng = &mut fork(self.plan.seed.rotate_left(24), Consumer::Scenario);
+        let rng = &mut fork(self.script.seed.rotate_left(24), Consumer::Scenario);
         let origin = demand.core.choose(rng).copied();
-        let Some(origin) = origin.filter(|_| rng.random_bool(SHARE)) else {
+        let Some(origin) = origin.filter(|_| rng.random::<f64>() < self.script.revert_chance)
+        else {
             return Ok(());
         };
         // Events that are in transit at the snapshot may arrive twice, so they have no number.

@@ -8,7 +8,7 @@ use rumord::protocol::{Config, Event, EventKind, MemberEvent};
 use rumord::time::Instant;
 
 use super::failure::Failure;
-use super::fault::Slot;
+use super::fault::slot_of;
 use super::history::{FaultHistory, Interval};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
@@ -132,7 +132,7 @@ struct Verdict<'a> {
 
 impl Verdict<'_> {
     fn is_excused(&self) -> bool {
-        let Some(slot) = slot_of(&self.event.member) else {
+        let Some(slot) = slot_of(self.event.member.as_str()) else {
             return true;
         };
         if !lives(self.world, self.event) {
@@ -154,7 +154,7 @@ impl Verdict<'_> {
             .collect();
         let mut slots = vec![slot];
         if self.is_alone() {
-            match slot_of(&self.observer.name) {
+            match slot_of(self.observer.name.as_str()) {
                 Some(own) => slots.push(own),
                 None => return true,
             }
@@ -202,10 +202,4 @@ fn lives(world: &World, event: &MemberEvent) -> bool {
                 .is_none_or(|address| address == process.address)
             && !state.leaving
     })
-}
-
-/// The slot whose nodes have this name.
-fn slot_of(member: &NodeName) -> Option<Slot> {
-    let number: Slot = member.as_str().strip_prefix('n')?.parse().ok()?;
-    number.checked_sub(1)
 }

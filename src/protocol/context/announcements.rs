@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use crate::member::{Generation, NameHash, NodeId};
 use crate::protocol::outbox::ExchangeId;
+use crate::situation;
 use crate::wire::MetadataDigest;
 
 /// The maximum number of pending announcements. Anti-entropy finds the rest.
@@ -144,6 +145,9 @@ impl Announcements {
             if !(wanted.is_idle() && std::mem::replace(&mut wanted.idle, true)) {
                 return true;
             }
+            situation::note_if("active-member-lacks-metadata", || {
+                is_needed(member, wanted.instance)
+            });
             wanted.asked.clear();
             is_needed(member, wanted.instance)
         });

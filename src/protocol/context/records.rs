@@ -11,6 +11,7 @@ use crate::member::{
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::stats::{Queue, Rejection};
 use crate::protocol::table::{Change, Entry};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Age, Announcement, MetadataDigest, RecordUpdate, Update};
 
@@ -267,6 +268,9 @@ impl Context {
             (held.generation, held.node_id) == instance && held.version < digest.version
         });
         let holder = self.announced.holder(member)?;
+        situation::note_if("unfetched-metadata-outlives-its-owner", || {
+            newer && !entry.record.standing.status.is_active()
+        });
         (newer && entry.record.standing.status.is_active()).then_some((address, digest, holder))
     }
 }

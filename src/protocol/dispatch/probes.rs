@@ -11,6 +11,7 @@ use crate::protocol::gossip::Fill;
 use crate::protocol::lifecycle;
 use crate::protocol::probe::{self, Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Ack, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck, Sender, WrongTarget};
 
@@ -264,6 +265,7 @@ impl Subsystems {
             Purpose::Admission(stream)
                 if self.lifecycle.is_name_holder(cx, stream, &answer.sender) =>
             {
+                situation::note("name-holder-has-a-new-generation");
                 self.lifecycle.refuse_admission(cx, stream, responder);
             }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),

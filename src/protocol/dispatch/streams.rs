@@ -10,6 +10,7 @@ use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::{self, ReplySource};
 use crate::protocol::{lifecycle, metadata, probe};
+use crate::situation;
 use crate::wire::{
     self, Carrier, DecodeError, Extension, Message, News, RecordUpdate, RefusalCode, Table,
 };
@@ -49,6 +50,7 @@ impl Subsystems {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             }
             Message::Join(join) => {
+                situation::note_if("silent-node-serves-a-join", || cx.is_silent());
                 let mut marks = join.extensions.iter();
                 if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {
                     self.lifecycle.expect_cluster(cx);

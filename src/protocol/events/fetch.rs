@@ -14,6 +14,7 @@ use crate::member::{Delivery, EventRef, NameHash};
 use crate::protocol::context::{Context, Exchange};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{EVENT_SPANS_MAX, EventAges, EventPull, EventSpan, EventValues, Message};
 
@@ -46,6 +47,7 @@ impl UserEvents {
             }
             // The origin's own copies go down with the earlier events, and return with them.
             if source != series.origin && self.sequencer.is_blocked(series) {
+                situation::note("peer-offers-a-blocked-series");
                 self.sequencer.note_waiting(series, upto);
             }
             if has_ended(cx, series) {

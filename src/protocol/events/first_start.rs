@@ -22,6 +22,7 @@ use crate::member::{Generation, NameHash, NodeName, Remembered};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Instance};
 use crate::protocol::table::MEMBERS_MAX;
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{EventAges, EventSamples, EventSpan, Sender, SeriesAges};
 
@@ -178,6 +179,9 @@ impl UserEvents {
             if !is_known || is_local(cx, series) || self.is_obsolete(cx, series) {
                 continue;
             }
+            situation::note_if("ages-beyond-the-listed-generation", || {
+                !may_exist(cx, series)
+            });
             for &(upto, age) in it.ages.iter().filter(|it| it.0 <= SEQUENCE_MAX) {
                 let age = Duration::from_millis(age);
                 self.sequencer.note_age(&series.event(upto), age, cx.now);
@@ -210,10 +214,12 @@ impl UserEvents {
         let origin = self.first_starts.met.get(&series.origin);
         let is_owed = owed_after.is_some_and(|&it| it < series.generation)
             || origin.is_some_and(|it| it.took_later(series.generation));
-        let age = self.first_starts.local.filter(|_| !is_owed)?.age_ms(cx.now);
+        let age = self.first_starts.local?.age_ms(cx.now);
         let at_most = Duration::from_millis(age + age / DRIFT_PARTS + ROUNDING_MS);
         let ages = self.sequencer.ages(series)?;
-        ages.last_before(Moment::before(cx.now, at_most))
+        let last = ages.last_before(Moment::before(cx.now, at_most))?;
+        situation::note_if("owed-events-seem-older-than-the-member", || is_owed);
+        (!is_owed).then_some(last)
     }
 
     /// Whether `series` precedes the first start, because a later one of its origin began before it.

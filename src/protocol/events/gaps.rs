@@ -23,6 +23,7 @@ use crate::member::{EventRange, EventRef, Generation, NameHash, NodeName};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::EventCount;
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{EventSpan, Extension, News};
 
@@ -116,6 +117,9 @@ impl Gaps {
         now: Instant,
     ) -> Stall {
         let earlier = self.stalls.get(&series.origin);
+        situation::note_if("first-denial-follows-failed-fetches", || {
+            denied && earlier.is_some_and(|it| it.denied_at.is_none())
+        });
         let stall = Stall {
             generation: series.generation,
             denied_at: earlier
@@ -180,6 +184,9 @@ impl UserEvents {
         let searched = denials.members >= ASKED_MAX.min(active).max(1)
             || (running && elapsed(stall.searched_at, DENIED_TIMEOUT));
         let denied = searched && (denials.by_origin || !origin_is_up);
+        situation::note_if("search-outlasts-its-timeout", || {
+            !searched && elapsed(stall.denied_at, DENIED_TIMEOUT)
+        });
         let lost = certain
             || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
             || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
@@ -216,6 +223,10 @@ impl UserEvents {
         let is_lost = upto > self.sequencer.head(series)
             && self.is_overtaken(cx, series)
             && !self.sequencer.is_blocked(series);
+        situation::note_if("overtaken-series-follows-a-missing-one", || {
+            self.sequencer.is_blocked(series)
+                && self.sequencer.started_after(series).next().is_some()
+        });
         if is_lost {
             self.skip(cx, series, upto);
         }

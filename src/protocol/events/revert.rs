@@ -28,6 +28,7 @@ use crate::member::{
 };
 use crate::protocol::command::{Notification, Renumbering};
 use crate::protocol::context::{Context, Life};
+use crate::situation;
 use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sender, ToldWhat};
 
 /// Maximum renumberings remembered.
@@ -267,8 +268,10 @@ impl UserEvents {
         // Events that have left the cache count too. Peers fetch them from the store or log a gap.
         let renumbered = Series::new(series.origin, reserved);
         if self.sequencer.head(renumbered) < count {
+            situation::note("uncached-events-are-renumbered");
             self.restore_head(cx, &renumbered.event(count));
         }
+        situation::note_if("events-are-renumbered", || !events.is_empty());
         // A broadcast would make these events look new. They are only announced, and then travel
         // with their ages.
         self.broadcasts

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::ages::Ages;
 use super::series::{Offered, Series};
 use crate::member::{EventRef, Generation, NameHash, UserEvent};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::EventHead;
 
@@ -132,6 +133,9 @@ impl Sequencer {
         let full =
             self.buffered >= BUFFERED_MAX || self.buffered_bytes + bytes > BUFFERED_BYTES_MAX;
         if full || distance > WINDOW || self.track(series).is_renumbered {
+            situation::note_if("copy-of-a-renumbered-series", || {
+                !full && distance <= WINDOW
+            });
             return Offered::Refused;
         }
         self.note_waiting(series, sequence);

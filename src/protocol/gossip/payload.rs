@@ -6,6 +6,7 @@ use crate::member::{NameHash, Status};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, state_update};
 use crate::protocol::table::Entry;
+use crate::situation;
 use crate::wire::{
     self, Attachment, Attachments, Centiseconds, Extension, Fingerprint, Flags, GenerationLow,
     Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message, NameHashHigh, News,
@@ -232,6 +233,7 @@ pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mu
         Update::Record(RecordUpdate { age, ..update })
     };
     let has_record = !entry.listed && payload.put_bare(member, record());
+    situation::note_if("unlisted-tombstone-is-sent", || has_record);
     if !has_record && standing.status != Status::Alive {
         let accusation = StatusUpdate::of(member, &standing, age);
         payload.put_bare(member, Update::Status(accusation));

@@ -20,6 +20,7 @@ use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, RefusalReason};
+use crate::situation;
 use crate::time::{Instant, doubled};
 use crate::wire::{Age, RecordUpdate};
 
@@ -132,6 +133,7 @@ impl Lifecycle {
     ) -> bool {
         let is_copy = self.outranks_copy(cx, claim);
         if is_copy {
+            situation::note_if("copy-during-the-backoff", || cx.now < self.raises.next_at);
             self.raise_past(cx, piggyback, membership, claim.standing.generation);
         }
         is_copy

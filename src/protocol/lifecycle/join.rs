@@ -15,6 +15,7 @@ use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, JoinOutcome, RefusalReason};
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
+use crate::situation;
 use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
 /// The time for which a joiner waits for the next part of a table before it asks elsewhere.
@@ -92,6 +93,7 @@ impl Lifecycle {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
             let source = (cx.life == Life::Joining).then_some(from);
+            situation::note_if("joiner-is-pinged", || source.is_some());
             if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
                 self.ask_member(cx, address);
             }
@@ -106,6 +108,13 @@ impl Lifecycle {
             && cx.check_record(joiner).is_ok()
             && let Some(metadata) = joiner.current_metadata()
         {
+            situation::note_if("silent-node-knows-only-a-joiner", || {
+                cx.table.active().is_empty()
+            });
+            situation::note_if("silent-node-meets-a-moved-member", || {
+                cx.address_of(member)
+                    .is_some_and(|it| it != metadata.address)
+            });
             self.ask_member(cx, metadata.address);
         }
     }

@@ -16,6 +16,7 @@ use crate::protocol::context::{self, Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::{self, Priority, Prober, Purpose};
 use crate::protocol::table::Entry;
+use crate::situation;
 use crate::time::Instant;
 
 /// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain
@@ -316,6 +317,9 @@ impl Membership {
             if let Some(suspicion) = self.suspicions.get_mut(&member) {
                 suspicion.note_asked(relay);
             }
+            situation::note_if("isolated-node-asks-a-relay", || {
+                self.isolated && index < essential
+            });
             prober.ping_through(cx, piggyback, relay, member, priority);
         }
     }

@@ -16,6 +16,7 @@ use crate::protocol::context::{self, Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Nack, Target};
 
@@ -428,9 +429,15 @@ impl Membership {
         for member in overdue {
             // A member whose heartbeats still arrive is running, so its record is not stale.
             if cx.now.since(last_sign_of(cx, member)) <= limit {
+                situation::note_if("heartbeats-prevent-a-forced-verdict", || {
+                    self.silence_of(cx, member) > limit
+                });
                 continue;
             }
             let evidence = self.evidence(cx, "own", member);
+            situation::note_if("verdict-is-forced-after-witnesses", || {
+                evidence.witnesses > 0
+            });
             self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
         }
     }

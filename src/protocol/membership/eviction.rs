@@ -11,6 +11,7 @@ use crate::protocol::context::{Context, Life, Punctuality, Timer};
 use crate::protocol::gossip::{Disseminator, Form, Piggyback};
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Prober, Purpose};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Nack, ProbeSeq};
 
@@ -270,7 +271,10 @@ impl Membership {
 /// members may all be gone. If another evicted member was the last to answer, it serves instead.
 fn recovery_targets(cx: &mut Context, count: usize) -> Vec<NameHash> {
     match cx.contacts.iter().max_by_key(|(_, it)| it.answered_at) {
-        Some((member, _)) if was_evicted(cx, member) => vec![member; count],
+        Some((member, _)) if was_evicted(cx, member) => {
+            situation::note("evicted-members-test-each-other");
+            vec![member; count]
+        }
         _ => {
             let drawn = cx.table.active().sample(&mut cx.rngs.relays, count);
             drawn.copied().collect()

@@ -14,6 +14,7 @@ use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::{EventKind, Evidence};
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::table::Entry;
+use crate::situation;
 use crate::time::Instant;
 
 impl Membership {
@@ -86,6 +87,7 @@ impl Membership {
             }
             _ => return,
         };
+        situation::note_if("isolated-node-pings-a-relay", || self.isolated);
         prober.ping_at_priority(cx, piggyback, relay, Purpose::Scheduled, priority);
     }
 

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::member::NameHash;
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Target};
 
@@ -182,6 +183,9 @@ impl LossTest {
                 .iter()
                 .filter(near)
                 .any(|&answer| answer >= at);
+            situation::note_if("outage-during-a-loss-test", || {
+                before && after && self.unbroken >= RELAYS
+            });
             // The failures of one outage are not independent, so only a round of them counts.
             if before && after && self.unbroken < RELAYS {
                 self.unbroken += 1;

@@ -12,6 +12,7 @@ use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT, Timer};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::probe::Prober;
+use crate::situation;
 use crate::wire::{Advice, Ask, Delta, Difference, Digest, List, Message, Salt, ShortId};
 
 /// A sync that transfers this many records is repeated, since more may have arrived meanwhile.
@@ -108,6 +109,9 @@ impl AntiEntropy {
         };
         let contact = cx.contact(session.member);
         let round_trip = contact.and_then(|contact| contact.round_trip.mean());
+        situation::note_if("sync-after-a-late-ack", || {
+            round_trip > Some(5 * cx.config.probe_period)
+        });
         // An ack that a paused peer sent late must not block all syncs for minutes.
         let round_trip = round_trip.map(|it| it.min(cx.config.probe_period));
         let patience = session.patience(round_trip) + 2 * cx.backoff.delay();

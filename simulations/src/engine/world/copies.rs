@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rumord::situation;
 use rumord::time::Instant;
 
 use super::{AddressChoice, Restart, World};
@@ -97,6 +98,9 @@ impl World {
         stored.for_each(|at| *at += stood_still);
         self.trace
             .note(self.now, Some(&process), "revert", format_args!("{id}"));
+        situation::note_if("discarded-run-has-probed", || {
+            self.checker.probe_meter(id) != probes
+        });
         self.checker.inherit_probes(copy, probes);
         self.listeners.insert(process.address, copy);
         self.failed_hosts.remove(&process.address);

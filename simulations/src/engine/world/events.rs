@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Delivery, EventName, EventRange, EventRef, UserEvent};
+use rumord::member::{Delivery, EventName, EventRange, EventRef, Status, UserEvent};
 use rumord::protocol::{Command, Input, Renumbering, StreamId};
+use rumord::situation;
 
 use super::{AddressChoice, World};
 use crate::engine::process::{Process, ProcessId};
@@ -165,6 +166,14 @@ impl World {
             .map(|(&event, _)| event)
             .filter(|event| !self.up().any(|peer| peer.store.has(event) && alive(peer)))
             .collect();
+        situation::note_if("gap-for-an-unobtainable-event", || !unobtainable.is_empty());
+        situation::note_if("holder-has-lost-its-name", || {
+            self.up().any(|it| {
+                it.store.has(first)
+                    && !alive(it)
+                    && node.status_of(&it.name).is_some_and(Status::is_active)
+            })
+        });
         self.processes[id.0].store.unobtainable.extend(unobtainable);
     }
 

@@ -1,0 +1,51 @@
+//! Runs the scripts in `simulations/tests/regressions`, each of which once broke an invariant.
+
+use std::fs;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+
+use rumord_sim::parallel::in_order;
+use rumord_sim::swarm::{Manner, Script};
+
+/// Maximum runs of one script. Any change of the protocol shifts the timing of a run, so a rare
+/// situation may then need other packet delays.
+const VARIATIONS_MAX: usize = 300;
+
+/// Runs variations of a script until its situations arise. Every one of those runs must pass.
+fn check(text: &str) -> Result<(), String> {
+    let script: Script = text.parse()?;
+    if script.expected().is_empty() {
+        return Err("it has no `expect` line".into());
+    }
+    for variation in script.variations().take(VARIATIONS_MAX) {
+        let outcome = variation.run(Manner::PLAIN);
+        if let Some(failure) = outcome.failure {
+            return Err(format!("{failure}\n{variation}"));
+        }
+        if variation.missed(&outcome).is_none() {
+            return Ok(());
+        }
+    }
+    Err(format!("{:?} never arose", script.expected()))
+}
+
+#[test]
+fn every_script_reaches_its_situation_and_passes() {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/regressions");
+    let files = fs::read_dir(directory).unwrap();
+    let files: Vec<_> = files.map(|it| it.unwrap().path()).collect();
+    assert!(!files.is_empty());
+    let mut failures = Vec::new();
+    let run = |file: &PathBuf| check(&fs::read_to_string(file).unwrap());
+    in_order(&files, 2, run, |file, result| {
+        failures.extend(result.err().map(|it| format!("{}: {it}", file.display())));
+        ControlFlow::Continue(())
+    });
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_script_that_misses_its_situation_fails() {
+    let calm = "expect events-are-renumbered\nat 0s start n1\nat 0s start n2 joining n1";
+    assert!(check(calm).unwrap_err().contains("never arose"));
+}
