@@ -50,7 +50,7 @@ enum Command {
     Report(report::ReportArguments),
     /// Inject random faults into random clusters and check invariants
     Swarm(swarm::SwarmArguments),
-    /// Replay one swarm run and print its trace
+    /// Replay one swarm run or script and print its trace
     Replay(swarm::ReplayArguments),
     /// Measure how fast a change reaches all members, by cluster size
     Converge(converge::ConvergeArguments),

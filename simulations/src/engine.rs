@@ -3,6 +3,7 @@
 mod cipher;
 pub mod deadlines;
 pub mod digest;
+mod disk;
 pub(crate) mod instances;
 pub mod invariants;
 pub mod odometer;

@@ -7,6 +7,7 @@
 mod application;
 mod catalog;
 mod checkpoints;
+mod claims;
 mod coverage;
 mod crash_loop;
 mod events;
@@ -18,6 +19,7 @@ mod generate;
 mod grammar;
 mod heal;
 mod history;
+mod idempotency;
 mod inject;
 mod key_changes;
 mod liveness;
@@ -32,6 +34,7 @@ mod script;
 mod shrink;
 mod snapshot;
 mod steps;
+mod storage;
 mod subscribers;
 mod turnover;
 mod verdicts;
@@ -60,7 +63,8 @@ pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
 }
 
 /// Like [`attempt`], but runs only what the plan's fields describe: no service changes, tag edits,
-/// address changes, forced removals, clones or reverts, and no queries during the faults.
+/// address changes, forced removals, clones, reverts or load on the stores, and no queries during the
+/// faults.
 #[must_use]
 pub fn attempt_without_commands(plan: &Plan, manner: Manner) -> Outcome {
     plan.script_without_commands().run(manner)

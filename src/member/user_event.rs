@@ -215,6 +215,14 @@ impl UserEvent {
         self.content() == other.content()
     }
 
+    /// Whether this event replaces `held`, which has the same idempotency key. The simulator uses
+    /// this, but it is not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn overrules(&self, held: &UserEvent) -> bool {
+        !self.says_the_same(held) && self.precedence() < held.precedence()
+    }
+
     /// The event's rank among events with the same idempotency key.
     #[must_use]
     pub fn precedence(&self) -> Precedence {

@@ -21,8 +21,15 @@
 //!   stopped member is watched.
 //! - **User events and key changes.** Events arrive once and in order. Afterwards, every member has
 //!   the events and the keyring. A new member has no older event whose age is known.
-//! - **Origins that leave for good.** Afterwards, another member has their events, or they reported
-//!   them.
+//! - **Slow and stalled disks, which lose unsynced writes at a crash.** Whenever an origin stops owing
+//!   a member an event, that member has stored it or reported its loss.
+//! - **Bursts beyond the write window, and absences beyond the retentions.** Afterwards, every member
+//!   has the events, or a gap for those that have expired.
+//! - **Idempotency keys that are used on several nodes.** Afterwards, members with the same copies show
+//!   the same body.
+//! - **Leaves and announced restarts.** When one completes, another member has stored the node's
+//!   events, or it has waited out its timeout and reported them. The members that acknowledged a leave
+//!   know of it.
 //! - **A publishing member that is reverted to a snapshot of its memory.** Afterwards, its events
 //!   from before and after arrive once and in order.
 //!
@@ -274,11 +281,14 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
     manner.tracing = Tracing::On;
     let outcome = script.run(manner);
     out.write_all(outcome.trace.as_bytes())?;
-    if let Some(label) = script.missed(&outcome) {
-        writeln!(
-            out,
-            "the situation {label:?} did not arise; try another seed"
-        )?;
+    if let Some(label) = script
+        .missed(&outcome)
+        .filter(|_| outcome.failure.is_none())
+    {
+        let arisen = outcome.coverage.counts().filter(|it| it.0 == "situation");
+        let arisen = Vec::from_iter(arisen.map(|it| it.1));
+        let text = format!("{label:?} did not arise, only {arisen:?}; try another seed");
+        return Err(Trouble::Broken(text));
     }
     match (outcome.failure, outcome.agreed) {
         (Some(failure), _) => Err(Trouble::Broken(failure.to_string())),

@@ -11,6 +11,7 @@ use rumord::protocol::{Config, Event, ExchangeId, Node, StreamId, Transmit};
 use rumord::time::Instant;
 
 use crate::engine::cipher::Cipher;
+use crate::engine::disk::Disk;
 pub use crate::engine::process_id::ProcessId;
 use crate::engine::store::EventStore;
 use crate::engine::streams::Frames;
@@ -162,6 +163,7 @@ pub struct Process {
     pub events: Vec<(Instant, Event)>,
     /// The user events in its data directory.
     pub store: EventStore,
+    pub(crate) disk: Disk,
     /// The last sequence number published, by generation and delivery guarantee.
     pub(crate) sent: BTreeMap<(Generation, Delivery), u64>,
     /// The end of the process, in world time.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
-use rumord::protocol::{Event, EventMark, Renumbering};
+use rumord::protocol::{Event, Renumbering};
 use rumord::situation;
 
 use crate::engine::process_id::ProcessId;
@@ -198,6 +198,10 @@ impl EventStore {
         }
     }
 
+    pub(crate) fn has_published(&self) -> bool {
+        self.local.is_some()
+    }
+
     /// Whether `event` has come.
     #[must_use]
     pub fn has(&self, event: &EventRef) -> bool {
@@ -214,6 +218,10 @@ impl EventStore {
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.gaps.iter().map(|gap| gap.last - gap.first + 1).sum()
+    }
+
+    pub(crate) fn gaps(&self) -> &[EventRange] {
+        &self.gaps
     }
 
     /// Whether a reported gap covers `event`.
@@ -245,6 +253,9 @@ impl EventStore {
             }..=last,
         );
         let events = stored.map(|(_, &index)| &self.events[index]);
+        situation::note_if("stored-event-has-expired", || {
+            events.clone().any(|it| it.unix_ms < cutoff_ms)
+        });
         events
             .filter(|event| event.unix_ms >= cutoff_ms)
             .take(READ_MAX)
@@ -268,13 +279,8 @@ impl EventStore {
     }
 }
 
-fn sequence(event: &EventRef) -> Sequence {
+pub(crate) fn sequence(event: &EventRef) -> Sequence {
     (event.origin, event.generation, event.delivery)
-}
-
-/// The high-water marks restored after a restart.
-pub(crate) fn marks(node: &rumord::protocol::Node) -> Vec<EventMark> {
-    node.event_marks().collect()
 }
 
 #[cfg(test)]

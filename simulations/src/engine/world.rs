@@ -4,6 +4,7 @@ mod commands;
 mod copies;
 mod cpu;
 pub(crate) mod datagrams;
+mod disks;
 mod encryption;
 mod events;
 mod exits;
@@ -145,6 +146,8 @@ enum Scheduled {
     ReadWallClock(ProcessId),
     /// A shared CPU is free for the next process.
     Turn(CpuId),
+    /// A write of a process becomes durable.
+    Sync(ProcessId),
 }
 
 /// Real cores in virtual time.
@@ -160,6 +163,7 @@ pub struct World {
     connections: Connections,
     exits: exits::Sockets,
     processes: Vec<Process>,
+    disk_latency: Duration,
     listeners: BTreeMap<SocketAddr, ProcessId>,
     /// Addresses that answer no TCP segment until a process starts there again.
     failed_hosts: BTreeSet<SocketAddr>,
@@ -203,6 +207,7 @@ impl World {
             connections: Connections::default(),
             exits: exits::Sockets::new(options.seed),
             processes: Vec::new(),
+            disk_latency: Duration::ZERO,
             listeners: BTreeMap::new(),
             failed_hosts: BTreeSet::new(),
             effects: Effects::new(),
@@ -292,6 +297,7 @@ impl World {
             Scheduled::Stall(id, change) => self.on_stall(id, change),
             Scheduled::ReadWallClock(id) => self.read_wall_clock(id),
             Scheduled::Turn(cpu) => self.on_turn(cpu),
+            Scheduled::Sync(id) => self.on_sync(id),
         }
         true
     }
@@ -389,20 +395,19 @@ impl World {
         }
     }
 
-    /// Records a core's events and stores its user events.
+    /// Records a core's events and writes its user events. Returns those that are durable.
     fn take_events(&mut self, id: ProcessId) -> Vec<EventRef> {
         if self.effects.outbox.events.iter().all(is_noise) {
             self.effects.outbox.events.clear();
             return Vec::new();
         }
         let mut events = std::mem::take(&mut self.effects.outbox.events);
-        let stored = events.iter().filter_map(user_event).collect();
         events.retain(|event| !is_noise(event));
         for event in events.drain(..) {
             self.on_event(id, event);
         }
         self.effects.outbox.events = events;
-        stored
+        self.sync(id)
     }
 
     /// Sends what a core wants sent, in its order.
@@ -417,7 +422,7 @@ impl World {
         if let Event::UserMissed { first, last } = &event {
             self.note_unobtainable(id, first, *last);
         }
-        let now_ms = self.now_ms();
+        self.write(id, &event);
         let process = &mut self.processes[id.0];
         let sound = self
             .checker
@@ -425,24 +430,12 @@ impl World {
         if let Event::KeyringChanged(ring) = &event {
             process.cipher.set_ring(ring);
         }
-        if let Some(event) = user_event(&event) {
-            process.store.stored_ms.insert(event, now_ms);
-        }
-        if let Event::User(event) = &event
-            && let Some(origin) = process.node.record_of(&event.origin).map(|it| it.standing)
-            && origin.status.is_active()
-        {
-            process.store.note_running_origin(event, origin.generation);
-        }
-        let taken = process.store.take(&event, &self.published);
-        let kept = self.checker.invariant_events(self.now, process, taken);
         self.trace
             .note(self.now, Some(process), "event", format_args!("{event:?}"));
         if self.options.keeping == Keeping::Events {
             process.events.push((self.now, event));
         }
         self.report(sound);
-        self.report(kept);
     }
 
     /// Schedules the next wake-up of a process.
@@ -482,14 +475,6 @@ impl World {
             self.checker
                 .invariant_packets_are_conserved(self.now, self.network.tally(), open);
         self.report(sound);
-    }
-}
-
-/// The event that comes out, if one does.
-fn user_event(event: &Event) -> Option<EventRef> {
-    match event {
-        Event::User(event) => Some(event.event_ref()),
-        _ => None,
     }
 }
 

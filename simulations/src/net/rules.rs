@@ -106,6 +106,10 @@ impl Rules {
         id
     }
 
+    pub(crate) fn get(&self, id: RuleId) -> Option<&Rule> {
+        self.rules.get(&id)
+    }
+
     /// Removes a rule if it is still active.
     pub fn lift(&mut self, id: RuleId) {
         self.rules.remove(&id);

@@ -135,6 +135,8 @@ impl Coverage {
         let mut listed: Vec<Item> = Vec::new();
         listed.extend(Fault::WORDS.map(|word| ("fault", word)));
         listed.push(("fault", ANNOUNCE_RESTART));
+        listed.extend([("fault", "stall-disk"), ("key", "new"), ("key", "known")]);
+        listed.push(("situation", "unsynced-writes-are-lost"));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
         listed.extend(Act::ALL.map(|act| ("command", act.label())));

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, NodeId, Status};
+use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, NodeId};
 use rumord::protocol::Event;
 use rumord::situation;
 use rumord::time::Instant;
@@ -125,8 +125,8 @@ pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<Sendin
 /// At-least-once events and the membership at the time of publication.
 #[derive(Clone, Debug)]
 pub struct Sent {
-    sender: ProcessId,
-    events: Vec<EventRef>,
+    pub sender: ProcessId,
+    pub events: Vec<EventRef>,
     at: Instant,
     ready: BTreeSet<ProcessId>,
     /// The nodes that another member listed.
@@ -160,7 +160,7 @@ impl Sent {
     }
 
     /// Whether `process`, or an earlier one with its data, was ready at the publication.
-    fn is_owed_to(&self, process: &Process) -> bool {
+    pub fn is_owed_to(&self, process: &Process) -> bool {
         self.ready.iter().any(|&id| process.store.continues(id)) && !self.seems_to_predate(process)
     }
 
@@ -281,63 +281,12 @@ fn held_up(script: &Script, from: Duration, to: Duration) -> Duration {
     delays.sum()
 }
 
-/// Checks that an origin that completed a leave or restart has reported every event that no other
-/// process has, if one of its members is owed the event.
-///
-/// # Errors
-/// Names such an origin.
-pub fn leavers_hand_over(world: &World, sent: &[Sent]) -> Result<(), String> {
-    let is_completion = |(_, event): &(_, Event)| matches!(event, Event::LeaveCompleted { .. });
-    for origin in world.processes() {
-        let Some(completion) = origin.events.iter().position(is_completion) else {
-            continue;
-        };
-        // An agent exits at this point, whereas a simulated process goes on learning of members.
-        let was_met = |process: &&Process| {
-            let mut later = origin.events[completion..].iter();
-            !later.any(|(_, it)| matches!(it, Event::Member(it) if it.member == process.name && it.from.is_none()))
-        };
-        let others = || world.processes().filter(|it| it.name != origin.name);
-        let is_listed = |process: &&Process| {
-            let standing = origin.node.record_of(&process.name).map(|it| it.standing);
-            // Clones share a node id, but not the events that they are owed.
-            let generations = process.generation..=process.node.state().generation;
-            standing.is_some_and(|it| {
-                it.node_id == process.node_id
-                    && generations.contains(&it.generation)
-                    && it.status != Status::Left
-                    && !it.forgotten
-            })
-        };
-        let is_owed = |sending: &&Sent| {
-            let mut listed = others().filter(is_listed).filter(was_met);
-            listed.any(|it| sending.is_owed_to(it))
-        };
-        let own = sent.iter().filter(|it| it.sender == origin.id);
-        situation::note_if("leaver-owes-its-events-to-nobody", || {
-            own.clone().any(|it| !is_owed(&it))
-        });
-        let events = own.filter(is_owed).flat_map(|it| &it.events);
-        let is_stored = |event: EventRef| others().any(|it| it.store.has(&event));
-        let lost =
-            events.filter(|&&it| !world.identities(it).any(is_stored) && !world.has_expired(&it));
-        let (lost, reported) = (lost.count(), origin.store.not_handed_over);
-        if lost > reported {
-            return Err(format!(
-                "{} lost {lost} events and reported {reported}",
-                origin.name
-            ));
-        }
-    }
-    Ok(())
-}
-
 /// Whether a gap may stand in for `event` although an alive member has it: it has expired, or its
 /// origin lost its data directory and went on to send events that can overtake it.
 fn may_be_lost(world: &World, sent: &[Sent], sending: &Sent, event: &EventRef) -> bool {
     let overtakes = |other: &Sent| {
         let later = |it: &EventRef| it.origin == event.origin && it.generation > event.generation;
-        other.events.iter().any(later)
+        other.events.first().is_some_and(later)
             && !world.process(other.sender).store.continues(sending.sender)
     };
     world.has_expired(event) || sent.iter().any(overtakes)

@@ -26,6 +26,7 @@ impl Plan {
         for it in self.operations() {
             script.add(it.at, Step::Operate(it.slot, it.kind, it.seed));
         }
+        self.storage().into_iter().for_each(|it| script.apply(it));
         script
     }
 

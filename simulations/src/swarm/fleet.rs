@@ -66,7 +66,6 @@ impl Act {
 impl Run<'_> {
     /// Performs `act` on the running process of `slot`.
     pub(super) fn perform(&mut self, act: Act, slot: Slot, id: ProcessId, rng: &mut impl Rng) {
-        let _later = Duration::from_millis(rng.random_range(1..COPY_MS_MAX));
         match act {
             Act::Cleanup => {
                 let process = self.world.process(id);

@@ -1,5 +1,6 @@
 //! The text form of a script. A `#` starts a comment.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -36,6 +37,7 @@ phrases! { Statement:
     [Self::Duplicate(share)]       ["duplicate" share]
     [Self::Reorder(share, delay)]  ["reorder" share "by" delay]
     [Self::Corrupt(share)]         ["corrupt" share]
+    [Self::DiskLatency(latency)]   ["disk latency" latency]
     [Self::DetectExits]            ["detect exits"]
     [Self::At(time, step)]         ["at" time step]
     [Self::Heal(time)]             ["heal at" time]
@@ -56,6 +58,8 @@ phrases! { Step:
     [Self::AnnounceRestart(node)]        [node "announces a restart"]
     [Self::Describe(node, change)]       [node change]
     [Self::Publish(node, batch)]         [node "publishes" batch]
+    [Self::PublishOnce(node, key, body)] [node "publishes body" {body} "under key" {key}]
+    [Self::StallDisk(node, length)]      ["stall the disk of" node "for" length]
     [Self::Rekey(node, change)]          [node change]
     [Self::Report(node, other, true)]    [node "reports an answer of" other]
     [Self::Report(node, other, false)]   [node "reports a failure of" other]
@@ -214,6 +218,7 @@ impl FromStr for Script {
 fn is_within_limits(statement: &Statement) -> bool {
     match *statement {
         Statement::Loss(Loss::Bursty(it)) => it.bad_mean >= Duration::from_millis(1),
+        Statement::DiskLatency(latency) => latency <= Duration::from_secs(5),
         Statement::At(_, ref step) => match *step {
             Step::Start(_, _, ppm) => ppm.unsigned_abs() < 1_000_000,
             Step::Fault(Fault::StepClock(_, seconds)) => i32::try_from(seconds).is_ok(),
@@ -235,6 +240,22 @@ fn check(script: &Script) -> Result<(), String> {
             return Err(format!(
                 "{node} starts twice; use `restart {node} with data`"
             ));
+        }
+    }
+    // A join list may name a host that never comes up.
+    let started = BTreeSet::from_iter(script.started());
+    for (_, step) in script
+        .steps
+        .iter()
+        .filter(|it| !matches!(it.1, Step::Start(..)))
+    {
+        let mut words = Vec::new();
+        step.write(&mut words);
+        if let Some(node) = words
+            .iter()
+            .find(|it| slot_of(it).is_some_and(|it| !started.contains(&it)))
+        {
+            return Err(format!("{node} never starts; add `at 0s start {node}`"));
         }
     }
     if let Some((at, _)) = script.steps.last().filter(|it| it.0 > script.ends) {

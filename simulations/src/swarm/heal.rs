@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rumord::member::{Generation, Status};
 
+use super::failure::Failure;
 use super::fault::Slot;
 use super::run::Run;
 use crate::engine::process::{Lateness, ProcessId};
@@ -20,7 +21,7 @@ const CALM_LOSS: f64 = 0.05;
 impl Run<'_> {
     /// Ends all faults, stops second processes of a name and the nodes outside the core, and starts
     /// those inside it. Only a node that a wrong clock has spoiled is restarted.
-    pub(super) fn heal(&mut self) {
+    pub(super) fn heal(&mut self) -> Result<(), Failure> {
         self.history.end(self.world.now());
         self.world.set_usual_link(calm(self.script.link));
         for twin in std::mem::take(&mut self.twins) {
@@ -34,11 +35,12 @@ impl Run<'_> {
                 self.stop(slot);
             } else if let Some(id) = self.running(slot) {
                 self.world.delay_timers(id, Lateness::None);
+                self.world.resume_disk(id);
                 self.world.resume(id);
             }
         }
         // Wait for the clock to yield a new generation.
-        self.world.run_for(OPERATOR_TIME);
+        self.advance(self.world.now() + OPERATOR_TIME)?;
         for slot in self.script.core() {
             if self.running(slot).is_none() {
                 let way = Restart {
@@ -52,6 +54,7 @@ impl Run<'_> {
                 );
             }
         }
+        Ok(())
     }
 
     /// Joins groups of core nodes of which none knows a current address of another.

@@ -1,152 +1,131 @@
-//! Each node's fault history, used to decide whether a dead verdict was justified.
-//!
-//! The history is built from the injected faults alone. It is lenient, so an unjustified verdict is
-//! always a bug.
+//! The injected stalls and network rules, which decide whether one node could reach another.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::ops::Range;
 
 use rumord::time::Instant;
 
-use super::fault::Slot;
+use crate::net::rules::{Carried, Rule};
 
-/// Stalls that add up to this share of the pause tolerance justify a verdict.
-const STILL_SHARE: f64 = 0.8;
-/// Being cut off from this share of the others excuses one.
-const CUT_SHARE: f64 = 0.2;
-
-/// The peers that a node is cut off from.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Peers {
-    /// All or nearly all peers.
-    All,
-    /// A single peer.
-    One(Slot),
-}
-
-/// The duration of a fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Interval {
-    /// The start.
-    pub since: Instant,
-    /// The end.
-    pub until: Instant,
-}
-
-impl Interval {
-    /// The length of the overlap with `other`.
-    fn within(&self, other: &Interval) -> Duration {
-        self.until
-            .min(other.until)
-            .since(self.since.max(other.since))
-    }
-
-    fn meets(&self, other: &Interval) -> bool {
-        self.since <= other.until && other.since <= self.until
-    }
-}
+/// A member is out of reach without its direct path and this share of the indirect ones, because
+/// probes try only some relays.
+const BROKEN_RELAYS_SHARE: f64 = 0.2;
 
 /// The fault history of a run.
 #[derive(Debug, Default)]
 pub struct FaultHistory {
-    still: Vec<(Slot, Interval)>,
-    cut: Vec<(Slot, Peers, Interval)>,
+    stalls: Vec<(Range<Instant>, SocketAddr)>,
+    rules: Vec<(Range<Instant>, Rule)>,
 }
 
 impl FaultHistory {
     /// Records a stall or a complete loss of IO.
-    pub fn record_stall(&mut self, slot: Slot, interval: Interval) {
-        self.still.push((slot, interval));
+    pub fn record_stall(&mut self, during: Range<Instant>, host: SocketAddr) {
+        self.stalls.push((during, host));
     }
 
-    /// Packets between a node and others do not pass, in one direction at least.
-    pub fn is_cut(&mut self, slot: Slot, peers: Peers, interval: Interval) {
-        self.cut.push((slot, peers, interval));
+    /// Records a rule. One for TCP alone does not affect probes.
+    pub fn record_rule(&mut self, during: Range<Instant>, rule: &Rule) {
+        if rule.carried != Carried::Streams {
+            self.rules.push((during, rule.clone()));
+        }
     }
 
     /// Ends all faults at `now`.
     pub fn end(&mut self, now: Instant) {
-        let still = self.still.iter_mut().map(|(_, interval)| interval);
-        let cut = self.cut.iter_mut().map(|(_, _, interval)| interval);
-        for interval in still.chain(cut) {
-            interval.until = interval.until.min(now);
+        let stalls = self.stalls.iter_mut().map(|it| &mut it.0);
+        for during in stalls.chain(self.rules.iter_mut().map(|it| &mut it.0)) {
+            during.end = during.end.min(now);
         }
     }
 
-    /// Whether faults within `window` justify a dead verdict. The slots are the subject and, for an
-    /// unconfirmed verdict, the observer; their stalls add up.
-    #[must_use]
-    pub fn excuse(
-        &self,
-        slots: &[Slot],
-        window: &Interval,
-        nodes: usize,
-        tolerance: Duration,
-    ) -> bool {
-        let still: Duration = self
-            .still
+    fn is_stalled(&self, host: SocketAddr, at: Instant) -> bool {
+        self.stalls
             .iter()
-            .filter(|(who, _)| slots.contains(who))
-            .map(|(_, interval)| interval.within(window))
-            .sum();
-        let mut others = BTreeSet::new();
-        for (who, peers, interval) in &self.cut {
-            if slots.contains(who) && interval.meets(window) {
-                match peers {
-                    Peers::All => return true,
-                    Peers::One(other) => others.insert(*other),
-                };
-            }
-        }
-        let few = others.is_empty() || (others.len() as f64) < CUT_SHARE * (nodes - 1) as f64;
-        still >= tolerance.mul_f64(STILL_SHARE) || !few
+            .any(|it| it.1 == host && it.0.contains(&at))
+    }
+
+    /// Whether a rule impairs a round trip between two hosts.
+    pub fn is_cut(&self, one: SocketAddr, other: SocketAddr, at: Instant) -> bool {
+        let applies = |rule: &Rule, from, to| rule.from.contain(from) && rule.to.contain(to);
+        let mut rules = self.rules.iter().filter(|it| it.0.contains(&at));
+        rules.any(|(_, rule)| applies(rule, one, other) || applies(rule, other, one))
+    }
+
+    fn is_broken(&self, one: SocketAddr, other: SocketAddr, at: Instant) -> bool {
+        self.is_stalled(one, at) || self.is_stalled(other, at) || self.is_cut(one, other, at)
+    }
+
+    /// Whether faults kept `observer` from reaching `member`. A relay that is down has no address.
+    pub fn separates(
+        &self,
+        observer: SocketAddr,
+        member: SocketAddr,
+        relays: &[Option<SocketAddr>],
+        at: Instant,
+    ) -> bool {
+        let is_broken =
+            |relay| self.is_broken(observer, relay, at) || self.is_broken(relay, member, at);
+        let broken = || relays.iter().filter(|it| it.is_none_or(is_broken)).count();
+        self.is_broken(observer, member, at)
+            && broken() as f64 >= BROKEN_RELAYS_SHARE * relays.len() as f64
+    }
+
+    /// Whether one of `relays` could have witnessed that `member` does not answer.
+    pub fn has_witness(&self, member: SocketAddr, relays: &[SocketAddr], at: Instant) -> bool {
+        relays
+            .iter()
+            .any(|&it| !self.is_stalled(it, at) && self.is_broken(it, member, at))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::rules::{Effect, Hosts};
+    use crate::swarm::run::first_address as host;
 
-    fn interval(since: u64, until: u64) -> Interval {
-        let at = |seconds| Instant::ORIGIN + Duration::from_secs(seconds);
-        Interval {
-            since: at(since),
-            until: at(until),
-        }
+    fn at(seconds: u64) -> Instant {
+        Instant::from_nanos(seconds * 1_000_000_000)
+    }
+
+    fn cut(from: Range<usize>, to: Range<usize>, carried: Carried) -> FaultHistory {
+        let [from, to] = [from, to].map(|slots| Hosts::from_iter(slots.map(host)));
+        let (mut history, effect) = (FaultHistory::default(), Effect::Lose(1.0));
+        history.record_rule(
+            at(0)..at(9),
+            &Rule {
+                from,
+                to,
+                carried,
+                effect,
+            },
+        );
+        history
     }
 
     #[test]
-    fn pauses_add_up_within_the_window() {
-        let mut history = FaultHistory::default();
-        history.record_stall(1, interval(0, 3));
-        history.record_stall(1, interval(10, 13));
-        let tolerance = Duration::from_secs(5);
-        let excuse = |slots: &[Slot], window| history.excuse(slots, &window, 10, tolerance);
-        assert!(excuse(&[1], interval(0, 20)));
-        assert!(!excuse(&[1], interval(5, 20)));
-        assert!(!excuse(&[2], interval(0, 20)));
+    fn a_partition_separates_only_its_sides_and_only_while_it_lasts() {
+        let (history, relays) = (cut(0..2, 2..4, Carried::Everything), [Some(host(3))]);
+        assert!(history.separates(host(2), host(0), &relays, at(5)));
+        assert!(!history.separates(host(1), host(0), &relays, at(5)));
+        assert!(!history.separates(host(2), host(0), &relays, at(9)));
+        assert!(!cut(0..2, 2..4, Carried::Streams).separates(host(2), host(0), &relays, at(5)));
     }
 
     #[test]
-    fn pauses_of_both_add_up_where_one_judges_the_other_alone() {
-        let mut history = FaultHistory::default();
-        history.record_stall(1, interval(0, 3));
-        history.record_stall(2, interval(3, 5));
-        let tolerance = Duration::from_secs(5);
-        let excuse = |slots: &[Slot]| history.excuse(slots, &interval(0, 20), 2, tolerance);
-        assert!(excuse(&[1, 2]));
-        assert!(!excuse(&[1]) && !excuse(&[2]));
+    fn one_broken_link_separates_only_without_a_relay() {
+        let history = cut(0..1, 1..2, Carried::Everything);
+        assert!(!history.separates(host(0), host(1), &[Some(host(2))], at(5)));
+        assert!(history.separates(host(0), host(1), &[None], at(5)));
+        assert!(history.separates(host(0), host(1), &[], at(5)));
     }
 
     #[test]
-    fn one_lost_peer_of_many_is_no_excuse() {
-        let mut history = FaultHistory::default();
-        history.is_cut(1, Peers::One(2), interval(0, 9));
-        history.is_cut(3, Peers::All, interval(0, 9));
-        let tolerance = Duration::from_secs(5);
-        let excuse = |slot, nodes| history.excuse(&[slot], &interval(5, 20), nodes, tolerance);
-        assert!(!excuse(1, 10));
-        assert!(excuse(1, 3));
-        assert!(excuse(3, 10));
+    fn a_stall_has_witnesses_only_against_the_stalled_member() {
+        let (mut history, relays) = (FaultHistory::default(), [host(2)]);
+        history.record_stall(at(0)..at(9), host(0));
+        assert!(history.has_witness(host(0), &relays, at(5)));
+        assert!(!history.has_witness(host(1), &relays, at(5)));
     }
 }

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::fault::{Fault, Slot, name};
-use super::history::{Interval, Peers};
 use super::run::{Action, Run, first_address};
 use crate::engine::process::{Condition, ProcessId};
-use crate::engine::world::{Restart, Start};
+use crate::engine::world::{Restart, Start, World};
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
 /// The time from a leave to the end of the process.
@@ -26,9 +25,24 @@ impl Run<'_> {
     /// Has the node announce a restart and end, if it is healthy.
     pub(super) fn announce_restart(&mut self, slot: Slot) {
         if let Some(id) = self.healthy(slot) {
-            self.world.announce_restart(id, LEAVE_TIMEOUT);
-            self.plan_at(self.world.now() + LEAVE_TIME, Action::Stop(id));
+            self.depart(id, World::announce_restart);
             self.coverage.count("fault", ANNOUNCE_RESTART);
+        }
+    }
+
+    /// Has a process leave or announce a restart, and end soon after.
+    fn depart(&mut self, id: ProcessId, begin: fn(&mut World, ProcessId, Duration)) {
+        let now = self.world.now();
+        self.claims
+            .expect_departure(self.world.process(id), now, LEAVE_TIMEOUT);
+        begin(&mut self.world, id, LEAVE_TIMEOUT);
+        self.plan_at(now + LEAVE_TIME, Action::Stop(id));
+    }
+
+    pub(super) fn stall_disk(&mut self, slot: Slot, length: Duration) {
+        if let Some(id) = self.running(slot) {
+            self.world.stall_disk(id, length);
+            self.coverage.count("fault", "stall-disk");
         }
     }
 
@@ -49,11 +63,7 @@ impl Run<'_> {
                 self.world.crash(id);
             }
             Fault::Restart(slot, way) => self.restart(*slot, *way)?,
-            Fault::Leave(slot) => {
-                let id = self.healthy(*slot)?;
-                self.world.leave(id, LEAVE_TIMEOUT);
-                self.plan_at(self.world.now() + LEAVE_TIME, Action::Stop(id));
-            }
+            Fault::Leave(slot) => self.depart(self.healthy(*slot)?, World::leave),
             Fault::Pause(slot, length) => {
                 let id = self.standing(*slot, *length)?;
                 self.world.pause(id, *length);
@@ -105,26 +115,25 @@ impl Run<'_> {
         match fault {
             Fault::OneWayCut(from, to, carried, length) => {
                 let rule = self.cut(*from, *to, *carried)?;
-                self.between(*from, *to, vec![rule], *length);
+                self.lift_later(vec![rule], *length);
             }
             Fault::Cut(one, other, carried, length) => {
                 let forth = self.cut(*one, *other, *carried)?;
                 let back = self.cut(*other, *one, *carried)?;
-                self.between(*one, *other, vec![forth, back], *length);
+                self.lift_later(vec![forth, back], *length);
             }
             Fault::Partition(side, length) => {
                 let ids: Vec<_> = side.iter().filter_map(|&slot| self.running(slot)).collect();
                 let rules = self.world.partition(&ids).to_vec();
-                let all = 0..self.slots.len();
-                self.until_lifted(all.collect(), rules, *length);
+                self.lift_later(rules, *length);
             }
             Fault::Deafen(slot, carried, length) => {
                 let rule = self.world.deafen(self.running(*slot)?, *carried);
-                self.until_lifted(vec![*slot], vec![rule], *length);
+                self.lift_later(vec![rule], *length);
             }
             Fault::Mute(slot, carried, length) => {
                 let rule = self.world.mute(self.running(*slot)?, *carried);
-                self.until_lifted(vec![*slot], vec![rule], *length);
+                self.lift_later(vec![rule], *length);
             }
             Fault::Hold(from, to, length) => {
                 let [from_host, to_host] = [*from, *to].map(|slot| self.host(slot));
@@ -134,11 +143,11 @@ impl Run<'_> {
                     carried: Carried::Datagrams,
                     effect: Effect::Hold,
                 });
-                self.between(*from, *to, vec![rule], *length);
+                self.lift_later(vec![rule], *length);
             }
             Fault::Lossy(slot, share, length) => {
                 let rules = self.lose(*slot, *share)?;
-                self.until_lifted(vec![*slot], rules, *length);
+                self.lift_later(rules, *length);
             }
             Fault::Twin(slot, length) => self.start_twin(*slot, *length)?,
             Fault::Crowd(slot) => self.crowd(*slot)?,
@@ -161,17 +170,9 @@ impl Run<'_> {
     /// Picks a healthy process to stall, and records the stall.
     fn standing(&mut self, slot: Slot, length: Duration) -> Option<ProcessId> {
         let id = self.healthy(slot)?;
-        let interval = self.interval_of(length);
-        self.history.record_stall(slot, interval);
+        let (now, host) = (self.world.now(), self.world.address(id));
+        self.history.record_stall(now..now + length, host);
         Some(id)
-    }
-
-    fn interval_of(&self, length: Duration) -> Interval {
-        let since = self.world.now();
-        Interval {
-            since,
-            until: since + length,
-        }
     }
 
     fn host(&self, slot: Slot) -> Option<Hosts> {
@@ -188,21 +189,16 @@ impl Run<'_> {
         Some(self.world.lose(one, share).to_vec())
     }
 
-    /// Records rules that affect one pair of nodes.
-    fn between(&mut self, one: Slot, other: Slot, rules: Vec<RuleId>, length: Duration) {
-        let interval = self.interval_of(length);
-        self.history.is_cut(one, Peers::One(other), interval);
-        self.history.is_cut(other, Peers::One(one), interval);
-        self.plan_at(interval.until, Action::Lift(rules));
-    }
-
-    /// Records rules that separate nodes from all others.
-    fn until_lifted(&mut self, slots: Vec<Slot>, rules: Vec<RuleId>, length: Duration) {
-        let interval = self.interval_of(length);
-        for slot in slots {
-            self.history.is_cut(slot, Peers::All, interval);
+    /// Records new rules, and lifts them after `length`.
+    fn lift_later(&mut self, rules: Vec<RuleId>, length: Duration) {
+        let now = self.world.now();
+        for rule in rules
+            .iter()
+            .filter_map(|&it| self.world.network.rules().get(it))
+        {
+            self.history.record_rule(now..now + length, rule);
         }
-        self.plan_at(interval.until, Action::Lift(rules));
+        self.plan_at(now + length, Action::Lift(rules));
     }
 
     /// Starts a short outage and schedules `left - 1` more.

@@ -16,7 +16,8 @@ use super::key_changes::{Rekeying, draw_rekeyings};
 use super::metadata::{Saying, draw_metadata_changes};
 use super::operations::{Operation, draw_operations};
 use super::reports::{Reporting, draw_reports};
-use super::{crash_loop, turnover};
+use super::script::Statement;
+use super::{crash_loop, storage, turnover};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
 
@@ -136,6 +137,11 @@ impl Plan {
         draw_operations(self.seed, self.starts.len(), self.ends)
     }
 
+    /// The load on the stores, likewise.
+    pub(super) fn storage(&self) -> Vec<Statement> {
+        storage::draw(self.seed, self.starts.len(), self.link, self.ends)
+    }
+
     /// A copy with only the faults at these indices.
     #[must_use]
     pub fn keeping(&self, kept: &BTreeSet<usize>) -> Self {
@@ -193,8 +199,15 @@ impl fmt::Display for Plan {
         for operation in self.operations() {
             writeln!(f, "  at {:?}: {operation}", operation.at)?;
         }
+        let mut ends = self.ends;
+        for statement in self.storage() {
+            match statement {
+                Statement::Heal(at) => ends = at,
+                other => writeln!(f, "  {other}")?,
+            }
+        }
         let core: Vec<_> = self.core.iter().map(|&slot| name(slot)).collect();
-        write!(f, "  heals at {:?} around {}", self.ends, core.join(" "))
+        write!(f, "  heals at {ends:?} around {}", core.join(" "))
     }
 }
 

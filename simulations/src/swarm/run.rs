@@ -9,16 +9,17 @@ use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
 use super::application::Application;
+use super::claims::Claims;
 use super::coverage::Coverage;
 use super::events::{self, Sent};
 use super::failure::Failure;
 use super::fault::{Slot, name};
 use super::history::FaultHistory;
-use super::key_changes;
 use super::liveness::{self, Convergence};
 use super::plan::Plan;
 use super::script::Script;
 use super::verdicts::{self, Judge};
+use super::{idempotency, key_changes};
 use crate::engine::digest::Digest;
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::trace::Tracing;
@@ -91,6 +92,7 @@ pub(super) struct Run<'a> {
     agenda: BTreeMap<(Instant, u64), Action>,
     planned: u64,
     judge: Judge,
+    pub(super) claims: Claims,
     /// Events that were sent at least once.
     pub(super) sent: Vec<Sent>,
     /// The nodes whose age a peer could not know.
@@ -146,6 +148,7 @@ impl<'a> Run<'a> {
             sealing: SealingMode::Accept,
         });
         world.keep_notifications();
+        world.set_disk_latency(script.disk_latency);
         if script.detects_exits {
             world.enable_watches();
             world.forge_exits(FORGED_EXIT_INTERVAL);
@@ -162,6 +165,7 @@ impl<'a> Run<'a> {
             agenda: BTreeMap::new(),
             planned: 0,
             judge: Judge::default(),
+            claims: Claims::default(),
             sent: Vec::new(),
             taken_for_reverted: BTreeSet::new(),
         };
@@ -213,8 +217,14 @@ impl<'a> Run<'a> {
     pub(super) fn advance(&mut self, end: Instant) -> Result<(), Failure> {
         while self.world.now() < end {
             let step = end.since(self.world.now()).min(POLL_INTERVAL);
-            self.world.run_for(step);
-            self.look()?;
+            let mut claims = Ok(());
+            self.world.run_until(step, |world| {
+                if !self.script.is_damaging() {
+                    claims = self.claims.check(world, &self.sent);
+                }
+                claims.is_err()
+            });
+            self.look().and(claims)?;
         }
         Ok(())
     }
@@ -237,7 +247,7 @@ impl<'a> Run<'a> {
             }
         }
         self.judge
-            .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.script.config)
+            .invariant_nobody_alive_is_buried(&self.world, &self.history)
     }
 
     /// Ends all faults and checks that the core reaches and keeps agreement.
@@ -247,7 +257,7 @@ impl<'a> Run<'a> {
                 rules.into_iter().for_each(|rule| self.world.lift(rule));
             }
         }
-        self.heal();
+        self.heal()?;
         let healed = self.world.now();
         if self.script.is_damaging() {
             self.advance(healed + liveness::WITHIN)?;
@@ -289,8 +299,8 @@ impl<'a> Run<'a> {
         let replays =
             events::none_predates_a_member(&self.world, self.script, &self.taken_for_reverted);
         self.require("new-members-get-no-old-events", replays)?;
-        let handed_over = events::leavers_hand_over(&self.world, &self.sent);
-        self.require("leaving-hands-over-events", handed_over)?;
+        let winners = idempotency::check_winners(&self.world, &demand.core);
+        self.require("a-key-has-one-winner", winners)?;
         self.check_snapshot(&mut demand)?;
         self.check_clone(&demand)?;
         Ok(Some(agreed.since(healed)))

@@ -36,6 +36,7 @@ pub struct Script {
     /// The pause tolerance and the dead retention of the members whose settings differ.
     pub(super) settings: BTreeMap<Slot, (Duration, Duration)>,
     pub(super) link: Link,
+    pub(super) disk_latency: Duration,
     /// Whether nodes detect exits, on a network that also forges them.
     pub(super) detects_exits: bool,
     /// The steps in time order.
@@ -85,6 +86,7 @@ pub(super) enum Statement {
     Duplicate(f64),
     Reorder(f64, Duration),
     Corrupt(f64),
+    DiskLatency(Duration),
     DetectExits,
     At(Duration, Step),
     Heal(Duration),
@@ -103,6 +105,9 @@ pub(super) enum Step {
     AnnounceRestart(Slot),
     Describe(Slot, What),
     Publish(Slot, Batch),
+    /// An event with this idempotency key and this body.
+    PublishOnce(Slot, u8, u8),
+    StallDisk(Slot, Duration),
     Rekey(Slot, key_changes::Step),
     /// The first node's application reports whether the second has answered it.
     Report(Slot, Slot, bool),
@@ -129,6 +134,7 @@ impl Script {
             config: Config::lan(),
             settings: BTreeMap::new(),
             link: Link::LAN,
+            disk_latency: Duration::ZERO,
             detects_exits: false,
             steps: Vec::new(),
             ends: Duration::ZERO,
@@ -196,6 +202,7 @@ impl Script {
             Statement::Duplicate(share) => link.duplicated = share,
             Statement::Reorder(share, by) => (link.reordered, link.reordered_by) = (share, by),
             Statement::Corrupt(share) => link.corrupted = share,
+            Statement::DiskLatency(latency) => self.disk_latency = latency,
             Statement::DetectExits => self.detects_exits = true,
             Statement::At(at, step) => self.add(at, step),
             Statement::Heal(at) => self.ends = at,
@@ -231,6 +238,7 @@ impl Script {
             Statement::Duplicate(link.duplicated),
             Statement::Reorder(link.reordered, link.reordered_by),
             Statement::Corrupt(link.corrupted),
+            Statement::DiskLatency(self.disk_latency),
         ]);
         all.extend(self.detects_exits.then_some(Statement::DetectExits));
         let settings = self.settings.iter();

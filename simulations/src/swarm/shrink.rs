@@ -30,7 +30,11 @@ impl Script {
         let kept = minimise(all.len(), SCRIPT_ATTEMPTS, |kept| {
             keeping(kept).is_ok_and(|it| breaks(&it.run(manner), invariant))
         });
-        keeping(&kept).unwrap_or_else(|_| self.clone())
+        let shrunk = keeping(&kept).unwrap_or_else(|_| self.clone());
+        Script {
+            expected: self.expected.clone(),
+            ..shrunk
+        }
     }
 }
 

@@ -14,8 +14,8 @@ use crate::rng::{Consumer, fork};
 
 /// The seconds that the revert discards.
 const DISCARDED_SECONDS: std::ops::Range<u64> = 0..20;
-/// Starts the payloads of this check, whose second byte is their number.
-const MARKER: u8 = 0xfe;
+/// Starts the payloads of this check, and is followed by their number.
+const MARKER: &[u8] = b"no";
 const INVARIANT: &str = "a-revert-loses-no-event";
 
 impl Run<'_> {
@@ -63,7 +63,7 @@ impl Run<'_> {
     fn publish_numbered(&mut self, origin: ProcessId, first: u8, rng: &mut impl Rng) -> u8 {
         let end = first + rng.random_range(1..=6);
         let padding = vec![0; if rng.random_bool(0.3) { 5000 } else { 0 }];
-        let bodies = (first..end).map(|number| [&[MARKER, number], &padding[..]].concat());
+        let bodies = (first..end).map(|number| [MARKER, &[number], &padding].concat());
         self.world
             .publish(origin, Delivery::AtLeastOnce, bodies.collect());
         end
@@ -76,8 +76,8 @@ impl Run<'_> {
             loop {
                 let process = self.world.process(id);
                 let payloads = process.store.events().iter().map(|it| &it.payload);
-                let marked = payloads.filter(|it| it.first() == Some(&MARKER));
-                let numbers: Vec<u8> = marked.map(|it| it[1]).collect();
+                let marked = payloads.filter_map(|it| it.strip_prefix(MARKER));
+                let numbers: Vec<u8> = marked.map(|it| it[0]).collect();
                 if numbers.iter().copied().eq(0..end) {
                     break;
                 }

@@ -13,6 +13,7 @@ use super::metadata::What;
 use super::reports::Reporting;
 use super::run::{Run, first_address};
 use super::script::{Batch, Step};
+use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::Start;
 
 impl Run<'_> {
@@ -29,6 +30,8 @@ impl Run<'_> {
             Step::AnnounceRestart(slot) => self.announce_restart(slot),
             Step::Describe(slot, what) => self.describe(slot, what, number())?,
             Step::Publish(slot, batch) => self.publish(slot, batch, number()),
+            Step::PublishOnce(slot, key, body) => self.publish_once(slot, key, body),
+            Step::StallDisk(slot, length) => self.stall_disk(slot, length),
             Step::Rekey(slot, change) => self.rekey(slot, change),
             Step::Report(slot, about, answered) => self.report(slot, about, answered),
             Step::Operate(slot, kind, seed) => self.operate(slot, kind, seed)?,
@@ -56,9 +59,18 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// The process of `slot`, if an agent in its state would accept an event.
+    pub(super) fn publisher(&self, slot: Slot) -> Option<ProcessId> {
+        self.healthy(slot).filter(|&id| {
+            let Process { node, disk, .. } = self.world.process(id);
+            node.state().ready
+                && !node.event_backlog().lagging
+                && disk.stalled_until <= self.world.now()
+        })
+    }
+
     fn publish(&mut self, slot: Slot, batch: Batch, number: usize) {
-        let is_ready = |&id: &_| self.world.process(id).node.state().ready;
-        let Some(id) = self.healthy(slot).filter(is_ready) else {
+        let Some(id) = self.publisher(slot) else {
             return;
         };
         let events = self.world.publish(id, batch.delivery, batch.bodies(number));

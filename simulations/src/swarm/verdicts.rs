@@ -1,6 +1,10 @@
-//! Checks that every dead verdict was justified by an injected fault.
+//! Checks that every dead verdict has a cause.
+//!
+//! A node may declare a running member dead only if faults have separated those two for about the
+//! pause tolerance. Every other node that reports the death must have it from such a verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Generation, Incarnation, NodeName};
@@ -8,8 +12,7 @@ use rumord::protocol::{Config, Event, EventKind, MemberEvent};
 use rumord::time::Instant;
 
 use super::failure::Failure;
-use super::fault::slot_of;
-use super::history::{FaultHistory, Interval};
+use super::history::FaultHistory;
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 
@@ -17,8 +20,11 @@ use crate::engine::world::World;
 const EVIDENCE_TOLERANCES: u32 = 3;
 /// See [`EVIDENCE_TOLERANCES`].
 const EVIDENCE_TIME: Duration = Duration::from_secs(5);
-/// Maximum age of a gossiped verdict, which may have waited behind a cut or a stall.
-const GOSSIP_AGE_MAX: Duration = Duration::from_secs(300);
+/// A separation that adds up to this share of the pause tolerance justifies a verdict. Ordinary packet
+/// loss can account for the rest.
+const SEPARATED_SHARE: f64 = 0.8;
+/// The resolution at which a separation is measured.
+const SAMPLE: Duration = Duration::from_millis(20);
 
 /// The time for which a fault justifies a first-hand verdict.
 pub(super) fn evidence_time(config: &Config) -> Duration {
@@ -29,8 +35,9 @@ pub(super) fn evidence_time(config: &Config) -> Duration {
 #[derive(Debug, Default)]
 pub struct Judge {
     heard: BTreeMap<ProcessId, usize>,
-    /// Deaths declared, excusably, by nodes that had nobody to ask.
-    alone: BTreeSet<Claim>,
+    /// The justified verdicts.
+    declared: BTreeSet<Claim>,
+    evicted: BTreeSet<(NodeName, Generation)>,
     removals: Removals,
 }
 
@@ -74,45 +81,43 @@ impl Judge {
         &mut self,
         world: &World,
         history: &FaultHistory,
-        config: &Config,
     ) -> Result<(), Failure> {
-        let mut told = Vec::new();
+        let mut news = Vec::new();
         for observer in world.processes() {
-            let heard = self.heard.entry(observer.id).or_insert(0);
-            let news = &observer.events[*heard..];
-            *heard = observer.events.len();
-            for (at, event) in news {
+            let heard = self.heard.insert(observer.id, observer.events.len());
+            for &(at, ref event) in &observer.events[heard.unwrap_or(0)..] {
                 let Event::Member(event) = event else {
                     continue;
                 };
-                self.removals.note(observer, *at, event)?;
-                if event.kind != EventKind::MemberDead {
-                    continue;
-                }
-                let verdict = Verdict {
-                    world,
-                    history,
-                    config,
-                    observer,
-                    at: *at,
-                    event,
-                };
-                if verdict.is_excused() {
-                    if verdict.is_alone() {
-                        self.alone.insert(claim(event));
-                    }
-                } else {
-                    told.push(verdict);
+                self.removals.note(observer, at, event)?;
+                if event.kind == EventKind::MemberDead {
+                    news.push(Verdict {
+                        world,
+                        history,
+                        observer,
+                        at,
+                        event,
+                    });
                 }
             }
         }
-        let own = |verdict: &Verdict<'_>| {
-            verdict.rule() != "told" || !self.alone.contains(&claim(verdict.event))
-        };
-        match told.into_iter().find(own) {
-            Some(verdict) => Err(verdict.failure()),
-            None => Ok(()),
+        news.sort_by_key(|verdict| verdict.at);
+        for verdict in news {
+            let (name, generation, _) = claim(verdict.event);
+            // A member accepts its eviction in its current incarnation, which may be a later one.
+            let is_repeated = match verdict.observer.name == name {
+                true => self.evicted.contains(&(name.clone(), generation)),
+                false => verdict.rule() == "told" && self.declared.contains(&claim(verdict.event)),
+            };
+            if !is_repeated && !verdict.is_justified() {
+                return Err(verdict.failure());
+            }
+            self.declared.insert(claim(verdict.event));
+            if verdict.rule() == "degraded" {
+                self.evicted.insert((name, generation));
+            }
         }
+        Ok(())
     }
 }
 
@@ -124,56 +129,68 @@ fn claim(event: &MemberEvent) -> Claim {
 struct Verdict<'a> {
     world: &'a World,
     history: &'a FaultHistory,
-    config: &'a Config,
     observer: &'a Process,
     at: Instant,
     event: &'a MemberEvent,
 }
 
 impl Verdict<'_> {
-    fn is_excused(&self) -> bool {
-        let Some(slot) = slot_of(self.event.member.as_str()) else {
+    fn is_justified(&self) -> bool {
+        let Some(member) = running(self.world, self.event) else {
             return true;
         };
-        if !lives(self.world, self.event) {
-            return true;
-        }
-        let tolerance = self.config.pause_tolerance;
-        let back = match self.rule() {
-            "told" => GOSSIP_AGE_MAX,
-            _ => evidence_time(self.config),
-        };
-        let window = Interval {
-            since: self.at.before(back),
-            until: self.at,
-        };
-        let nodes: BTreeSet<_> = self
-            .world
-            .processes()
-            .map(|process| &process.name)
-            .collect();
-        let mut slots = vec![slot];
-        if self.is_alone() {
-            match slot_of(self.observer.name.as_str()) {
-                Some(own) => slots.push(own),
-                None => return true,
+        let (observer, relays) = (self.observer.address, self.relays());
+        let separated = self.recent().filter(|&at| {
+            self.history
+                .separates(observer, member.address, &relays, at)
+        });
+        let separated = Vec::from_iter(separated);
+        let tolerance = self.observer.config.pause_tolerance;
+        let is_long = SAMPLE * separated.len() as u32 >= tolerance.mul_f64(SEPARATED_SHARE);
+        let is_enough = match self.rule() {
+            "told" => false,
+            // Packet loss leads to an eviction before the tolerance has passed, but a pause must not.
+            "degraded" => {
+                is_long
+                    || separated
+                        .iter()
+                        .any(|&at| self.history.is_cut(observer, member.address, at))
             }
-        }
-        self.history.excuse(&slots, &window, nodes.len(), tolerance)
+            _ => is_long,
+        };
+        // A node without other peers cannot tell its own fault from the member's.
+        let is_alone = relays.iter().all(Option::is_none);
+        is_enough && (is_alone || self.is_forced() || self.has_witness(member))
     }
 
-    /// Whether the verdict is unconfirmed. A node without other peers cannot tell its own fault
-    /// from the subject's.
-    fn is_alone(&self) -> bool {
-        self.event.evidence.as_ref().is_some_and(|evidence| {
-            let own = evidence.rule == "own" && evidence.witnesses == 0;
-            // The staleness limit forces a verdict, whatever was witnessed before the isolation.
-            let is_forced = evidence.rule == "own"
-                && evidence.report.as_ref().is_some_and(|it| {
-                    it.reachable == 0 && it.began > self.config.dead_retention / 2
-                });
-            own || is_forced || evidence.rule == "isolated"
-        })
+    /// The sampled times at which a fault can have contributed to the verdict.
+    fn recent(&self) -> impl Iterator<Item = Instant> {
+        let count = evidence_time(&self.observer.config).div_duration_f64(SAMPLE) as u32;
+        (0..=count).map(|it| self.at.before(SAMPLE * it))
+    }
+
+    fn has_witness(&self, member: &Process) -> bool {
+        let is_third = |it: &&Process| it.name != member.name && it.name != self.observer.name;
+        let others = Vec::from_iter(self.world.processes().filter(is_third).map(|it| it.address));
+        self.recent()
+            .any(|at| self.history.has_witness(member.address, &others, at))
+    }
+
+    /// The other active members in the observer's table, with the addresses of those that run.
+    fn relays(&self) -> Vec<Option<SocketAddr>> {
+        let others = self.observer.node.records().filter(|it| {
+            it.standing.status.is_active()
+                && it.name != self.observer.name
+                && it.name != self.event.member
+        });
+        let address = |name: &NodeName| Some(self.world.up().find(|it| it.name == *name)?.address);
+        others.map(|it| address(&it.name)).collect()
+    }
+
+    /// Whether the staleness limit forced the verdict, which then needs no witness.
+    fn is_forced(&self) -> bool {
+        let evidence = self.event.evidence.as_ref();
+        evidence.is_some_and(|it| it.silence > self.observer.config.dead_retention / 2)
     }
 
     fn rule(&self) -> &str {
@@ -191,9 +208,9 @@ impl Verdict<'_> {
     }
 }
 
-/// Whether the event's generation is still running.
-fn lives(world: &World, event: &MemberEvent) -> bool {
-    world.up().any(|process| {
+/// The process of the event's generation, if it is still running.
+fn running<'a>(world: &'a World, event: &MemberEvent) -> Option<&'a Process> {
+    world.up().find(|process| {
         let state = process.node.state();
         process.name == event.member
             && state.generation == event.generation

@@ -17,6 +17,13 @@ fn a_swarm_passes_on_any_number_of_threads() {
     let two = printed(&["swarm", "--seeds", "1..60", "--threads", "2"]);
     assert_eq!(two.1, None, "{}", two.0);
     assert!(two.0.contains("60 runs, 0 failed"), "{}", two.0);
+    for situation in [
+        "write-window-is-full",
+        "key-has-two-bodies",
+        "stored-event-has-expired",
+    ] {
+        assert!(two.0.contains(situation), "{situation} never arose");
+    }
     let one = printed(&["swarm", "--seeds", "1..60", "--threads", "1"]);
     assert!(one == two, "the output depends on the number of threads");
 }

@@ -123,11 +123,7 @@ impl Memory {
         let held = event.key.and_then(|key| self.keyed.get(&key)).cloned();
         let id = match held {
             None => self.log(Logged::User(Arc::clone(&event))),
-            Some((held, _))
-                if event.says_the_same(&held) || event.precedence() >= held.precedence() =>
-            {
-                return;
-            }
+            Some((held, _)) if !event.overrules(&held) => return,
             Some((held, id)) => self.log(Logged::Conflict(KeyConflict {
                 event: Arc::clone(&event),
                 overruled: id,

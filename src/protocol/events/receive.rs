@@ -12,6 +12,7 @@ use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
+use crate::situation;
 use crate::wire::{EventAges, Events, Sender, ToldEvent, ToldWhat};
 
 /// Maximum announced events waiting to be forwarded.
@@ -249,6 +250,7 @@ impl UserEvents {
         } else if self.is_overtaken(cx, series) {
             Offered::Late
         } else if self.write_window.as_ref().is_some_and(WriteWindow::is_full) {
+            situation::note("write-window-is-full");
             Offered::Refused
         } else {
             self.sequencer.offer(event, cx.now)

@@ -10,6 +10,7 @@ use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRange, EventRef, NameHash, UserEvent};
 use crate::protocol::context::Context;
 use crate::protocol::input::EventMark;
+use crate::situation;
 
 impl UserEvents {
     /// Restores the heads and the cache of an earlier run.
@@ -101,6 +102,7 @@ impl UserEvents {
     pub(super) fn expire_retired(&mut self, cx: &Context) {
         self.retired.retain(|&origin, &mut until| {
             if until <= cx.now && cx.table.get(origin).is_none() {
+                situation::note("heads-expire");
                 self.sequencer.remove_origin(origin);
                 self.at_most_once.remove_origin(origin);
             }

@@ -93,7 +93,9 @@ impl Lifecycle {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
             let source = (cx.life == Life::Joining).then_some(from);
-            situation::note_if("joiner-is-pinged", || source.is_some());
+            situation::note_if("joiner-is-pinged", || {
+                source.is_some() && cx.open_exchanges().next().is_none()
+            });
             if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
                 self.ask_member(cx, address);
             }

@@ -54,6 +54,7 @@ impl World {
             lateness: Lateness::None,
             events: Vec::new(),
             store: old.store.clone(),
+            disk: old.disk.clone(),
             sent: old.sent.clone(),
             ended_at: None,
             starved_until: None,
@@ -84,6 +85,7 @@ impl World {
             return None;
         }
         process.id = copy;
+        process.disk.is_syncing = false;
         process.clock = Clock {
             started: self.now,
             origin: process.clock.local(taken),
@@ -107,6 +109,7 @@ impl World {
         self.processes.push(process);
         self.changes += 1;
         self.arm(copy);
+        self.schedule_sync(copy);
         self.read_wall_clock(copy);
         Some(copy)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Delivery, EventName, EventRange, EventRef, Status, UserEvent};
+use rumord::member::{Delivery, EventKey, EventName, EventRange, EventRef, Status, UserEvent};
 use rumord::protocol::{Command, Input, Renumbering, StreamId};
 use rumord::situation;
 
@@ -20,6 +20,16 @@ impl World {
         &mut self,
         id: ProcessId,
         delivery: Delivery,
+        bodies: Vec<Vec<u8>>,
+    ) -> Vec<EventRef> {
+        self.publish_keyed(id, delivery, None, bodies)
+    }
+
+    pub(crate) fn publish_keyed(
+        &mut self,
+        id: ProcessId,
+        delivery: Delivery,
+        key: Option<EventKey>,
         bodies: Vec<Vec<u8>>,
     ) -> Vec<EventRef> {
         let unix_ms = self.now_ms();
@@ -39,7 +49,7 @@ impl World {
                     generation,
                     delivery,
                     sequence: *sent,
-                    key: None,
+                    key,
                     unix_ms,
                     name: name.clone(),
                     payload,
@@ -83,7 +93,14 @@ impl World {
         address: AddressChoice,
     ) {
         let (left, now_ms) = (&self.processes[last.0], self.now_ms());
-        let (events, marks) = (left.store.restored(), store::marks(&left.node));
+        situation::note_if("unsynced-writes-are-lost", || {
+            left.disk.next_sync().is_some()
+        });
+        let marks = left
+            .node
+            .event_marks()
+            .filter_map(|it| left.disk.durable_part(it));
+        let (events, marks) = (left.store.restored(), Vec::from_iter(marks));
         let handed_over = left.node.last_handed_over();
         let mut own = store::EventStore::of(id, Some(&left.store));
         if address != AddressChoice::Kept {

@@ -78,6 +78,7 @@ impl World {
         }
         // Timers fire only after the queued input has been handled.
         self.arm(id);
+        self.schedule_sync(id);
         self.plan_stall(id);
         self.changes += 1;
     }

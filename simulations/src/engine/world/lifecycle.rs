@@ -185,6 +185,7 @@ impl World {
             lateness: Lateness::None,
             events: Vec::new(),
             store: EventStore::of(id, None),
+            disk: Default::default(),
             sent: BTreeMap::new(),
             ended_at: None,
             changes: 0,

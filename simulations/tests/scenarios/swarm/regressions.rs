@@ -1,4 +1,4 @@
-//! Runs the scripts in `simulations/tests/regressions`, each of which once broke an invariant.
+//! Runs the scripts in `simulations/tests/regressions`, which bring about rare situations.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use rumord_sim::parallel::in_order;
 use rumord_sim::swarm::{Manner, Script};
 
+const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
 /// Maximum runs of one script. Any change of the protocol shifts the timing of a run, so a rare
 /// situation may then need other packet delays.
 const VARIATIONS_MAX: usize = 300;
@@ -31,8 +32,7 @@ fn check(text: &str) -> Result<(), String> {
 
 #[test]
 fn every_script_reaches_its_situation_and_passes() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/regressions");
-    let files = fs::read_dir(directory).unwrap();
+    let files = fs::read_dir(format!("{TESTS}/regressions")).unwrap();
     let files: Vec<_> = files.map(|it| it.unwrap().path()).collect();
     assert!(!files.is_empty());
     let mut failures = Vec::new();
@@ -48,4 +48,21 @@ fn every_script_reaches_its_situation_and_passes() {
 fn a_script_that_misses_its_situation_fails() {
     let calm = "expect events-are-renumbered\nat 0s start n1\nat 0s start n2 joining n1";
     assert!(check(calm).unwrap_err().contains("never arose"));
+}
+
+/// Once a fault is fixed, move its script to `regressions` and remove any use of `KNOWN_FAULTS`.
+#[test]
+fn the_known_faults_are_still_open() {
+    for (name, invariant) in [
+        ("expired-heads", "an-event-comes-once"),
+        ("forgotten-member-returns", "the-forgotten-stay-so"),
+        ("joiner-ignores-a-leave", "reported-leaves-are-true"),
+        ("three-copies-of-a-key", "a-key-has-one-winner"),
+    ] {
+        let file = format!("{TESTS}/known-faults/{name}.script");
+        let script: Script = fs::read_to_string(&file).unwrap().parse().unwrap();
+        let outcome = script.run(Manner::PLAIN);
+        assert_eq!(script.missed(&outcome), None, "{name}");
+        assert_eq!(outcome.failure.expect(name).invariant, invariant);
+    }
 }

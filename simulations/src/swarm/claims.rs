@@ -1,0 +1,193 @@
+//! Checks that what a node reports about its events and its leave is true at the moment of the report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rumord::member::{EventRange, EventRef, Status};
+use rumord::protocol::{Event, EventCount};
+use rumord::situation;
+use rumord::time::Instant;
+
+use super::events::Sent;
+use super::failure::Failure;
+use crate::engine::process::{Process, ProcessId};
+use crate::engine::world::World;
+
+/// The progress of the checks.
+#[derive(Default)]
+pub struct Claims {
+    /// For each origin, its received acks, its table revision and the batches sent at its last check.
+    checked: BTreeMap<ProcessId, (u64, u64, usize)>,
+    departures: BTreeMap<ProcessId, Departure>,
+}
+
+/// A leave or restart that has begun.
+struct Departure {
+    /// The end of its timeout, on the node's clock.
+    timeout_at: Instant,
+    /// The number of the node's events that have been searched for the completion.
+    searched: usize,
+}
+
+impl Claims {
+    /// Call this before a node departs. One that is not ready has nobody to wait for.
+    pub fn expect_departure(&mut self, leaver: &Process, now: Instant, timeout: Duration) {
+        let timeout = timeout * u32::from(leaver.node.state().ready);
+        self.departures.entry(leaver.id).or_insert(Departure {
+            timeout_at: leaver.clock.local(now) + timeout,
+            searched: leaver.events.len(),
+        });
+    }
+
+    /// Checks the reports that are new. Call this after every event of the simulation that can change
+    /// one.
+    pub fn check(&mut self, world: &World, sent: &[Sent]) -> Result<(), Failure> {
+        for origin in world.up().filter(|it| it.store.has_published()) {
+            let acks = origin.node.stats().events.get(EventCount::Acks);
+            let state = (acks, origin.node.revision(), sent.len());
+            if self.checked.insert(origin.id, state) != Some(state) {
+                let mut own = sent.iter().filter(|it| origin.store.continues(it.sender));
+                own.try_for_each(|batch| check_delivery(world, origin, batch))?;
+            }
+        }
+        for (&id, departure) in &mut self.departures {
+            let leaver = world.process(id);
+            let searched = std::mem::replace(&mut departure.searched, leaver.events.len());
+            for (_, event) in &leaver.events[searched..] {
+                if let Event::LeaveCompleted { acknowledged, .. } = *event {
+                    let early = departure.timeout_at.since(leaver.clock.local(world.now()));
+                    check_handover(world, leaver, early, sent)?;
+                    check_announcement(world, leaver, early, acknowledged)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn failure(world: &World, invariant: &str, detail: String) -> Failure {
+    Failure {
+        invariant: invariant.to_owned(),
+        at: world.now(),
+        detail,
+    }
+}
+
+/// Whether `observer` lists this very process, and not as having left. Clones share a node id, but
+/// not their events.
+fn lists(observer: &Process, member: &Process) -> bool {
+    let standing = observer.node.record_of(&member.name).map(|it| it.standing);
+    standing.is_some_and(|it| {
+        member.name != observer.name
+            && it.node_id == member.node_id
+            && it.status != Status::Left
+            && (member.generation..=member.node.state().generation).contains(&it.generation)
+            && observer.node.status_of(&member.name).is_some()
+    })
+}
+
+/// A member that is no longer `owed` an event has stored it, joined after it, or reported its loss.
+/// Acks are cumulative, so the ends of a batch and of its gaps stand for all of it.
+fn check_delivery(world: &World, origin: &Process, batch: &Sent) -> Result<(), Failure> {
+    let (Some(&first), Some(&last)) = (batch.events.first(), batch.events.last()) else {
+        return Ok(());
+    };
+    let gaps = world.processes().flat_map(|it| it.store.gaps());
+    let lost = gaps
+        .map(EventRange::last_event)
+        .filter(|it| (first..last).contains(it));
+    for event in BTreeSet::from_iter(lost.chain([first, last])) {
+        let event = world.identities(event).last().unwrap_or(event);
+        let Some(state) = origin.node.delivery(&event) else {
+            continue;
+        };
+        let is_true_of = |member: &Process| match member.disk.write_of(&event) {
+            Some(Event::User(_)) => false,
+            Some(_) => !state.delivered.contains(&member.name),
+            None if member.store.has_lost(&event) => !state.delivered.contains(&member.name),
+            None => member.store.has(&event) || !batch.is_owed_to(member),
+        };
+        // After a revert, two processes have the listed generation, and either may have answered.
+        let is_false = |member: &&Process| {
+            let mut copies = world.processes().filter(|it| it.name == member.name);
+            !is_true_of(member)
+                && !state.owed.contains(&member.name)
+                && lists(origin, member)
+                && !copies.any(|it| lists(origin, it) && is_true_of(it))
+        };
+        if let Some(member) = world.processes().find(is_false) {
+            let (origin, member) = (&origin.name, &member.name);
+            let detail = format!("{member} has not stored {event:?}, but {origin} says {state:?}");
+            return Err(failure(world, "reported-deliveries-are-true", detail));
+        }
+    }
+    Ok(())
+}
+
+/// A leaver reports every event that one of its members is owed and no other process has stored. It
+/// gives events up only at the end of its timeout, never `early`.
+fn check_handover(
+    world: &World,
+    leaver: &Process,
+    early: Duration,
+    sent: &[Sent],
+) -> Result<(), Failure> {
+    let others = || world.processes().filter(|it| it.name != leaver.name);
+    let is_owed = |batch: &&Sent| others().any(|it| lists(leaver, it) && batch.is_owed_to(it));
+    let own = sent.iter().filter(|it| it.sender == leaver.id);
+    situation::note_if("leaver-owes-its-events-to-nobody", || {
+        !own.clone().all(|it| is_owed(&it))
+    });
+    let is_stored = |event: EventRef| others().any(|it| it.store.has(&event));
+    let is_lost =
+        |&&it: &&EventRef| !world.identities(it).any(is_stored) && !world.has_expired(&it);
+    let lost = own
+        .filter(is_owed)
+        .flat_map(|it| &it.events)
+        .filter(is_lost)
+        .count();
+    let (name, reported) = (&leaver.name, leaver.store.not_handed_over);
+    if lost > reported {
+        let detail = format!("{name} lost {lost} events and reported {reported}");
+        return Err(failure(world, "leaving-hands-over-events", detail));
+    }
+    if reported > 0 && !early.is_zero() && leaver.node.rival().is_none() {
+        let detail = format!("{name} gave up {reported} events {early:?} before its timeout");
+        return Err(failure(world, "leaving-waits-for-events", detail));
+    }
+    Ok(())
+}
+
+/// The members that a leaver counts as having `acknowledged` no longer list it as active. If it
+/// completes `early`, those include all of its active members.
+fn check_announcement(
+    world: &World,
+    leaver: &Process,
+    early: Duration,
+    acknowledged: usize,
+) -> Result<(), Failure> {
+    let name = &leaver.name;
+    let standing_at = |it: &Process| it.node.record_of(name).map(|it| it.standing);
+    let Some(left) = standing_at(leaver).filter(|it| it.status == Status::Left) else {
+        return Ok(());
+    };
+    let is_informed = |it: &&Process| {
+        it.name != *name
+            && !standing_at(it)
+                .is_some_and(|it| it.instance() == left.instance() && it.status.is_active())
+    };
+    let informed = BTreeSet::from_iter(world.processes().filter(is_informed).map(|it| &it.name));
+    let mut active = leaver
+        .node
+        .records()
+        .filter(|it| it.standing.status.is_active());
+    if acknowledged > informed.len()
+        || (!early.is_zero() && active.any(|it| !informed.contains(&it.name)))
+    {
+        let detail = format!(
+            "{name} left {early:?} early with {acknowledged} acks, but only {informed:?} know"
+        );
+        return Err(failure(world, "reported-leaves-are-true", detail));
+    }
+    Ok(())
+}
