@@ -19,14 +19,12 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
     container:
       image: rust:1.95-bookworm
       # The tests create namespaces and mounts, and expect orphans to be reaped.
       options: --privileged --init
     env:
       RUMORD_CI_CACHE: /var/cache/rumord-ci
-      LEVEL: ${{ github.event_name == 'schedule' && '--full' || '' }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -36,11 +34,17 @@ jobs:
       - run: git config --global --add safe.directory '*'
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
-      - uses: actions/cache@v4
+      - uses: actions/cache/restore@v4
+        id: cache
         with:
-          path: |
-            ${{ env.RUMORD_CI_CACHE }}
-            /usr/local/cargo/registry
-          key: ci${{ env.LEVEL }}/${{ hashFiles('Cargo.*', '.ci/*', '.github/workflows/ci.yml') }}
-          restore-keys: ci${{ env.LEVEL }}/
-      - run: .ci/run ${{ env.LEVEL }}
+          path: ${{ env.RUMORD_CI_CACHE }}
+          key: ci/${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: ci/
+      - run: .ci/run ${{ github.event_name == 'schedule' && '--full' || '' }}
+        timeout-minutes: 90
+      # The builds of a failed run help the next one too.
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() && github.event_name != 'pull_request' }}
+        with:
+          path: ${{ env.RUMORD_CI_CACHE }}
+          key: ${{ steps.cache.outputs.cache-primary-key }}
