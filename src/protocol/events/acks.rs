@@ -372,3 +372,30 @@ impl UserEvents {
         Ok(Some(bits))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::context::testing::{context, member};
+    use crate::protocol::events::tests::series;
+
+    #[test]
+    fn a_collection_takes_only_acks_that_cover_its_event_and_refer_to_its_table() {
+        let cx = &mut context(0, 4);
+        let table = cx.table.fingerprint();
+        let mut bits = HolderSet::default();
+        bits.begin(table, 4, cx.index_of(member(2)));
+        for (upto, table, taken) in [(5, table, 1), (6, table, 1), (4, table, 0), (5, !table, 0)] {
+            let mut state = UserEvents::new(&cx.config);
+            state.join_collection(cx, &series(1).event(5), member(1), 1);
+            let who = AckHolders::Places {
+                table: Fingerprint(table),
+                holders: bits.encode(cx.now, 100),
+            };
+            let head = series(1).head(upto);
+            state.on_ack_set(cx, &AckSet { head, who });
+            let collection = state.collections.get(&series(1)).unwrap();
+            assert_eq!(collection.bits.held(), taken, "up to {upto} in {table}");
+        }
+    }
+}

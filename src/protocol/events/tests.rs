@@ -136,3 +136,15 @@ fn a_later_series_waits_only_if_a_peer_offers_it() {
         assert_eq!(state.sequencer.is_blocking(series(7)), is_waiting);
     }
 }
+
+#[test]
+fn large_events_fill_the_write_window_by_their_size() {
+    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    state.attach_store(&[]);
+    for sequence in 1..=200 {
+        let mut large = event(9, sequence);
+        Arc::make_mut(&mut large).payload = vec![0; 64 << 10];
+        state.accept(&mut cx, &large, member(1));
+    }
+    assert_eq!(cx.take_events().len(), 128);
+}

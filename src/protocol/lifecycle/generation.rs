@@ -240,3 +240,38 @@ impl Lifecycle {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::context::testing::{context, identity};
+
+    #[test]
+    fn raises_back_off_until_a_calm_minute() {
+        let (mut cx, mut raises) = (context(0, 2), Raises::default());
+        let admitted = (0..100).chain(200..204).filter(|&second| {
+            cx.now = Instant::ORIGIN + Duration::from_secs(second);
+            raises.admit(&cx)
+        });
+        assert_eq!(
+            Vec::from_iter(admitted),
+            [0, 1, 3, 7, 15, 31, 61, 91, 200, 201, 203]
+        );
+    }
+
+    #[test]
+    fn a_node_outranks_its_copy_only_if_it_has_not_been_away() {
+        let mut copy = identity(0);
+        (copy.generation, copy.address) = (Generation(9), identity(7).address);
+        let copy = copy.record().unwrap().record;
+        for (silence, outranks) in [(1, true), (20, false)] {
+            let cx = &mut context(0, 2);
+            let mut lifecycle = Lifecycle::new(cx);
+            lifecycle.note_contact(cx);
+            cx.now = cx.now + Duration::from_secs(silence);
+            assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
+            lifecycle.note_contact(cx);
+            assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
+        }
+    }
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::member::{Generation, NodeId};
+use crate::protocol::context::Life;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::Prober;
@@ -63,6 +64,32 @@ fn a_leave_completes_with_the_last_ack() {
         expected: 2,
     };
     assert_eq!(cx.take_events(), [completed]);
+}
+
+#[test]
+fn only_the_holder_of_a_name_announces_a_leave() {
+    for (life, pings) in [(Life::Ready, 2), (Life::Silent, 0)] {
+        let cx = &mut context(0, 3);
+        let (mut piggyback, mut prober) = (Piggyback::new(cx), Prober::new(cx));
+        cx.life = life;
+        let timeout = cx.config.pause_tolerance;
+        Lifecycle::new(cx).depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+        assert_eq!(cx.take_messages().len(), pings);
+        assert_eq!(cx.own_standing().status.is_active(), life == Life::Silent);
+    }
+}
+
+#[test]
+fn a_handover_ends_at_its_timeout_without_any_input() {
+    let cx = &mut context(0, 2);
+    let (mut lifecycle, mut events) = (Lifecycle::new(cx), Piggyback::new(cx).events);
+    let (began, timeout) = (cx.now, Duration::from_millis(250));
+    events.expect_events(1);
+    lifecycle.begin_handover(cx, Departure::Leave, timeout);
+    while lifecycle.end_handover(cx, &mut events).is_none() {
+        cx.next_timer().unwrap();
+    }
+    assert_eq!(cx.now.since(began), timeout);
 }
 
 #[test]

@@ -428,6 +428,20 @@ mod tests {
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
+    #[test]
+    fn a_death_needs_three_witnesses_if_that_many_are_reachable() {
+        let c = conditions(20, 3);
+        let mut suspicion = Suspicion::new(at(0), at(20));
+        suspicion.suspect(at(50), at(50));
+        suspicion.begin_final_round();
+        for witness in 1..=2 {
+            suspicion.witnessed(who(witness), 6.0, at(5100), &c);
+        }
+        assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
+        assert_eq!(suspicion.verdict(&conditions(20, 2)), Verdict::Dead);
+        assert_eq!(suspicion.verdict(&conditions(20, 0)), Verdict::Undecided);
+    }
+
     /// Silent relays that have since departed must not block the verdict forever.
     #[test]
     fn departed_relays_do_not_block_a_verdict() {

@@ -1,11 +1,14 @@
 //! Suspicions, refutation and the reset.
 
+use std::time::Duration;
+
 use super::*;
 use crate::member::Status;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::context::{Punctuality, Timer, restated};
 use crate::protocol::gossip::{Disseminator, Piggyback};
-use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::probe::{Probe, Prober, Purpose};
+use crate::wire::{Centiseconds, List, MissRate, Nack, ProbeSeq};
 
 /// Probes member 1, and runs the timers without any reply until `done`.
 fn probe_until(
@@ -90,4 +93,52 @@ fn a_claim_against_this_node_is_refuted_once() {
     assert!(membership.on_claim_about_self(cx, &mut gossip, &claim));
     assert!(cx.own_standing() > dead && gossip.queued_updates() == 1);
     assert!(!membership.on_claim_about_self(cx, &mut gossip, &claim));
+}
+
+#[test]
+fn a_nack_closes_the_suspicion_if_the_member_has_answered_the_relay_since() {
+    for (seconds_ago, stays_open) in [(1, false), (3, true)] {
+        let cx = &mut context(0, 3);
+        let (mut membership, mut prober) = (Membership::new(cx), Prober::new(cx));
+        let piggyback = &mut Piggyback::new(cx);
+        cx.now = cx.now + Duration::from_secs(10);
+        membership.open_suspicion(cx, member(1), cx.now.before(Duration::from_secs(2)));
+        let probe = Probe {
+            target: cx.target(member(1)).unwrap(),
+            sent_at: cx.now,
+            purpose: Purpose::Suspicion,
+            timed_out: false,
+            excused: false,
+        };
+        let nack = Nack {
+            sender: context(2, 3).sender(),
+            seq: ProbeSeq(1),
+            miss_rate: MissRate::from_share(0.1),
+            answered: Centiseconds::from_duration(Duration::from_secs(seconds_ago)),
+            extensions: List::default(),
+        };
+        membership.on_nack(cx, piggyback, &mut prober, &probe, &nack);
+        assert_eq!(membership.suspicions.contains_key(&member(1)), stays_open);
+    }
+}
+
+#[test]
+fn a_closed_watch_is_an_exit_only_with_a_refused_connection() {
+    let cx = &mut context(0, 2);
+    let (mut membership, mut prober) = probe_until(cx, |cx, _| cx.is_suspect(member(1)));
+    let piggyback = &mut Piggyback::new(cx);
+    membership.verify_exit(cx, piggyback, &mut prober, member(1));
+    assert!(!membership.is_exit_verified(cx, member(1)));
+    membership.on_connection_refused(cx, &mut piggyback.gossip, &mut prober, member(1));
+    assert!(membership.is_exit_verified(cx, member(1)));
+}
+
+#[test]
+fn a_restarting_member_is_suspected_only_after_its_grace_period() {
+    let cx = &mut context(0, 2);
+    let mut membership = Membership::new(cx);
+    cx.begin_restart_grace(member(1));
+    assert!(!membership.open_suspicion(cx, member(1), cx.now));
+    cx.now = cx.now + cx.restart_grace();
+    assert!(membership.open_suspicion(cx, member(1), cx.now));
 }

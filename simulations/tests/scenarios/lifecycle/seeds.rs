@@ -3,7 +3,7 @@
 use rumord::member::{Generation, Status};
 use rumord::protocol::Command;
 use rumord_sim::engine::world::{GenerationChoice, NodeIdChoice};
-use rumord_sim::{ProcessId, Restart, Start, World};
+use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
 
@@ -181,4 +181,22 @@ fn a_partition_heals_within_five_seconds_beside_six_hundred_dead_members() {
             world.run_for(seconds(30.0));
         }
     }
+}
+
+/// Nobody probes a member that has left, so only the join lists lead to its address.
+#[test]
+fn members_find_a_new_node_at_the_address_of_a_seed_that_left() {
+    let mut world = World::new(Options::seeded(1));
+    let seed = world.start_cluster(3)[0];
+    world.leave(seed, seconds(1.0));
+    world.run_for(seconds(2.0));
+    world.crash(seed);
+    world.run_for(seconds(60.0));
+    let address = Some(world.address(seed));
+    let new = world.start(Start {
+        address,
+        ..Start::named("new")
+    });
+    let is_found = |world: &World| world.everyone_sees(new, Status::Alive);
+    assert!(world.run_until(seconds(15.0), is_found).is_some());
 }
