@@ -147,8 +147,8 @@ fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     let kept = files(&merged).len();
     assert_eq!(
         kept,
-        2 + failed.len(),
-        "JSON Lines, CSV and each failing seed"
+        2 + 2 * failed.len(),
+        "JSON Lines, CSV, and a report and a script for each failing seed"
     );
 }
 
