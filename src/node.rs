@@ -12,6 +12,7 @@ mod discovery;
 mod driver;
 mod error;
 mod events;
+mod last_run;
 mod net;
 mod options;
 mod queries;

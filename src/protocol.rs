@@ -59,12 +59,16 @@ pub use command::{
     Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery, Renumbering,
 };
 pub use config::{Config, ConfigError, Schedule, Spreading};
+#[cfg(feature = "runtime")]
+pub(crate) use context::TRANSFER_TIME_MAX;
 pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
-pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
-pub use lifecycle::{Forgetting, Rival};
+pub use input::{
+    Bootstrap, EventMark, Identity, Input, LastView, MetadataChange, NodeError, Peers, TrafficTally,
+};
+pub use lifecycle::{ClusterView, Forgetting, Rival};
 pub use outbox::{
     Accusation, CasePhase, CaseReport, Decision, Event, EventKind, Evidence, ExchangeId,
     Explanation, HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld, MemberEvent,
@@ -207,6 +211,7 @@ impl Node {
         self.cx.loss = LossEstimate::of(misses);
         self.subsystems.prober.preload_schedule(&mut self.cx, start);
         lifecycle::become_ready(&mut self.cx, &mut self.subsystems.piggyback.events);
+        self.subsystems.review(&mut self.cx);
         self.subsystems.piggyback.gossip.track_table(&self.cx);
     }
 }

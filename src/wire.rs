@@ -27,6 +27,7 @@ mod event;
 mod exchange;
 mod extension;
 mod fast_path;
+mod fragment;
 mod heartbeats;
 mod holders;
 mod keyring;
@@ -60,6 +61,7 @@ pub use exchange::{
     Summary,
 };
 pub use extension::Extension;
+pub(crate) use fragment::Fragment;
 pub use heartbeats::{HEARTBEATS_MAX, HeartbeatEntry, Heartbeats};
 pub use holders::{HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
 pub use keyring::{KeyringHeld, KeyringTold};

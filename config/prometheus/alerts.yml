@@ -245,6 +245,16 @@ groups:
           description: "Other instances still receive their traffic."
           runbook: "`rumord service summary` names the services and their failing checks."
 
+      - alert: RumordRestartOverdue
+        expr: max by (job) (rumord_problems{kind="restart-overdue"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} has not returned from a restart"
+          description: "A rollout has failed, or the cluster was scaled down. The alert ends ten minutes after the restart."
+          runbook: "`rumord doctor` names the member. Check its log, unless it was removed on purpose."
+
       - alert: RumordMemberUnstable
         expr: max by (job, kind) (rumord_problems{kind=~"member-flapping|member-crashing"}) > 0
         for: 1m

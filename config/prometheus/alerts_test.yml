@@ -446,3 +446,18 @@ tests:
               summary: "Service db has no healthy instance"
               description: "An alert without a name stands for the services beyond the first 20."
               runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="restart-overdue"}', values: 0 1 0 0 1x10}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordRestartOverdue
+      - eval_time: 5m
+        alertname: RumordRestartOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "A member of rumord has not returned from a restart"
+              description: "A rollout has failed, or the cluster was scaled down. The alert ends ten minutes after the restart."
+              runbook: "`rumord doctor` names the member. Check its log, unless it was removed on purpose."

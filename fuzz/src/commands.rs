@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, ExchangeId, Input, MetadataChange, WatchEnd};
+use rumord::protocol::{Command, ExchangeId, Input, LastView, MetadataChange, Peers, WatchEnd};
 
 use super::choices::{Choices, put_piece};
 use super::cluster::{address, event, name};
@@ -55,10 +55,12 @@ pub enum Opcode {
     AwaitCheckpoint,
     /// Sets twice the number of tags to the text, which can exceed one record.
     SetTags,
+    /// The number chooses the state of the peers, of which node 1 has left.
+    RestoreView,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 21] = [
+pub const OPCODES: [Opcode; 22] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -80,10 +82,11 @@ pub const OPCODES: [Opcode; 21] = [
     Opcode::RestorePeerAges,
     Opcode::AwaitCheckpoint,
     Opcode::SetTags,
+    Opcode::RestoreView,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
-pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_>)) {
+pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command<'_>)) {
     let opcode = OPCODES[usize::from(script.byte()) % OPCODES.len()];
     let (number, payload) = (script.byte(), script.piece());
     let text = String::from_utf8_lossy(payload).into_owned();
@@ -154,6 +157,13 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
             let tags = (0..2 * u16::from(number)).map(|key| (key.to_string(), text.clone()));
             let change = &MetadataChange::Tags(tags.collect());
             execute(Input::Describe { change }.into());
+        }
+        Opcode::RestoreView => {
+            let mut view = LastView::default();
+            view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
+            view.left.push(name(1));
+            execute(Command::RestoreView(&view));
+            execute(Input::Remember { members: &[] }.into());
         }
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {

@@ -33,9 +33,11 @@ enum Step {
     Drop,
     /// Crashes a node. Operand: node.
     Crash,
+    /// Loses all TCP requests. Operand: the number of deliveries and deadlines.
+    BlockTcp,
 }
 
-const STEPS: [Step; 7] = [
+const STEPS: [Step; 8] = [
     Step::Command,
     Step::Advance,
     Step::Overwrite,
@@ -43,6 +45,7 @@ const STEPS: [Step; 7] = [
     Step::Duplicate,
     Step::Drop,
     Step::Crash,
+    Step::BlockTcp,
 ];
 
 /// Runs a script, and checks the invariants of every node after each of its inputs.
@@ -91,6 +94,14 @@ fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
                 cluster.in_flight.push_front(next);
             }
         }
+        Step::BlockTcp => {
+            for _ in 0..script.byte() {
+                match cluster.next_flight() {
+                    Some(Flight::Request(..)) => drop(cluster.in_flight.pop_front()),
+                    _ => _ = cluster.step(),
+                }
+            }
+        }
         Step::Drop => drop(cluster.in_flight.pop_front()),
         Step::Crash => cluster.crash(node(script.byte())),
     }
@@ -123,6 +134,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     // More tags than a record holds, and a wait for a checkpoint while the table keeps changing.
     starts.push(set_tags(150));
+    starts.push([set_tags(150), vec![Step::BlockTcp as u8, 150]].concat());
     let changes =
         (1..12).flat_map(|count| [set_tags(count), vec![Step::Advance as u8, 40]].concat());
     starts.push(

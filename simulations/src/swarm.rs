@@ -4,6 +4,7 @@
 //! every invariant after every event. In the liveness phase, faults stop for a core of nodes, the
 //! rest stay down, and the core must converge within a time limit.
 
+mod answers;
 mod application;
 mod catalog;
 mod checkpoints;
@@ -25,6 +26,7 @@ mod key_changes;
 mod liveness;
 mod metadata;
 mod operations;
+mod outages;
 mod phrase;
 mod plan;
 mod queries;

@@ -77,6 +77,7 @@ kinds! {
         VoterFailed = "voter-failed",
         VoterImpaired = "voter-impaired",
         MemberSuspect = "member-suspect",
+        RestartOverdue = "restart-overdue",
         MemberCrashing = "member-crashing",
         MemberFlapping = "member-flapping",
         PathBroken = "path-broken",

@@ -21,6 +21,8 @@ use crate::api::Forgetting;
 /// Request timeout.
 const FORGET_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time that a member gets to show that it is still running, after a removal by force.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
 const EXAMPLES: &str = "\
 A member that may still be running is probed first, and is kept if it responds. Filters select only \
 members that are dead or have left, and a member must match all of them.
@@ -44,7 +46,7 @@ pub(super) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Remove without a probe, even if this node is isolated. A member that is still running comes
-    /// back by itself
+    /// back by itself, and --wait then fails
     #[arg(long)]
     force: bool,
     /// Wait until all alive members have confirmed the removal, or it is refused
@@ -97,7 +99,9 @@ fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), 
         // A second forced request would remove a member that has come back.
         let answer = request_removal(client, name, mem::take(&mut force))?.done()?;
         let removal: Forgetting = read(&answer.body)?;
-        if !arguments.wait || removal.complete == Some(true) {
+        let may_answer =
+            arguments.force && started.elapsed() < ANSWER_TIME.min(arguments.timeout / 2);
+        if !arguments.wait || (removal.complete == Some(true) && !may_answer) {
             drop(progress);
             return show(arguments.format, &answer.body, |_| {
                 describe(&removal) + "\n"

@@ -281,7 +281,7 @@ async fn start_node(
             length: window.remaining,
             reason: window.reason.clone(),
         }),
-        expects_seeds: settings.join_command.is_some(),
+        join_command: settings.join_command.clone(),
         host: None,
     };
     store.tell(Recipient::targets(&settings.recipients));

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 use super::credentials::Credentials;
 use super::json::timestamp;
 use super::mutex::locked;
+use super::problems::planned::{Plans, Symptom};
 use super::store::SqliteStore;
 use super::telemetry::Metrics;
-use super::telemetry::incidents::{Incident, WINDOW};
+use super::telemetry::incidents::{Incident, Incidents, WINDOW};
 use crate::api::{self, Note, UnreachablePair};
 use crate::member::NodeName;
 use crate::node::{Node, Snapshot};
@@ -100,7 +101,9 @@ impl History {
                 recorder.review_paths(&snapshot, &mut broken);
                 metrics.incidents().excuse(|name| {
                     let member = snapshot.member(name.as_str());
-                    member.is_some_and(|it| it.maintenance_until.is_some())
+                    member.is_some_and(|it| {
+                        Plans::of(it, &Incidents::default()).explain(Symptom::Interruptions)
+                    })
                 });
                 let expiry = credentials.expiry().and_then(|it| it.finding());
                 if let Some(problem) = expiry.as_ref().filter(|_| expiry != warned) {

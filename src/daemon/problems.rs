@@ -1,6 +1,6 @@
 //! The rules that decide what is wrong, for `doctor`, `top`, the page and the metrics.
 //!
-//! Planned states are no problems: maintenance, leaves, restarts and the loss of ephemeral members.
+//! A [`planned`] absence is no problem.
 //! Rules read the API's types where they can, so that commands can apply them to an older agent.
 
 pub(crate) mod events;
@@ -9,6 +9,7 @@ pub(super) mod incidents;
 pub(crate) mod locks;
 pub(crate) mod members;
 pub(crate) mod node;
+pub(crate) mod planned;
 pub(super) mod services;
 
 use crate::api::Finding;

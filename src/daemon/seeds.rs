@@ -11,9 +11,9 @@ use tokio::sync::watch;
 
 use self::command::Failure;
 use super::settings::AgentConfig;
-use crate::node::{Node, Readiness, Stopped};
+use crate::node::{Node, Stopped};
 
-/// The pauses between runs before and after the node has joined, as for DNS lookups.
+/// The pauses between runs without and with peers, as for DNS lookups.
 const RUN_SOON: Duration = Duration::from_secs(5);
 const RUN_LATER: Duration = Duration::from_secs(30);
 /// The time limit of one run.
@@ -82,7 +82,7 @@ impl Seeds {
             self.record(result);
             self.update_node().await?;
             tokio::time::sleep(RUN_SOON).await;
-            if self.node.snapshot().node.readiness == Readiness::Ready {
+            if self.node.snapshot().has_peers() {
                 tokio::time::sleep(RUN_LATER - RUN_SOON).await;
             }
         }

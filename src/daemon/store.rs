@@ -31,6 +31,7 @@ mod journal;
 mod key_rows;
 mod keyring_writer;
 mod keys;
+mod last_run_row;
 mod lock;
 #[cfg(feature = "status")]
 mod notes;
@@ -62,6 +63,7 @@ use tokio::sync::oneshot;
 use super::keyring::RingFile;
 use super::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, Generation, Keyring, NodeId, NodeName, UserEvent};
+use crate::node::storage::LastRun;
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
     StoreCondition, StoredAges,
@@ -212,6 +214,7 @@ impl SqliteStore {
             *super::mutex::locked(&shared.notes) =
                 notes::Notes::read(&connection).unwrap_or_default();
         }
+        *super::mutex::locked(&shared.last_run) = last_run_row::read(&connection)?;
         let gaps = event_rows::read_gaps(&connection)?;
         let origins = event_rows::read_origins(&connection)?;
         let handed_over = handover_row::read(&connection)?;
@@ -444,6 +447,15 @@ impl Store for SqliteStore {
 
     fn record_handover(&self, upto: EventRef) {
         self.write_later(move |transaction| handover_row::write(transaction, &upto));
+    }
+
+    fn load_last_run(&self) -> LastRun {
+        super::mutex::locked(&self.shared.last_run).clone()
+    }
+
+    fn record_last_run(&self, run: &LastRun) {
+        *super::mutex::locked(&self.shared.last_run) = run.clone();
+        self.wake_writer();
     }
 
     fn read_events(&self, ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {

@@ -45,6 +45,7 @@ use crate::node::discovery::joins::{Joined, Joins, Lookup};
 use crate::node::discovery::resolve::Family;
 use crate::node::error::StopCause;
 use crate::node::events::store::{Durable, Store};
+use crate::node::last_run::RunRecorder;
 use crate::node::net::advertise::Advertised;
 use crate::node::net::stream::StreamInput;
 use crate::node::options::{NodeConfig, Observer};
@@ -99,6 +100,7 @@ pub(super) struct Parts {
     pub(super) coordinates: watch::Sender<Coordinates>,
     pub(super) responders: Arc<Responders>,
     pub(super) events: EventPipeline,
+    pub(super) recorder: RunRecorder,
     pub(super) traffic: Traffic,
 }
 
@@ -114,6 +116,7 @@ pub(super) struct Driver {
     publisher: Publisher,
     coordinates: watch::Sender<Coordinates>,
     events: EventPipeline,
+    recorder: RunRecorder,
     queries: QueryRouter,
     waiters: Waiters,
     traffic: Traffic,
@@ -133,6 +136,7 @@ impl Driver {
             core: Core::new(parts.core),
             wall_clock_at: parts.clock.now() + WALL_CLOCK_PERIOD,
             clock: parts.clock,
+            recorder: parts.recorder,
             transport: parts.transport,
             advertised: parts.advertised,
             joins: Joins::new(options.join, parts.family, options.host),
@@ -170,6 +174,7 @@ impl Driver {
         if let Some(upto) = self.store.load_handover() {
             self.execute(Command::RestoreHandover(upto));
         }
+        self.record_run();
         self.events.index_local();
         self.execute(Command::ServeQueries);
         let mut is_flooded = false;
@@ -177,7 +182,7 @@ impl Driver {
             self.run_due();
             self.flush();
             if let Some(cause) = self.stopped.take() {
-                self.events.save_handover(self.core.node());
+                self.save_run();
                 return cause;
             }
             // A loop that never waits would keep its thread from polling the sockets and from
@@ -217,7 +222,7 @@ impl Driver {
             self.review_address(now);
         }
         if self.joins.next_renewal().is_some_and(|at| now >= at) {
-            let joined = if self.core.node().state().ready {
+            let joined = if self.publisher.slot().load().has_peers() {
                 Joined::Yes
             } else {
                 Joined::NotYet
@@ -246,8 +251,19 @@ impl Driver {
             self.route(notifications);
         }
         self.events.maintain();
-        self.events.save_handover(self.core.node());
+        self.save_run();
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
+    }
+
+    /// Passes to the store what the next run needs besides the log and the members.
+    fn save_run(&mut self) {
+        self.events.save_handover(self.core.node());
+        self.record_run();
+    }
+
+    fn record_run(&mut self) {
+        self.recorder
+            .record(&*self.store, self.core.node(), self.joins.list());
     }
 
     /// Switches to a better address if the host's network or the peers' traffic suggests one.

@@ -37,8 +37,8 @@ pub(crate) struct NodeConfig {
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.
     pub(crate) maintenance: Option<Lease>,
-    /// Whether join addresses will be set later, so that an empty list starts no cluster.
-    pub(crate) expects_seeds: bool,
+    /// The source of join addresses that will be set later, so that an empty list starts no cluster.
+    pub(crate) join_command: Option<String>,
     /// Replaces the system's network, clocks and random numbers.
     pub(crate) host: Option<VirtualHost>,
 }

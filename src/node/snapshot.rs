@@ -16,7 +16,7 @@ use crate::member::{
 };
 use crate::node::crypto::encryption::SealingView;
 use crate::protocol::{
-    AgreementState, EventBacklog, Explanation, Queue, Reach, ReachCause, Rival, Stats,
+    AgreementState, ClusterView, EventBacklog, Explanation, Queue, Reach, ReachCause, Rival, Stats,
 };
 use quality::Quality;
 
@@ -77,6 +77,36 @@ impl Snapshot {
         self.node.readiness == Readiness::Ready && !self.node.returning
     }
 
+    /// What the node may claim about its cluster.
+    #[must_use]
+    pub fn view(&self) -> ClusterView {
+        match self.node.readiness {
+            Readiness::Ready if self.node.isolated => ClusterView::Alone,
+            Readiness::Ready | Readiness::Joining if self.node.returning => ClusterView::Searching,
+            Readiness::Ready => ClusterView::Whole,
+            _ => ClusterView::Outsider,
+        }
+    }
+
+    /// Whether the node answers discovery requests.
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(self.view(), ClusterView::Alone | ClusterView::Whole)
+    }
+
+    /// Whether the node may say that a service or a member does not exist. It must have the whole table,
+    /// and not have waited in vain for a member's metadata.
+    #[cfg(feature = "status")]
+    pub(crate) fn may_deny(&self) -> bool {
+        let is_overdue = |it: &MemberView| it.lacks_metadata() && it.address.is_some();
+        let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
+        self.view() == ClusterView::Whole && !(is_fetching && self.members.iter().any(is_overdue))
+    }
+
+    /// Whether the node is in a cluster with other running members.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.view() == ClusterView::Whole && self.agreement.alive > 1
+    }
+
     /// Whether the table lists another member that this run has learned of.
     #[cfg(feature = "daemon")]
     pub(crate) fn has_met_members(&self) -> bool {
@@ -132,7 +162,7 @@ pub(super) fn position(members: &[MemberView], name: &NodeName) -> Result<usize,
 pub struct MemberView {
     /// Name.
     pub name: NodeName,
-    /// Gossip address; unknown until the member's own record has arrived.
+    /// Gossip address; unknown until the member's metadata has arrived or is overdue.
     pub address: Option<SocketAddr>,
     /// Status in this node's view.
     pub status: Status,
@@ -153,7 +183,8 @@ pub struct MemberView {
     pub rtt: Option<Duration>,
     /// When this node learnt of the present status.
     pub since: SystemTime,
-    /// Tags, services and wire versions.
+    /// Tags, services and wire versions. A member that restarts keeps the previous ones until the next
+    /// have arrived.
     pub metadata: Option<Arc<Metadata>>,
     /// The end of the member's current maintenance, if any. The metadata has the reason.
     pub maintenance_until: Option<SystemTime>,
@@ -165,9 +196,23 @@ pub struct MemberView {
 }
 
 impl MemberView {
-    /// Whether the member is running, but its metadata is still on the way.
+    /// Whether the member is running, but the metadata of its current process is still on the way.
     pub(super) fn awaits_metadata(&self) -> bool {
+        let shown = self.metadata.as_ref().map(|it| (it.generation, it.node_id));
+        self.status.is_active() && shown != Some((self.generation, self.node_id))
+    }
+
+    /// Whether the member is running, and has no metadata at all.
+    pub(super) fn lacks_metadata(&self) -> bool {
         self.status.is_active() && self.metadata.is_none()
+    }
+
+    /// The generation to which the metadata belongs.
+    #[cfg(feature = "status")]
+    pub(crate) fn described_generation(&self) -> Generation {
+        self.metadata
+            .as_ref()
+            .map_or(self.generation, |it| it.generation)
     }
 
     #[cfg(feature = "status")]
@@ -208,15 +253,15 @@ pub struct NodeView {
     pub bound: SocketAddr,
     /// Whether the node is ready, or why not.
     pub readiness: Readiness,
-    /// Whether the node is still looking for the members of its cluster, as after a restart. That
-    /// lasts at most 30 s, and up to 5 s more for their metadata. Meanwhile
-    /// `members` may be incomplete. Also set once the node has stopped without leaving.
+    /// Whether the node is still looking for the members of its cluster or their metadata, as after a
+    /// restart. Meanwhile `members` may be incomplete. Also set once the node has stopped without
+    /// leaving.
     pub returning: bool,
     /// Another process that is known to run under this node's name.
     pub rival: Option<Rival>,
     /// Seconds by which the wall clock is ahead of the cluster's median; negative if behind.
     pub clock_skew: i32,
-    /// Whether the node has lost contact with all members.
+    /// Whether the node has lost contact with all members, or has not found them after a restart.
     pub isolated: bool,
     /// Local health score, from 0 (healthy) to 8 (timers are always late).
     pub local_health: u32,

@@ -28,8 +28,8 @@ pub enum Command<'a> {
     SetAddress(SocketAddr),
     /// Drops the join addresses from [`Input::Join`] that are not among these.
     RetainSeeds(&'a [SocketAddr]),
-    /// Like [`Input::ExchangeEnded`], for a connection that the peer's host refused. With exit
-    /// detection, this lets a node that has no witnesses left declare the member dead.
+    /// Like [`Input::ExchangeEnded`], for a connection that the peer's host refused. If its
+    /// watches were closed too, a node that has no witnesses left can declare the member dead.
     ExchangeRefused(ExchangeId),
     /// Changes the local service instances atomically. The result is reported as
     /// [`Notification::ServicesChanged`].
@@ -104,6 +104,9 @@ pub enum Command<'a> {
         /// Origins whose events are never skipped.
         peers: &'a [NodeName],
     },
+    /// Restores the [`last_view`](super::Node::last_view) of the previous run. Pass this before
+    /// [`Input::Remember`]. Without it, the node presumes that its recent peers are running.
+    RestoreView(&'a super::LastView),
     /// States that stored at-least-once events, and their predecessors, are at least this old.
     /// Other events of earlier runs count as new, so a new member may receive them.
     RestoreEventAges(&'a [(EventRef, Duration)]),

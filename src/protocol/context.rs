@@ -59,7 +59,7 @@ pub use loss::{LossEstimate, miss_phi};
 pub use packing::with_metadata;
 pub use records::{restated, state_update};
 pub use timers::Timer;
-pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT};
+pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT, TRANSFER_TIME_MAX};
 pub use wall_clock::RELEASE_UNIX_SECONDS;
 
 // For the test of the table in `limits`.

@@ -21,15 +21,14 @@ use super::context::{Context, Life};
 use super::coordinates::Locator;
 use super::gossip::Piggyback;
 use super::input::Input;
-use super::lifecycle::{self, Departure, Lifecycle};
+use super::lifecycle::{self, ClusterView, Departure, Lifecycle};
 use super::membership::Membership;
-use super::metadata::{self, MetadataServer, Parts, Patcher};
+use super::metadata::{self, Fragments, MetadataServer, Parts, Patcher};
 use super::outbox::Event;
 use super::probe::Prober;
 use super::queries::Queries;
 use super::sync::{AntiEntropy, Checkpoints};
 use super::watch::Watches;
-use crate::member::NodeName;
 use crate::time::Instant;
 
 /// All subsystems of a node.
@@ -41,6 +40,7 @@ pub struct Subsystems {
     pub metadata: MetadataServer,
     pub patcher: Patcher,
     pub parts: Parts,
+    pub fragments: Fragments,
     pub prober: Prober,
     pub watches: Watches,
     pub membership: Membership,
@@ -59,6 +59,7 @@ impl Subsystems {
             metadata: MetadataServer::new(),
             patcher: Patcher::new(),
             parts: Parts::default(),
+            fragments: Fragments::new(),
             prober: Prober::new(cx),
             watches: Watches::default(),
             membership: Membership::new(cx),
@@ -82,7 +83,7 @@ impl Subsystems {
                 timeout,
             } => self.queries.start(cx, name, payload, members, timeout),
             Command::AwaitCheckpoint { mark, length } => {
-                let is_connected = self.is_connected(cx);
+                let is_connected = self.is_connected();
                 self.checkpoints.request(cx, mark, length, is_connected);
             }
             Command::ServeQueries => self.queries.responder.enable(),
@@ -114,7 +115,12 @@ impl Subsystems {
             Command::ExchangeRefused(exchange) => self.on_exchange_refused(cx, exchange),
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
-            Command::ForceForget(name) => self.force_forget(cx, name),
+            Command::ForceForget(name) => {
+                let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
+                self.lifecycle
+                    .force_forget(cx, piggyback, prober, &mut self.membership, name);
+            }
+            Command::RestoreView(view) => self.lifecycle.restore_view(cx, view),
             Command::ChangeServices(changes) => {
                 let outcome = metadata::change_services(cx, &mut self.piggyback.gossip, changes);
                 cx.notify(Notification::ServicesChanged(outcome));
@@ -136,6 +142,7 @@ impl Subsystems {
         {
             self.depart(cx, departure, timeout);
         }
+        self.review(cx);
         self.piggyback.gossip.run_broadcasts(cx);
         self.arm_timers(cx);
         debug_assert!(
@@ -145,8 +152,16 @@ impl Subsystems {
     }
 
     /// Whether this node is a connected member of the cluster.
-    pub fn is_connected(&self, cx: &Context) -> bool {
-        cx.life == Life::Ready && !self.lifecycle.is_returning() && !self.membership.is_isolated()
+    pub fn is_connected(&self) -> bool {
+        self.lifecycle.view() == ClusterView::Whole
+    }
+
+    /// Updates the view of the cluster.
+    pub fn review(&mut self, cx: &mut Context) {
+        self.membership
+            .note_watches_closed(self.watches.outgoing.all_closed_at());
+        self.lifecycle
+            .review(cx, &self.membership, &mut self.piggyback.events);
     }
 
     fn on_input(&mut self, cx: &mut Context, input: Input<'_>) {
@@ -207,22 +222,12 @@ impl Subsystems {
         }
     }
 
-    fn force_forget(&mut self, cx: &mut Context, name: &NodeName) {
-        let member = name.hash();
-        let stored = self.lifecycle.stored_record(cx, member);
-        let is_known = cx.table.active().contains(&member) || stored.is_some();
-        if cx.life == Life::Ready && is_known {
-            let gossip = &mut self.piggyback.gossip;
-            self.membership
-                .declare_forgotten(cx, gossip, &mut self.prober, member, stored);
-        }
-        self.on_input(cx, Input::Forget { name });
-    }
-
     /// Announces a departure. The watches end now, so that nobody takes it for a process exit.
     fn depart(&mut self, cx: &mut Context, departure: Departure, timeout: Duration) {
         let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
         piggyback.gossip.flush_local(cx);
+        self.membership
+            .retire_overdue(cx, &mut piggyback.gossip, prober);
         self.lifecycle
             .depart(cx, piggyback, prober, departure, timeout);
         self.watches.on_leave(cx);
@@ -259,6 +264,7 @@ impl Subsystems {
         let peers = lifecycle::active_peers(cx, slept);
         self.reset(cx);
         self.lifecycle.rejoin(cx, &peers);
+        self.review(cx);
         cx.emit(Event::StartedOver { slept });
     }
 

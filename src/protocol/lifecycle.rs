@@ -5,27 +5,31 @@
 //! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`], after the
 //! [`handover`] of its events, or because an operator makes the cluster [`forget`] it; one that is in
 //! fact running takes a new [`generation`].
-//! A node that has lost all members tries to [`rejoin`] through cached addresses, and its table is
-//! incomplete while it is [`returning`].
+//! A node that has lost all members tries to [`rejoin`] through cached addresses. Its [`search`]
+//! and its contact with members decide its [`cluster_view`].
 //!
 //! Only this subsystem changes the node's [`Life`](super::Life) and generation.
 
 mod address;
 mod admission;
+mod claims;
+mod cluster_view;
 mod conflict;
 mod forget;
 mod generation;
 mod handover;
 mod join;
+mod last_view;
 mod leave;
 mod peer_cache;
 mod rejoin;
-mod returning;
+mod search;
 mod seeds;
 #[cfg(test)]
 mod tests;
 
 use super::context::{Context, Life};
+use super::input::LastView;
 use super::outbox::{ExchangeId, StreamId};
 use super::stats::Rejection;
 use crate::member::NameHash;
@@ -39,10 +43,11 @@ use generation::{Presence, Raises};
 use handover::Handover;
 use leave::Leaving;
 use peer_cache::PeerCache;
-use returning::Return;
+use search::Search;
 use seeds::Seeds;
 
 pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
+pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
 pub use join::{become_ready, is_for_own_name};
@@ -63,7 +68,12 @@ pub struct Lifecycle {
     peer_cache: PeerCache,
     /// Whether a member has admitted this node.
     admitted: bool,
-    returning: Option<Return>,
+    view: ClusterView,
+    /// Whether the table lists the cluster, or did when the node began to leave.
+    has_table: bool,
+    /// The cluster before the latest search. `None` if this node was not a member then.
+    last_view: Option<LastView>,
+    search: Option<Search>,
     /// The open joins whose table was announced as partial.
     partial_replies: SortedSet<ExchangeId>,
     /// The earliest time of the next join through a member.
@@ -93,7 +103,13 @@ impl Lifecycle {
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),
             admitted: false,
-            returning: None,
+            view: match cx.life {
+                Life::Ready => ClusterView::Whole,
+                _ => ClusterView::Outsider,
+            },
+            has_table: cx.life == Life::Ready,
+            last_view: None,
+            search: None,
             partial_replies: SortedSet::new(),
             ask_at: Instant::ORIGIN,
             raises: Raises::default(),

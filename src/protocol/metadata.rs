@@ -2,7 +2,8 @@
 //!
 //! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too
 //! large for a datagram is announced by digest. Receivers build it from the attached patch
-//! ([`patching`]), or else fetch it once over TCP ([`fetch`]).
+//! ([`patching`]), or else fetch it once over TCP ([`fetch`]). If that fails, they ask for
+//! [`fragments`] over UDP.
 //!
 //! A status never waits for a fetch, because the announcement carries it. Until the fetch
 //! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a
@@ -11,6 +12,7 @@
 mod correction;
 mod excerpts;
 mod fetch;
+mod fragments;
 mod local;
 mod patching;
 #[cfg(test)]
@@ -27,8 +29,10 @@ use crate::wire::{Message, MessageV2, Pull, Values};
 pub use correction::{correct_announcement, correct_record};
 pub use excerpts::{Parts, announce_excerpt};
 pub use fetch::{
-    accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
+    accept_announcement, announcements_for_joiner, finish_announcement, is_as_announced,
+    on_fetch_ended, reset, sweep_fetches,
 };
+pub use fragments::Fragments;
 pub use local::{change_local, change_services, replace_local, set_attribute};
 pub use patching::{Patcher, attachments};
 

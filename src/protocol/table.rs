@@ -254,6 +254,7 @@ impl<A> Table<A> {
                 since: now,
                 listed: true,
                 isolated_verdict: false,
+                keeps_metadata: false,
                 arrivals: no_arrivals,
             });
             self.note_change(member, now, 0, *hash);
@@ -287,7 +288,10 @@ impl<A> Table<A> {
         let retention = self.retention();
         let entry = &mut self.entries[slot];
         let (record_before, hash_before) = (Arc::clone(&entry.record), entry.listed_hash());
+        let was_served =
+            record_before.standing.status.is_active() && entry.shown_metadata().is_some();
         entry.record = Record::joined(&record_before, &incoming.record);
+        entry.keeps_metadata = was_served && entry.record.standing.status.is_active();
         entry.join_version(&record_before, incoming);
         let (before, claim) = (record_before.standing, incoming.record.standing);
         let since = entry.since;
@@ -333,6 +337,7 @@ impl<A> Table<A> {
             since,
             listed: true,
             isolated_verdict: false,
+            keeps_metadata: false,
             arrivals,
         };
         let hash = entry.listed_hash();

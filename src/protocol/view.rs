@@ -9,8 +9,8 @@ use super::command::EventStall;
 use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
-use super::input::EventMark;
-use super::lifecycle::{Forgetting, Rival};
+use super::input::{EventMark, LastView};
+use super::lifecycle::{ClusterView, Forgetting, Rival};
 use super::outbox::Explanation;
 use super::stats::{Queue, Stats};
 use super::table::Entry;
@@ -40,7 +40,7 @@ pub struct MemberState {
     pub generation: Generation,
     /// The latest known heartbeat.
     pub heartbeat: HeartbeatState,
-    /// The metadata, once it has arrived.
+    /// The metadata, once it has arrived. A member that restarts keeps the previous one until then.
     pub metadata: Option<Arc<Metadata>>,
     /// The end of the member's maintenance by the local clock, if it is in one. The metadata has
     /// the reason.
@@ -63,7 +63,7 @@ pub struct TableCursor(u64);
 /// The condition of this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct NodeState {
-    /// Whether the node has joined and is not leaving.
+    /// Whether the node has joined, or serves [alone](ClusterView::Alone), and is not leaving.
     pub ready: bool,
     /// Whether the node is still looking for the members of its cluster, as after a restart.
     pub returning: bool,
@@ -179,7 +179,7 @@ impl Node {
             incarnation: entry.record.standing.incarnation,
             generation: entry.record.standing.generation,
             heartbeat: entry.heartbeat(),
-            metadata: entry.record.current_metadata().cloned(),
+            metadata: entry.shown_metadata().cloned(),
             maintenance_ends: self.cx.lease_end(member, now),
             since: self.subsystems.membership.shown_since(member, entry),
             phi: if local {
@@ -239,13 +239,15 @@ impl Node {
     /// The condition of this node.
     #[must_use]
     pub fn state(&self) -> NodeState {
+        let isolated = self.view() == ClusterView::Alone;
         NodeState {
-            ready: self.cx.life == Life::Ready && !self.subsystems.lifecycle.is_handing_over(),
-            returning: self.subsystems.lifecycle.is_returning(),
+            ready: (self.cx.life == Life::Ready || isolated)
+                && !self.subsystems.lifecycle.is_handing_over(),
+            returning: self.subsystems.lifecycle.is_returning(&self.cx),
             leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
             forgotten: false,
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
-            isolated: self.subsystems.membership.is_isolated(),
+            isolated,
             quarantine_ends: self.subsystems.membership.quarantine_ends(),
             local_health: self.cx.health.score(),
             miss_rate: self.cx.loss.share(),
@@ -266,6 +268,35 @@ impl Node {
             rival: self.subsystems.lifecycle.rival(&self.cx),
             clock_skew: self.subsystems.prober.clock_skew(),
         }
+    }
+
+    /// What this node may claim about its cluster.
+    #[must_use]
+    pub fn view(&self) -> ClusterView {
+        self.subsystems.lifecycle.view()
+    }
+
+    /// The view to be restored in the next run. `None` if this node has never been a member.
+    #[must_use]
+    pub fn last_view(&self) -> Option<LastView> {
+        self.subsystems.lifecycle.last_view(&self.cx)
+    }
+
+    /// The status in this node's own record.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn own_status(&self) -> Status {
+        self.cx.own_standing().status
+    }
+
+    /// The announced address of `member`, if its metadata should have arrived by now.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn address_without_metadata(
+        &self,
+        member: NameHash,
+    ) -> Option<std::net::SocketAddr> {
+        self.cx
+            .address_of(member)
+            .filter(|_| self.cx.announced.is_overdue(member))
     }
 
     /// A hash that is equal on nodes with equal tables. Suspect members count as alive.
@@ -338,7 +369,7 @@ impl Node {
     /// member of the cluster.
     #[must_use]
     pub fn has_converged(&self) -> bool {
-        self.subsystems.piggyback.gossip.all_agree() && self.subsystems.is_connected(&self.cx)
+        self.subsystems.piggyback.gossip.all_agree() && self.subsystems.is_connected()
     }
 
     /// The members for which [`Command::AwaitCheckpoint`](super::Command::AwaitCheckpoint) is still
@@ -437,16 +468,14 @@ impl Node {
     /// The progress of forgetting `name`.
     #[must_use]
     pub fn forgetting(&self, name: &NodeName) -> Forgetting {
-        self.subsystems
-            .lifecycle
-            .forgetting(&self.cx, &self.subsystems.membership, name)
+        self.subsystems.lifecycle.forgetting(&self.cx, name)
     }
 
     /// Whether this node is still looking for the members of its cluster, as after a restart. Until
     /// then its table may lack running members.
     #[must_use]
     pub fn is_returning(&self) -> bool {
-        self.subsystems.lifecycle.is_returning()
+        self.subsystems.lifecycle.is_returning(&self.cx)
     }
 
     /// The cached former members that the table does not list, ordered by name hash.

@@ -40,7 +40,7 @@ pub struct Watches {
 
 impl Watches {
     /// Brings the watches into line with the member table.
-    pub fn on_period(&mut self, cx: &mut Context) {
+    pub fn follow_table(&mut self, cx: &mut Context) {
         if self.enabled && cx.life == Life::Ready {
             self.outgoing.follow_ring(cx);
             self.incoming.sweep(cx);

@@ -216,3 +216,21 @@ pub fn a_proxy_causes_at_most_a_refuted_suspicion() {
         setup.await_recovery();
     });
 }
+
+pub fn a_firewall_that_rejects_both_ways_isolates() {
+    plain_and_encrypted(|mut setup| {
+        setup.start_target();
+        let target = setup.target();
+        let rules = format!("{TCP_RESET}\nudp dport 7480 reject");
+        target.filter(&rules);
+        target.nft(&format!(
+            "table inet faults {{\nchain leaving {{\ntype filter hook output priority 0;\n{rules}\n}}\n}}\n"
+        ));
+        target.wait_for("isolation", |table| support::count(table, "dead") == 3);
+        assert_eq!(target.get("/v1/health/service/web").status, 503);
+        assert_eq!(target.get("/v1/ring/key").json()["members"], 4);
+        target.clear_filter();
+        setup.await_recovery();
+        assert_eq!(target.events("member-dead"), 0);
+    });
+}

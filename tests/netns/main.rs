@@ -82,6 +82,7 @@ fn slow_cases() -> Vec<Case> {
         problems::the_lost_route_of_an_ephemeral_member_is_no_problem,
         problems::an_isolated_agent_reports_no_remote_service_as_down,
         exits::rejects_and_stalls_are_not_exits,
+        exits::a_firewall_that_rejects_both_ways_isolates,
         exits::a_kill_is_found_even_if_its_signs_are_lost,
         exits::a_proxy_causes_at_most_a_refuted_suspicion,
     ]);

@@ -168,6 +168,8 @@ pub struct Process {
     pub(crate) sent: BTreeMap<(Generation, Delivery), u64>,
     /// The end of the process, in world time.
     pub(crate) ended_at: Option<Instant>,
+    /// The process whose data directory this one started with.
+    pub(crate) restored_from: Option<ProcessId>,
     /// Counts condition changes, to invalidate outdated resume events.
     pub(crate) changes: u64,
     /// The end of its CPU starvation.

@@ -167,6 +167,8 @@ pub struct World {
     listeners: BTreeMap<SocketAddr, ProcessId>,
     /// Addresses that answer no TCP segment until a process starts there again.
     failed_hosts: BTreeSet<SocketAddr>,
+    /// The hosts whose firewall rejects connections, each with one of its rules.
+    rejecting: Vec<(SocketAddr, crate::net::rules::RuleId)>,
     effects: Effects,
     /// Set once a scenario runs commands of its own.
     notifications: Option<Vec<(ProcessId, Notification)>>,
@@ -210,6 +212,7 @@ impl World {
             disk_latency: Duration::ZERO,
             listeners: BTreeMap::new(),
             failed_hosts: BTreeSet::new(),
+            rejecting: Vec::new(),
             effects: Effects::new(),
             notifications: None,
             checker: Checker::default(),

@@ -65,7 +65,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         "frames of the late member that two others could not open",
         unopened,
     );
-    if stage.world.process(late).node.state().ready {
+    if stage.world.process(late).node.records().count() > 1 {
         return Err("a member without any key of the ring was admitted".into());
     }
     no_false_deaths(stage, &nodes[..4])

@@ -136,6 +136,11 @@ impl Coverage {
         listed.extend(Fault::WORDS.map(|word| ("fault", word)));
         listed.push(("fault", ANNOUNCE_RESTART));
         listed.extend([("fault", "stall-disk"), ("key", "new"), ("key", "known")]);
+        listed.extend([
+            ("fault", "firewall"),
+            ("situation", "metadata-arrives-in-fragments"),
+            ("situation", "refusal-without-an-exit"),
+        ]);
         listed.push(("situation", "unsynced-writes-are-lost"));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));

@@ -27,6 +27,7 @@ impl Plan {
             script.add(it.at, Step::Operate(it.slot, it.kind, it.seed));
         }
         self.storage().into_iter().for_each(|it| script.apply(it));
+        super::outages::append(&mut script);
         script
     }
 

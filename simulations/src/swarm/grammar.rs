@@ -60,6 +60,8 @@ phrases! { Step:
     [Self::Publish(node, batch)]         [node "publishes" batch]
     [Self::PublishOnce(node, key, body)] [node "publishes body" {body} "under key" {key}]
     [Self::StallDisk(node, length)]      ["stall the disk of" node "for" length]
+    [Self::Firewall(node, true, length)] ["reject everything at" node "for" length]
+    [Self::Firewall(node, false, length)] ["drop everything at" node "for" length]
     [Self::Rekey(node, change)]          [node change]
     [Self::Report(node, other, true)]    [node "reports an answer of" other]
     [Self::Report(node, other, false)]   [node "reports a failure of" other]

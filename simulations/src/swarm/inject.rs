@@ -46,6 +46,17 @@ impl Run<'_> {
         }
     }
 
+    pub(super) fn firewall(&mut self, slot: Slot, rejects: bool, length: Duration) {
+        if let Some(id) = self.slots[slot] {
+            let rules = match rejects {
+                true => self.world.reject(id),
+                false => self.world.partition(&[id]),
+            };
+            self.lift_later(rules.to_vec(), length);
+            self.coverage.count("fault", "firewall");
+        }
+    }
+
     /// Injects `fault` if it applies to its target.
     pub(super) fn begin(&mut self, fault: &Fault) {
         if self.inject_fault(fault).is_some() {
@@ -104,6 +115,7 @@ impl Run<'_> {
             Fault::Forget(asked, whom) => {
                 let (id, whom) = (self.healthy(*asked)?, self.slots[*whom]?);
                 let whom = self.world.process(whom).name.clone();
+                self.answers.overruled.insert(id);
                 self.world.forget(id, &whom);
             }
             _ => return self.inject_network_fault(fault),

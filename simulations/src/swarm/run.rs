@@ -8,6 +8,7 @@ use rumord::member::NodeId;
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
+use super::answers::Answers;
 use super::application::Application;
 use super::claims::Claims;
 use super::coverage::Coverage;
@@ -92,6 +93,7 @@ pub(super) struct Run<'a> {
     agenda: BTreeMap<(Instant, u64), Action>,
     planned: u64,
     judge: Judge,
+    pub(super) answers: Answers,
     pub(super) claims: Claims,
     /// Events that were sent at least once.
     pub(super) sent: Vec<Sent>,
@@ -165,6 +167,7 @@ impl<'a> Run<'a> {
             agenda: BTreeMap::new(),
             planned: 0,
             judge: Judge::default(),
+            answers: Answers::default(),
             claims: Claims::default(),
             sent: Vec::new(),
             taken_for_reverted: BTreeSet::new(),
@@ -246,6 +249,8 @@ impl<'a> Run<'a> {
                 self.taken_for_reverted.insert(process.node_id);
             }
         }
+        let answers = self.answers.check(&self.world, &self.history);
+        answers.map_err(|(invariant, detail)| self.failed(invariant, detail))?;
         self.judge
             .invariant_nobody_alive_is_buried(&self.world, &self.history)
     }

@@ -108,6 +108,8 @@ pub(super) enum Step {
     /// An event with this idempotency key and this body.
     PublishOnce(Slot, u8, u8),
     StallDisk(Slot, Duration),
+    /// Cuts off a host, even if its node is down. The flag chooses rejecting instead of dropping.
+    Firewall(Slot, bool, Duration),
     Rekey(Slot, key_changes::Step),
     /// The first node's application reports whether the second has answered it.
     Report(Slot, Slot, bool),

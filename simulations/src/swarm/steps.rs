@@ -8,8 +8,10 @@ use super::application::CATALOG_INVARIANT;
 use super::events::Sent;
 use super::failure::Failure;
 use super::fault::{Slot, name};
+use super::fleet::Act;
 use super::key_changes;
 use super::metadata::What;
+use super::operations::Kind;
 use super::reports::Reporting;
 use super::run::{Run, first_address};
 use super::script::{Batch, Step};
@@ -32,9 +34,15 @@ impl Run<'_> {
             Step::Publish(slot, batch) => self.publish(slot, batch, number()),
             Step::PublishOnce(slot, key, body) => self.publish_once(slot, key, body),
             Step::StallDisk(slot, length) => self.stall_disk(slot, length),
+            Step::Firewall(slot, rejects, length) => self.firewall(slot, rejects, length),
             Step::Rekey(slot, change) => self.rekey(slot, change),
             Step::Report(slot, about, answered) => self.report(slot, about, answered),
-            Step::Operate(slot, kind, seed) => self.operate(slot, kind, seed)?,
+            Step::Operate(slot, kind, seed) => {
+                if matches!(kind, Kind::ForceForget(_) | Kind::Act(Act::Cleanup)) {
+                    self.answers.overruled.extend(self.slots[slot]);
+                }
+                self.operate(slot, kind, seed)?;
+            }
         }
         Ok(())
     }

@@ -24,6 +24,8 @@ const REMOVED_SCOPES_MAX: usize = 1024;
 #[derive(Clone, Default)]
 pub(crate) struct Directory {
     keep_suspects: bool,
+    /// Whether a service or a member that is missing here may exist all the same.
+    pub(super) is_partial: bool,
     cache: ServiceCache,
     /// In table order.
     pub(super) rows: Vec<Arc<Row>>,
@@ -72,6 +74,17 @@ impl Directory {
         }
         self.record(&changed, index);
         changed
+    }
+
+    /// Records whether the node `may_deny` at `index`. Returns `false` if that is new, which changes the
+    /// empty results of every topic.
+    pub(super) fn set_authority(&mut self, may_deny: bool, index: u64) -> bool {
+        let is_same = std::mem::replace(&mut self.is_partial, !may_deny) != may_deny;
+        if !is_same {
+            self.floor = index.max(self.index(Topic::All).saturating_add(1));
+            self.indexes.clear();
+        }
+        is_same
     }
 
     fn status(&self, member: &MemberView) -> Status {

@@ -46,10 +46,9 @@ impl Topic {
 }
 
 impl<'a> Catalog<'a> {
-    /// Returns `None` while the node's view may be incomplete: it has not joined, is reconnecting
-    /// after a restart, has a name conflict, is leaving or was forgotten.
+    /// Returns `None` while the node answers no discovery requests.
     pub(crate) fn of(view: &'a super::View) -> Option<Self> {
-        view.is_complete().then(|| Self::partial(view))
+        view.snapshot.is_serving().then(|| Self::partial(view))
     }
 
     /// The catalog as far as this node knows it, whether or not the node is ready.

@@ -43,6 +43,11 @@ impl<'a> ServiceTable<'a> {
         }
     }
 
+    /// Whether an empty result is true. Otherwise it must be answered with an error.
+    pub(crate) fn may_deny(self) -> bool {
+        !self.directory.is_partial
+    }
+
     pub(super) fn host_at(self, position: usize) -> Option<Host<'a>> {
         let (member, row) = (&self.members[position], &self.directory.rows[position]);
         Some(Host {

@@ -64,8 +64,9 @@ impl Views {
             let replaced = state.cursor.advance(&snapshot);
             let directory = Arc::make_mut(&mut state.directory);
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
+            let is_same_view = directory.set_authority(snapshot.may_deny(), snapshot.index);
             let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
-            if snapshot.is_complete() {
+            if snapshot.is_serving() && is_same_view {
                 changed
                     .iter()
                     .filter_map(|topic| state.watchers.get(topic))
@@ -89,11 +90,6 @@ impl Views {
 }
 
 impl View {
-    /// Whether the node can be expected to know the whole cluster.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.snapshot.is_complete()
-    }
-
     /// Every member with its tags and services.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &ServiceIndex)> {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);

@@ -24,7 +24,7 @@ pub(super) enum Found {
     NoName,
     /// The name has no data of this type.
     NoData,
-    /// There would be records if this node were not isolated.
+    /// This node has no records, but members that it cannot reach may have some.
     Isolated,
     /// One or more records.
     Data(Vec<Data>),
@@ -46,16 +46,6 @@ pub(super) enum Entry {
     Aliases(Vec<DnsName>),
     /// The addresses and host names of a service with both. A CNAME cannot accompany addresses.
     Mixed(Vec<Data>, Vec<DnsName>),
-}
-
-impl Entry {
-    fn is_empty(&self) -> bool {
-        match self {
-            Entry::Found(found) => !matches!(found, Found::Data(_)),
-            Entry::Aliases(names) => names.is_empty(),
-            Entry::Mixed(data, names) => data.is_empty() && names.is_empty(),
-        }
-    }
 }
 
 /// One record's data.
@@ -121,6 +111,7 @@ pub(super) fn look_up(
         return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
     let data = match target(catalog, &labels) {
+        Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
         _ if kind == Rtype::ANY => vec![Data::MinimalAny],
         Target::Empty => Vec::new(),
@@ -133,7 +124,13 @@ pub(super) fn look_up(
         Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
-            return look_up_service(zone, name, &found, kind);
+            // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
+            // and some fail if either query does.
+            return match routable(found) {
+                healthy if !healthy.is_empty() => service_entry(zone, name, &healthy, kind),
+                _ if catalog.may_deny() => Entry::Found(Found::NoData),
+                _ => Entry::Found(Found::Isolated),
+            };
         }
     };
     Entry::Found(Found::of(data))
@@ -171,22 +168,7 @@ fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     ips.into_iter().map(Data::Address).collect()
 }
 
-/// The entry of the service `name`, from those of its `instances` that receive traffic.
-fn look_up_service(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: Rtype) -> Entry {
-    let healthy = service_entry(zone, name, &routable(instances.iter().copied()), kind);
-    if !healthy.is_empty() {
-        return healthy;
-    }
-    let hidden = instances
-        .iter()
-        .copied()
-        .filter(Instance::is_hidden_by_isolation);
-    match service_entry(zone, name, &hidden.collect::<Vec<_>>(), kind).is_empty() {
-        true => Entry::Found(Found::NoData),
-        false => Entry::Found(Found::Isolated),
-    }
-}
-
+/// The entry of the service `name`, from the `instances` that receive traffic.
 fn service_entry(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: Rtype) -> Entry {
     let located = instances
         .iter()

@@ -622,7 +622,7 @@ fn records_are_shuffled_before_truncation() {
 }
 
 #[test]
-fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
+fn an_isolated_node_denies_only_record_types_of_what_it_serves() {
     let mut snapshot = offering();
     isolate(&mut snapshot);
     snapshot.members[3].status = Status::Dead;
@@ -631,10 +631,11 @@ fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
         ("web.service", Rtype::AAAA, OptRcode::SERVFAIL),
         ("v-1.web.service", Rtype::SRV, OptRcode::SERVFAIL),
         ("_web._tcp.service", Rtype::SRV, OptRcode::SERVFAIL),
-        // The IPv4 instances with this tag are dead or in maintenance.
-        ("green.web.service", Rtype::A, OptRcode::NOERROR),
-        ("web.service", Rtype::TXT, OptRcode::NOERROR),
-        ("other.service", Rtype::A, OptRcode::NXDOMAIN),
+        ("green.web.service", Rtype::A, OptRcode::SERVFAIL),
+        ("other.service", Rtype::A, OptRcode::SERVFAIL),
+        ("n9.node", Rtype::A, OptRcode::SERVFAIL),
+        ("db.service", Rtype::AAAA, OptRcode::NOERROR),
+        ("db.service", Rtype::TXT, OptRcode::NOERROR),
     ] {
         let (response, _) = ask(&snapshot, &format!("{name}.rumord."), kind);
         assert_eq!(

@@ -100,10 +100,10 @@ impl IntoResponse for Problem {
     }
 }
 
-/// A discovery response would omit instances only because this node is isolated.
+/// A discovery response would deny something that this node cannot know.
 pub(crate) fn isolated() -> Problem {
-    let detail = "this node has lost contact with all other members and cannot tell which \
-                  services are healthy; check this host's network, or run `rumord forget --force \
+    let detail = "this node has lost contact with other members and cannot tell which services they \
+                  run; check the network with `rumord doctor`, or run `rumord forget --force \
                   NAME` for members that are permanently gone";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

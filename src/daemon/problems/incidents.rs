@@ -1,8 +1,10 @@
 //! Problems that come and go: pauses, crashes and failed sends.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::named;
+use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::telemetry::incidents::{Incident, Incidents, WINDOW};
 use crate::member::Status;
@@ -13,6 +15,8 @@ const REPEATS_MIN: usize = 3;
 /// Failed sends are a problem from this number and this percentage.
 const FAILED_SENDS_MIN: u64 = 5;
 const FAILED_PERCENT_MIN: u64 = 5;
+/// The time after an announced restart for which a member is reported as overdue.
+const OVERDUE_FOR: Duration = Duration::from_secs(600);
 const STALL_REMEDY: &str = "check the host for CPU limits, swapping and VM pauses";
 
 pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec<Finding> {
@@ -20,10 +24,12 @@ pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec
         .counts()
         .into_iter()
         .filter(|&(_, count)| count >= REPEATS_MIN);
-    let repeated = frequent.filter_map(|(incident, count)| repeated(incident, count, snapshot));
+    let repeated =
+        frequent.filter_map(|(incident, count)| repeated(incident, count, incidents, snapshot));
     let (flapping, mut all): (Vec<_>, Vec<_>) =
         repeated.partition(|it| it.kind() == Some(Kind::MemberFlapping));
     all.extend(merge_flapping(flapping));
+    all.extend(overdue_restarts(incidents, snapshot));
     all.extend(failed_sends(incidents, snapshot));
     all
 }
@@ -46,7 +52,12 @@ fn merge_flapping(mut each: Vec<Finding>) -> Option<Finding> {
     Some(names.iter().fold(finding, Finding::about))
 }
 
-fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Finding> {
+fn repeated(
+    incident: &Incident,
+    count: usize,
+    incidents: &Incidents,
+    snapshot: &Snapshot,
+) -> Option<Finding> {
     let often = format!(
         "{count} times in the last {} minutes",
         WINDOW.as_secs() / 60
@@ -60,7 +71,9 @@ fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Fi
             format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
         ),
         Incident::Pause(name) | Incident::Crash(name)
-            if !snapshot.member(name.as_str()).is_some_and(is_expected) =>
+            if !snapshot
+                .member(name.as_str())
+                .is_some_and(|it| is_expected(it, incidents)) =>
         {
             return None;
         }
@@ -84,20 +97,37 @@ fn repeated(incident: &Incident, count: usize, snapshot: &Snapshot) -> Option<Fi
     })
 }
 
-/// Whether the member is meant to be running without interruption. Only an ephemeral member itself can
-/// tell its crash from its replacement.
-fn is_expected(member: &MemberView) -> bool {
-    member.status != Status::Left
-        && member.maintenance_until.is_none()
-        && (member.local || !member.is_ephemeral())
+/// Whether the member is meant to be running without interruption.
+fn is_expected(member: &MemberView, incidents: &Incidents) -> bool {
+    member.status != Status::Left && !Plans::of(member, incidents).explain(Symptom::Interruptions)
+}
+
+/// A scale-down looks like a failed rollout, so this warning ends by itself.
+fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
+    let overdue = snapshot.members.iter().filter(|it| {
+        it.status != Status::Alive
+            && incidents
+                .awaited_for(&it.name)
+                .is_some_and(|it| it < OVERDUE_FOR)
+            && !Plans::of(it, incidents).explain(Symptom::Interruptions)
+    });
+    let names = Vec::from_iter(overdue.map(|it| it.name.as_str()));
+    let finding = Finding::new(
+        Kind::RestartOverdue,
+        "An announced restart is overdue",
+        format!("{} did not come back", named(&names)),
+        "check the rollout; after a scale-down, this warning ends within ten minutes",
+    );
+    (!names.is_empty()).then(|| names.iter().fold(finding, Finding::about))
 }
 
 /// Once the node has joined, only sends to members count: a host's route may go with the host.
 fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
     let error = &incidents.send_failures().last()?.error;
     let members = snapshot.members.iter();
-    let present =
-        members.filter(|it| it.status == Status::Alive || it.isolated_verdict || is_expected(it));
+    let present = members.filter(|it| {
+        it.status == Status::Alive || it.isolated_verdict || is_expected(it, incidents)
+    });
     let addresses = BTreeSet::from_iter(present.filter_map(|it| it.address));
     let sends: u64 = incidents.send_failures().map(|it| it.sends).sum();
     let failed: u64 = incidents

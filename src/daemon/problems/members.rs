@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::named;
+use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
 
 /// Deaths with at most this time between them are taken to have one cause.
@@ -11,9 +12,8 @@ const TOGETHER: Duration = Duration::from_secs(30);
 /// The problems of `members`, which need not include the alive ones.
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
     // The verdicts of an isolated node say nothing about their members.
-    let is_excused = |it: &Member<'_>| {
-        it.maintenance.is_some() || it.ephemeral_s.is_some() || it.isolated_verdict
-    };
+    let is_excused =
+        |it: &Member<'_>| Plans::listed(it).explain(Symptom::Silence) || it.isolated_verdict;
     let with_status = |status| {
         members
             .iter()

@@ -1,9 +1,10 @@
 //! Services whose instances fail.
 
+use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::catalog::table::{Instance, ServiceTable, routable};
-use crate::daemon::telemetry::incidents::{Incidents, RESTART_TIME};
-use crate::member::{CheckRef, Health, Status};
+use crate::daemon::telemetry::incidents::Incidents;
+use crate::member::{CheckRef, Health};
 
 pub(in crate::daemon) fn find(table: ServiceTable<'_>, incidents: &Incidents) -> Vec<Finding> {
     table
@@ -27,8 +28,9 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
             format!("{service} has no healthy instance"),
         )
     } else {
-        failing
-            .retain(|it| !is_planned(it) && !incidents.is_restarting(it.host.member.name.as_str()));
+        failing.retain(|it| {
+            !is_drained(it) && !Plans::of(it.host.member, incidents).explain(Symptom::FailingChecks)
+        });
         let plural = if failing.len() == 1 { "" } else { "s" };
         (
             Kind::ServiceDegraded,
@@ -48,17 +50,9 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     })
 }
 
-/// Whether the instance or its member is in maintenance, or that is ephemeral and comes or goes.
-fn is_planned(instance: &Instance<'_>) -> bool {
+/// Whether an operator has taken the instance, or all of its node, out of service.
+fn is_drained(instance: &Instance<'_>) -> bool {
     let of_node = instance.host.checks().iter().map(CheckRef::from);
     let mut checks = instance.service().checks.iter().chain(of_node);
-    let host = instance.host;
-    let is_starting = host
-        .member
-        .since
-        .elapsed()
-        .is_ok_and(|it| it < RESTART_TIME);
-    (host.member.is_ephemeral() && (host.status != Status::Alive || is_starting))
-        || host.is_in_maintenance()
-        || checks.any(|check| check.kind == "maintenance")
+    checks.any(|check| check.kind == "maintenance")
 }

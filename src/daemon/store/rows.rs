@@ -67,7 +67,7 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     if stored != run.cluster {
         transaction.execute_batch(
             "delete from member; delete from event; delete from user_event; delete from event_key;
-             delete from event_mark; delete from idempotency;",
+             delete from event_mark; delete from idempotency; drop table if exists last_run;",
         )?;
     }
     // Release the keys of requests that were in progress when the last run ended.

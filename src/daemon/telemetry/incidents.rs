@@ -35,6 +35,7 @@ pub(in crate::daemon) enum Incident {
 #[derive(Clone)]
 struct Departure {
     at: Instant,
+    is_restart: bool,
     has_returned: bool,
 }
 
@@ -76,6 +77,8 @@ impl Incidents {
         let member = &event.member;
         let is_refutation = self.refuting.take().as_ref() == Some(member);
         match (event.kind, event.from) {
+            // A member that has not returned from a restart counts as having left in the end.
+            (EventKind::MemberLeft, Some(Status::Dead)) if self.awaited_for(member).is_some() => {}
             (EventKind::MemberLeft, _) => self.on_departure(member),
             (EventKind::MemberRestarted | EventKind::MemberUp, Some(from)) if !is_refutation => {
                 match self
@@ -93,11 +96,26 @@ impl Incidents {
     }
 
     pub(in crate::daemon) fn on_departure(&mut self, member: &NodeName) {
+        self.add_departure(member, false);
+    }
+
+    pub(super) fn on_announced_restart(&mut self, member: &NodeName) {
+        self.add_departure(member, true);
+    }
+
+    fn add_departure(&mut self, member: &NodeName, is_restart: bool) {
         let departure = Departure {
             at: Instant::now(),
+            is_restart,
             has_returned: false,
         };
         self.departures.insert(member.clone(), departure);
+    }
+
+    /// The time since `member` announced a restart from which it has not returned.
+    pub(in crate::daemon) fn awaited_for(&self, member: &NodeName) -> Option<Duration> {
+        let departure = self.departures.get(member)?;
+        (departure.is_restart && !departure.has_returned).then(|| departure.at.elapsed())
     }
 
     pub(super) fn on_send_failures(&mut self, failures: &SendFailures) {
@@ -124,12 +142,10 @@ impl Incidents {
     }
 
     /// Whether `member` has just been stopped on purpose.
-    pub(in crate::daemon) fn is_restarting(&self, member: &str) -> bool {
-        member.parse::<NodeName>().is_ok_and(|name| {
-            self.departures
-                .get(&name)
-                .is_some_and(|it| it.at.elapsed() < RESTART_TIME)
-        })
+    pub(in crate::daemon) fn is_restarting(&self, member: &NodeName) -> bool {
+        self.departures
+            .get(member)
+            .is_some_and(|it| it.at.elapsed() < RESTART_TIME)
     }
 
     /// The recent intervals with failed sends.

@@ -202,7 +202,7 @@ impl Metrics {
     pub fn observe_notification(&self, notification: &Notification) {
         self.recording(|| notifications::record(notification));
         if let Notification::RestartAnnounced(member) = notification {
-            self.incidents().on_departure(member);
+            self.incidents().on_announced_restart(member);
         }
     }
 

@@ -94,7 +94,7 @@ impl From<Options> for NodeConfig {
             exit_detection: true,
             dedicated_thread: false,
             maintenance: None,
-            expects_seeds: false,
+            join_command: None,
             host: None,
         }
     }

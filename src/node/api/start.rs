@@ -19,6 +19,7 @@ use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::store::{self, Restored, StoredAges};
+use crate::node::last_run::RunRecorder;
 use crate::node::net::address::Host;
 use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
@@ -60,12 +61,20 @@ async fn assemble(
     let restored = options.store.load();
     let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let bootstrap = if options.join.is_empty() && !options.expects_seeds {
+    let bootstrap = if options.join.is_empty() && options.join_command.is_none() {
         Bootstrap::Alone
     } else {
         Bootstrap::Join
     };
-    let mut core = core(identity, &options, bootstrap, &restored, rng_seed, &clock)?;
+    let recorder = RunRecorder::new(&options, address);
+    let mut core = core(
+        identity,
+        &options,
+        bootstrap,
+        (&restored, &recorder),
+        rng_seed,
+        &clock,
+    )?;
     if options.exit_detection {
         core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
     }
@@ -115,6 +124,7 @@ async fn assemble(
         coordinates,
         responders,
         events,
+        recorder,
         traffic: node.traffic.clone(),
     };
     Ok((node, Driver::new(parts, options).run(request_queue)))
@@ -201,7 +211,7 @@ fn core(
     identity: Identity,
     options: &NodeConfig,
     bootstrap: Bootstrap,
-    restored: &Restored,
+    (restored, recorder): (&Restored, &RunRecorder),
     rng_seed: u64,
     clock: &Clock,
 ) -> Result<protocol::Node, StartError> {
@@ -225,8 +235,16 @@ fn core(
     if let Some(ring) = &options.keyring {
         core.handle(now, Input::Keyring { ring }, &mut outbox);
     }
-    let members = store::remembered(&restored.members, clock.wall_now());
-    core.handle(now, Input::Remember { members: &members }, &mut outbox);
+    let last = options.store.load_last_run();
+    if !recorder.has_moved(&last, &restored.members) {
+        if let Some(view) = &last.view {
+            core.handle_command(now, Command::RestoreView(view), &mut Effects::new());
+        }
+        let members = store::remembered(&restored.members, clock.wall_now());
+        core.handle(now, Input::Remember { members: &members }, &mut outbox);
+    } else if !restored.members.is_empty() {
+        tracing::info!("dropped the saved members, because this node left and has a new join list");
+    }
     restore_ages(&mut core, now, &ages, is_new);
     Ok(core)
 }

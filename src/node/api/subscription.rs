@@ -117,10 +117,10 @@ impl Subscription {
         if self.table_is_due {
             self.table_is_due = false;
             let mut table = self.snapshot.load_full();
-            if table.members.iter().any(MemberView::awaits_metadata) {
+            if table.members.iter().any(MemberView::lacks_metadata) {
                 Arc::make_mut(&mut table)
                     .members
-                    .retain(|it| !it.awaits_metadata());
+                    .retain(|it| !it.lacks_metadata());
             }
             return Some(Notice::Table(table));
         }

@@ -13,7 +13,7 @@ use crate::protocol::JoinOutcome;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
 
-/// Intervals for re-resolving names before and after the first join. DNS may be stale or incomplete
+/// Intervals for re-resolving names without and with peers. DNS may be stale or incomplete
 /// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
 const RESOLVE_SOON: Duration = Duration::from_secs(5);
 const RESOLVE_LATER: Duration = Duration::from_secs(30);
@@ -126,6 +126,11 @@ impl Joins {
             .retain(|address, _| self.list.contains(address));
         self.unresolved
             .retain(|address, _| self.list.contains(address));
+    }
+
+    /// The entries of the join list.
+    pub(in crate::node) fn list(&self) -> impl Iterator<Item = &String> {
+        self.list.iter()
     }
 
     /// All addresses that the core may still dial, if they have changed.
@@ -367,7 +372,7 @@ impl Joins {
     }
 }
 
-/// Whether the node belongs to a cluster already.
+/// Whether the node is in a cluster with other members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::node) enum Joined {
     NotYet,

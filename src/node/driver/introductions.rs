@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::member::NameHash;
 use crate::node::snapshot::{MemberView, Snapshot};
-use crate::protocol::MemberEvent;
+use crate::protocol::{EventKind, MemberEvent};
 
 /// The first withheld event of each member that awaits its metadata.
 #[derive(Default)]
@@ -25,8 +25,18 @@ impl Introductions {
             self.0.entry(name).or_insert(event);
             return [None, None];
         }
-        let address = member.and_then(|it| it.address);
+        let address = member.and_then(|it| Some(it.metadata.as_ref()?.address));
         let first = self.0.remove(&name).filter(|_| address.is_some());
-        [first.map(|it| MemberEvent { address, ..it }), Some(event)]
+        match first.map(|it| MemberEvent { address, ..it }) {
+            // A restart is one event, whatever the size of the metadata.
+            Some(first)
+                if first.kind == EventKind::MemberRestarted
+                    && event.kind == EventKind::MemberUpdated
+                    && (first.generation, first.to) == (event.generation, event.to) =>
+            {
+                [None, Some(first)]
+            }
+            first => [first, Some(event)],
+        }
     }
 }

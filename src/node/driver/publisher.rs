@@ -3,7 +3,6 @@
 //! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
 //! only changed members are replaced. Readers learn which from the [`RowHistory`].
 
-mod filling;
 mod rows;
 pub(in crate::node) mod sampling;
 
@@ -32,7 +31,6 @@ use crate::protocol::{
     Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor, UnreachedPair,
 };
 use crate::time::Instant;
-use filling::Filling;
 use rows::Rows;
 use sampling::{SampleGuard, Sampling};
 
@@ -61,7 +59,6 @@ pub(in crate::node) struct Publisher {
     index_base: u64,
     revision: u64,
     shown: NodeState,
-    filling: Filling,
     changes: watch::Sender<u64>,
     published: watch::Sender<Option<StopCause>>,
     converged: watch::Sender<bool>,
@@ -147,7 +144,6 @@ impl Publisher {
             index_base: base,
             revision: core.revision(),
             shown: core.state(),
-            filling: Filling::NoTable,
             changes: watch::Sender::new(base + core.revision()),
             published: watch::Sender::new(None),
             converged: watch::channel(false).0,
@@ -255,13 +251,9 @@ impl Publisher {
         encryption: &Encryption,
     ) -> Option<Published> {
         let state = core.state();
-        // The timeout changes what readers may assume, so it gets an index of its own.
-        let has_expired = self.filling.expire(now);
-        self.index_base += u64::from(has_expired);
-        let changed = has_expired
-            || core.revision() != self.revision
-            || readiness(&state) != readiness(&self.shown);
-        let turned = state.isolated != self.shown.isolated || state.rival != self.shown.rival;
+        let changed =
+            core.revision() != self.revision || readiness(&state) != readiness(&self.shown);
+        let turned = state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
         let turned = turned || encryption.revision() != self.encryption_revision;
         let due = now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
@@ -400,7 +392,6 @@ impl Publisher {
         encryption: &Encryption,
         mut members: Vec<MemberView>,
     ) -> Snapshot {
-        let is_filling = self.filling.advance(&self.shown, &members, now);
         let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {
@@ -443,7 +434,7 @@ impl Publisher {
                 node_id: self.node_id,
                 bound: self.bound,
                 readiness: readiness(&self.shown),
-                returning: self.shown.returning || is_filling,
+                returning: self.shown.returning,
                 rival: self.shown.rival,
                 clock_skew: self.shown.clock_skew,
                 isolated: self.shown.isolated,

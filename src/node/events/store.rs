@@ -15,7 +15,7 @@ use crate::member::{
     NodeName, Uid, UserEvent,
 };
 use crate::node::snapshot::{Remembered, Snapshot, StoreCondition};
-use crate::protocol::{EventMark, Renumbering};
+use crate::protocol::{EventMark, LastView, Renumbering};
 
 /// Persists a node's state and orders its log. A user event is logged and broadcast only once it is
 /// durable.
@@ -87,6 +87,15 @@ pub trait Store: Send + Sync {
 
     /// Records that other members have the local events up to `upto`.
     fn record_handover(&self, _upto: EventRef) {}
+
+    /// Returns the value last passed to [`Store::record_last_run`]. Called once at start. Without it, the
+    /// node always looks for its saved peers, and presumes that they are running.
+    fn load_last_run(&self) -> LastRun {
+        LastRun::default()
+    }
+
+    /// Records the node's place in its cluster. Save it together with the members.
+    fn record_last_run(&self, _run: &LastRun) {}
 
     /// Reads events that a peer needs and the node no longer holds in memory.
     ///
@@ -266,6 +275,18 @@ impl Restored {
             || self.marks.iter().any(|it| it.upto.origin != local.hash())
             || self.events.iter().any(is_about_other)
     }
+}
+
+/// A node's place in its cluster at the end of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LastRun {
+    /// The cluster, unless the node has never been a member.
+    pub view: Option<LastView>,
+    /// Whether the node left it.
+    pub has_left: bool,
+    /// The entries of the join list.
+    pub join: Vec<String>,
 }
 
 /// Ages measured across restarts. They must not depend on a clock that can be set.

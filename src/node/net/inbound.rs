@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::accept_errors::Refusals;
 use super::connection::Connection;
@@ -18,15 +18,15 @@ use super::stream::{Handover, Reply, StreamInput, read_frame, write_frames};
 use super::tcp::Listener;
 use super::udp::canonical;
 use super::watch;
-use crate::protocol::StreamId;
+use crate::protocol::{StreamId, TRANSFER_TIME_MAX};
 use crate::sorted::SortedMap;
 
 /// Maximum concurrent connections.
 const STREAMS_MAX: usize = 256;
 /// Timeout for receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for a whole connection.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for receiving a whole request and preparing its reply.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum frames per request.
 const FRAMES_MAX: usize = 4096;
 
@@ -123,7 +123,7 @@ async fn serve_stream(
 ) {
     let evicted = incomplete.enter(stream);
     let served = transfer(stream, socket, from, (inputs, incomplete), evicted);
-    match timeout(STREAM_TIMEOUT, served).await {
+    match timeout(TRANSFER_TIME_MAX, served).await {
         Ok(Ok(None)) => {}
         Ok(Ok(Some(watch))) => {
             // The core limits watches, so they need no place among the requests.
@@ -157,16 +157,17 @@ async fn transfer(
     {
         return Ok(None);
     }
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
     let reply = tokio::select! {
         biased;
         answer = &mut answer => answer,
-        read = read_requests((stream, from), &mut socket, inputs, incomplete) => {
-            match read? {
+        read = timeout_at(deadline, read_requests((stream, from), &mut socket, inputs, incomplete)) => {
+            match read?? {
                 // An empty request is a health check or a port scan.
                 0 => return Ok(None),
                 _ => {
                     incomplete.leave(stream);
-                    answer.await
+                    timeout_at(deadline, answer).await?
                 }
             }
         }

@@ -12,8 +12,9 @@ use tokio::time::timeout;
 use crate::protocol::{ExchangeId, StreamId, WatchEnd};
 use crate::wire::STREAM_FRAME_BYTES_MAX;
 
-/// Timeout for writing one chunk, in case the peer stops reading.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for writing one chunk, in case the peer stops reading. A slow link takes seconds to
+/// free enough of the kernel's buffer.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// A message from a connection task to the driver.

@@ -1,11 +1,11 @@
 //! Announcements of large metadata that has not been fetched yet.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use crate::member::{Generation, NameHash, NodeId};
 use crate::protocol::outbox::ExchangeId;
-use crate::situation;
 use crate::wire::MetadataDigest;
 
 /// The maximum number of pending announcements. Anti-entropy finds the rest.
@@ -14,6 +14,8 @@ pub const WANTED_MAX: usize = 4096;
 const SOURCES_MAX: usize = 4;
 /// The number of holders to try before leaving the fetch to anti-entropy.
 const ASKED_MAX: usize = 8;
+/// The sweep at which a fetch has taken more than a whole period.
+const OVERDUE_SWEEP: u32 = 2;
 
 /// The process that metadata describes.
 pub type Instance = (Generation, NodeId);
@@ -31,8 +33,10 @@ struct Wanted {
     /// Holders already asked. None is asked twice.
     asked: Vec<NameHash>,
     running: Option<ExchangeId>,
-    /// Whether there was no holder to ask at the previous sweep.
-    idle: bool,
+    /// The sweeps since the table last had the latest metadata.
+    sweeps: u32,
+    /// The time of the last retry, counted in sweeps.
+    retried: u32,
 }
 
 impl Wanted {
@@ -94,7 +98,8 @@ impl Announcements {
         } else if self.is_full_for(member) {
             return false;
         }
-        let running = self.wanted.get(&member).and_then(|held| held.running);
+        let held = self.wanted.get(&member);
+        let (running, sweeps) = held.map_or((None, 0), |it| (it.running, it.sweeps));
         let wanted = Wanted {
             instance,
             digest,
@@ -103,7 +108,8 @@ impl Announcements {
             sources: VecDeque::from([source]),
             asked: Vec::new(),
             running,
-            idle: false,
+            sweeps,
+            retried: 0,
         };
         self.wanted.insert(member, wanted);
         true
@@ -138,19 +144,46 @@ impl Announcements {
         }
     }
 
-    /// Drops announcements that have had no holder since the previous sweep. One that `is_needed`
-    /// stays, and its holders may be asked again.
-    pub fn sweep(&mut self, is_needed: impl Fn(NameHash, Instance) -> bool) {
+    /// Drops overdue announcements that have no holder left to ask. One that `is_needed` stays, and
+    /// its holders may be asked again. Returns the members whose fetch has just become overdue.
+    pub fn sweep(&mut self, is_needed: impl Fn(NameHash, Instance) -> bool) -> Vec<NameHash> {
         self.wanted.retain(|&member, wanted| {
-            if !(wanted.is_idle() && std::mem::replace(&mut wanted.idle, true)) {
+            wanted.sweeps = wanted.sweeps.saturating_add(1);
+            if !wanted.is_idle() || wanted.sweeps < OVERDUE_SWEEP {
                 return true;
             }
-            situation::note_if("active-member-lacks-metadata", || {
-                is_needed(member, wanted.instance)
-            });
             wanted.asked.clear();
             is_needed(member, wanted.instance)
         });
+        let overdue = self.wanted.iter().filter(|it| it.1.sweeps == OVERDUE_SWEEP);
+        overdue.map(|it| *it.0).collect()
+    }
+
+    /// Whether the metadata of `member` should have arrived by now.
+    pub fn is_overdue(&self, member: NameHash) -> bool {
+        self.wanted
+            .get(&member)
+            .is_some_and(|it| it.sweeps >= OVERDUE_SWEEP)
+    }
+
+    /// Takes the `count` overdue members that have waited longest for a retry.
+    pub fn take_retries(&mut self, count: usize) -> Vec<NameHash> {
+        let overdue = self
+            .wanted
+            .iter_mut()
+            .filter(|it| it.1.sweeps >= OVERDUE_SWEEP);
+        let mut overdue = Vec::from_iter(overdue);
+        overdue.sort_by_key(|(_, it)| Reverse(it.sweeps - it.retried));
+        let retry = |(&member, wanted): (&NameHash, &mut Wanted)| {
+            wanted.retried = wanted.sweeps;
+            member
+        };
+        overdue.into_iter().take(count).map(retry).collect()
+    }
+
+    /// The members with a pending announcement.
+    pub fn members(&self) -> impl Iterator<Item = NameHash> {
+        self.wanted.keys().copied()
     }
 
     /// Drops the announcement if the table's `version` of the metadata satisfies it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::{Context, Instance};
-use crate::member::{Generation, Metadata, NameHash, NodeName, Standing, Status};
+use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Standing, Status};
 use crate::protocol::common::{self, Round};
 use crate::wire::{Sender, Target};
 
@@ -63,19 +63,34 @@ impl Context {
             .is_some_and(|entry| entry.record.standing.status == Status::Suspect)
     }
 
-    /// The advertised address of `member`, from its metadata or a pending announcement. An active
-    /// member with neither keeps that of its earlier generation, so that it can still be probed.
+    /// The advertised address of `member`, from its metadata or a pending announcement. Every active
+    /// member has one.
     pub fn address_of(&self, member: NameHash) -> Option<SocketAddr> {
         let record = &self.table.get(member)?.record;
-        let said = record.current_metadata();
-        let announced = || self.announced.address(member, record.standing.instance());
-        let earlier = || {
-            let metadata = record.metadata.as_ref()?;
-            let is_same_node = metadata.node_id == record.standing.node_id;
-            (is_same_node && record.standing.status.is_active()).then_some(metadata.address)
-        };
-        let address = said.map(|metadata| metadata.address);
-        address.or_else(announced).or_else(earlier)
+        let address = record.current_metadata().map(|it| it.address);
+        address.or_else(|| self.announced.address(member, record.standing.instance()))
+    }
+
+    /// Whether `incoming` would list an active process that cannot be probed, and so never dies.
+    pub fn lacks_address(&self, incoming: &Record) -> bool {
+        let (member, instance) = (incoming.name.hash(), incoming.standing.instance());
+        incoming.standing.status.is_active()
+            && incoming.current_metadata().is_none()
+            && self.metadata_of(member, instance).is_none()
+            && self.announced.address(member, instance).is_none()
+            && self
+                .table
+                .get(member)
+                .is_none_or(|it| it.record.standing < incoming.standing)
+    }
+
+    /// Whether `member` is active, and readers have no metadata of it.
+    pub fn lacks_metadata(&self, member: NameHash) -> bool {
+        self.table.is_active(member)
+            && self
+                .table
+                .get(member)
+                .is_some_and(|it| it.shown_metadata().is_none())
     }
 
     /// Whether an active member has `address`. The member `probably` is checked first.

@@ -98,7 +98,7 @@ impl Context {
     /// Brings a member's lease into line with its merged record.
     fn update_lease(&mut self, incoming: &RecordUpdate) {
         let Some(said) = &incoming.record.metadata else {
-            // Even without metadata, a new generation ends the previous one's lease.
+            // A lease ends with the metadata that states it.
             self.drop_stale_lease(incoming.record.name.hash());
             return;
         };
@@ -106,10 +106,7 @@ impl Context {
         if said.maintenance.is_none() && self.leases.is_empty() {
             return;
         }
-        let held = self
-            .table
-            .get(member)
-            .and_then(|entry| entry.record.current_metadata());
+        let held = self.table.get(member).and_then(Entry::shown_metadata);
         let Some(held) = held.filter(|held| held.maintenance.is_some()) else {
             self.leases.drop(member);
             return;
@@ -127,7 +124,7 @@ impl Context {
         }
         let entry = self.table.get(member);
         let runs = entry
-            .and_then(|entry| entry.record.current_metadata())
+            .and_then(Entry::shown_metadata)
             .is_some_and(|metadata| metadata.maintenance.is_some());
         if !runs {
             self.leases.drop(member);

@@ -28,6 +28,21 @@ impl Context {
         }
     }
 
+    /// Whether `member` has neither returned nor answered since the end of its grace period.
+    pub fn is_restart_overdue(&self, member: NameHash) -> bool {
+        self.restarts
+            .get(&member)
+            .is_some_and(|&(instance, ends_at)| {
+                let listed = self
+                    .table
+                    .get(member)
+                    .map(|it| it.record.standing.instance());
+                listed == Some(instance)
+                    && self.now >= ends_at
+                    && self.answered_at(member).is_none_or(|at| at < ends_at)
+            })
+    }
+
     /// Whether `member` is active and within its grace period.
     pub fn is_restarting(&self, member: NameHash) -> bool {
         let Some(&(instance, ends_at)) = self.restarts.get(&member) else {

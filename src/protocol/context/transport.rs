@@ -13,8 +13,10 @@ use crate::wire::{
     self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
 };
 
-/// The timeout of a stream that carries a table.
+/// The time for which a stream that carries a table may make no progress.
 pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest life of a stream that keeps making progress.
+pub const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The transport on which a request arrived.
 #[derive(Clone, Copy, Debug)]

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 
 use super::Subsystems;
 use crate::protocol::context::{Context, RequestSource};
+use crate::protocol::membership::Source;
+use crate::protocol::metadata::Fragments;
+use crate::protocol::probe::{Priority, Purpose};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::ReplySource;
 use crate::wire::{self, Carrier, DecodeError, Message, News};
@@ -94,5 +97,23 @@ impl Subsystems {
         self.piggyback.gossip.answer_holders(cx, news);
         self.piggyback.events.on_gap_report(cx, news);
         self.piggyback.events.on_ahead(cx, news);
+        if Fragments::is_request(cx, news) {
+            let member = news.sender.member;
+            if cx.answered_recently(member) {
+                self.fragments.serve(cx, member);
+            } else {
+                // The request could be forged. Its retry is served once the member has answered.
+                self.prober.ping_at_priority(
+                    cx,
+                    &mut self.piggyback,
+                    member,
+                    Purpose::Contact,
+                    Priority::Auxiliary,
+                );
+            }
+        }
+        if let Some(record) = self.fragments.receive(cx, news) {
+            self.merge_whole(cx, record, Source::Peer);
+        }
     }
 }

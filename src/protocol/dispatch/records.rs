@@ -125,7 +125,12 @@ impl Subsystems {
         changed
     }
 
-    fn merge_whole(&mut self, cx: &mut Context, incoming: RecordUpdate, source: Source) -> bool {
+    pub(super) fn merge_whole(
+        &mut self,
+        cx: &mut Context,
+        incoming: RecordUpdate,
+        source: Source,
+    ) -> bool {
         let incoming = cx.unpack(incoming);
         metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
         let checked = cx
@@ -161,28 +166,13 @@ impl Subsystems {
     ) -> bool {
         let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            let (claim, piggyback) = (incoming.record.standing, &mut self.piggyback);
-            self.membership.record_accuser(cx, claim);
-            if self
-                .lifecycle
-                .supersede_departure(cx, piggyback, &mut self.membership, claim)
-                || self.lifecycle.supersede_copy(
-                    cx,
-                    piggyback,
-                    &mut self.membership,
-                    &incoming.record,
-                )
-            {
-                return false;
-            }
-            return !self.lifecycle.check_for_rival(
+            let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
+            self.membership.record_accuser(cx, incoming.record.standing);
+            return self.lifecycle.on_claim(
                 cx,
-                &mut self.prober,
+                piggyback,
+                prober,
                 &mut self.membership,
-                &incoming.record,
-            ) && self.membership.on_claim_about_self(
-                cx,
-                &mut self.piggyback.gossip,
                 &incoming.record,
             );
         }

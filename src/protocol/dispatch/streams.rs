@@ -166,7 +166,10 @@ impl Subsystems {
                     cx.reject(Rejection::Unsolicited);
                 }
             }
-            Message::News(news) => self.lifecycle.on_table_mark(cx, exchange, &news.gossip),
+            Message::News(news) => {
+                self.lifecycle.on_table_mark(cx, exchange, &news.gossip);
+                self.merge_updates(cx, &news.gossip.updates, &[]);
+            }
             Message::Table(table) => {
                 self.on_join_table(cx, exchange, address, &table);
             }
@@ -256,6 +259,8 @@ impl Subsystems {
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
         self.answer_table(cx, stream);
         self.lifecycle.join_through_any(cx);
+        // A seed that watches nobody yet could not tell the exits of its first peers from a firewall.
+        self.watches.follow_table(cx);
     }
 
     /// Sends a joiner the event marks, the keyring and the table.
@@ -267,6 +272,10 @@ impl Subsystems {
             gossip.extensions.push(mark);
             answer.push(Message::News(News { sender, gossip }));
         }
+        answer.extend(metadata::announcements_for_joiner(cx).map(|update| {
+            let (sender, gossip) = (cx.sender(), bare_gossip(cx, vec![update]));
+            Message::News(News { sender, gossip })
+        }));
         answer.extend(sync::table_frames(cx).into_iter().map(Message::Table));
         cx.answer(stream, &answer);
     }

@@ -285,7 +285,7 @@ fn a_reset_answers_pending_requests_and_accepts_new_ones() {
         assert_eq!(cluster.count(|it| matches!(it, Event::Examined(_))), round);
     }
     let incomplete = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == [name(1)]);
-    assert_eq!(cluster.count(incomplete), 1);
+    assert_eq!(cluster.count(incomplete), 2);
 }
 
 /// A cluster whose first node knew the `former` members in an earlier run.

@@ -28,7 +28,7 @@ impl Subsystems {
             };
             self.fire(cx, timer, deadline, punctuality);
         }
-        self.lifecycle.review_return(cx);
+        self.lifecycle.on_deadline(cx);
     }
 
     /// Sets the timers that are derived from state. Runs after every command.
@@ -108,7 +108,7 @@ impl Subsystems {
 
     /// Runs the work of one probe period.
     fn on_period(&mut self, cx: &mut Context, deadline: Instant) {
-        let is_connected = self.is_connected(cx);
+        let is_connected = self.is_connected();
         let Self {
             piggyback,
             prober,
@@ -129,11 +129,11 @@ impl Subsystems {
         cx.end_leases();
         self.locator.on_period(cx);
         self.queries.responder.expire(cx);
-        metadata::sweep_fetches(cx);
+        metadata::sweep_fetches(cx, &mut piggyback.gossip);
         piggyback.gossip.expire_broadcasts(cx);
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
-        self.watches.on_period(cx);
+        self.watches.follow_table(cx);
         lifecycle.retry_lost_seeds(cx);
         lifecycle.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
@@ -141,7 +141,9 @@ impl Subsystems {
             .on_period(cx, piggyback, prober, is_connected);
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
-            membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
+            let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
+            lifecycle.expect_lost(cx, &lost);
+            membership.expire_overdue(cx, &mut piggyback.gossip, prober);
             prober.on_period(cx, piggyback, membership.is_isolated());
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);

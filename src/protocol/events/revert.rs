@@ -211,13 +211,13 @@ impl UserEvents {
 
     /// Records that the local state is from the past. Later acknowledgements prove nothing.
     pub fn note_revert(&mut self, cx: &Context, reused: Option<u64>) {
-        if cx.life == Life::Joining {
+        let series = Series::new(cx.local.hash, cx.local.generation);
+        if cx.life == Life::Joining && self.sequencer.head(series) == 0 {
             return;
         }
         let unstored = self.pending_acks.acked_by_any(cx.local.generation) + 1;
         let earlier = self.reverts.first_reused.map(|it| it.sequence);
         let known = reused.into_iter().chain(earlier).filter(|&it| it > 0);
-        let series = Series::new(cx.local.hash, cx.local.generation);
         self.reverts.first_reused = Some(series.event(known.fold(unstored, u64::min)));
     }
 

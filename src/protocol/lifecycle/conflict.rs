@@ -82,37 +82,8 @@ impl Lifecycle {
             && matches!(request, Message::Join(join) if cx.table.is_active(join.record.record.name.hash()))
     }
 
-    /// Checks a received record with this node's name. Returns whether it belongs to a process that
-    /// outranks this one.
-    pub fn check_for_rival(
-        &mut self,
-        cx: &mut Context,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        incoming: &Record,
-    ) -> bool {
-        match self.rank(cx, incoming) {
-            // This process or a predecessor.
-            None | Some(Ordering::Less) => false,
-            Some(order) => {
-                // A joining node learns of a conflict from the refusal of its join.
-                if cx.life == Life::Joining {
-                    return order == Ordering::Greater;
-                }
-                let address = incoming.current_metadata().map(|it| it.address);
-                if address.is_some() && address == cx.address_of(cx.local.hash) {
-                    // No other process is likely to run at this address. Admission will tell.
-                    self.fall_silent(cx, membership);
-                } else {
-                    self.on_rival(cx, prober, membership, incoming, order);
-                }
-                order == Ordering::Greater
-            }
-        }
-    }
-
     /// Ranks the process of a record against this one, or returns `None` if it is this one.
-    fn rank(&self, cx: &Context, incoming: &Record) -> Option<Ordering> {
+    pub(super) fn rank(&self, cx: &Context, incoming: &Record) -> Option<Ordering> {
         let own = &cx.table.get(cx.local.hash)?.record;
         let (own_instance, instance) = (own.standing.instance(), incoming.standing.instance());
         if own_instance != instance {
@@ -174,7 +145,7 @@ impl Lifecycle {
     }
 
     /// Records a rival, and falls silent if it ranks higher.
-    fn on_rival(
+    pub(super) fn on_rival(
         &mut self,
         cx: &mut Context,
         prober: &mut Prober,
@@ -297,7 +268,7 @@ impl Lifecycle {
     }
 
     /// Stops taking part until the next admission. Returns whether the node was ready.
-    fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
+    pub(super) fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
         let was_ready = cx.life == Life::Ready;
         if was_ready {
             cx.life = Life::Silent;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::Lifecycle;
+use super::{ClusterView, Lifecycle};
 use crate::member::{Generation, NameHash, NodeName, Standing};
-use crate::protocol::context::{Context, Life, Punctuality, Timer};
+use crate::protocol::context::{Context, Punctuality, Timer};
 use crate::protocol::gossip::{self, Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
 use crate::protocol::probe::{self, Priority, Prober, Purpose};
@@ -42,7 +42,7 @@ pub(super) enum Stage {
         since: Instant,
         until: Instant,
     },
-    /// The member answered, so it stays.
+    /// The member answered, so it stays or will come back.
     Refused { generation: Generation, at: Instant },
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
@@ -73,7 +73,7 @@ pub enum Forgetting {
         /// The time that it has left to answer.
         left: Duration,
     },
-    /// The member answered, so it stays.
+    /// The member answered, so it stays or will come back.
     Refused {
         /// The time since its answer.
         ago: Duration,
@@ -89,9 +89,9 @@ pub enum Forgetting {
 
 impl Lifecycle {
     /// The progress of forgetting `name`.
-    pub fn forgetting(&self, cx: &Context, membership: &Membership, name: &NodeName) -> Forgetting {
+    pub fn forgetting(&self, cx: &Context, name: &NodeName) -> Forgetting {
         let member = name.hash();
-        if cx.life != Life::Ready {
+        if self.view == ClusterView::Outsider {
             return Forgetting::NotReady;
         }
         if member == cx.local.hash {
@@ -101,7 +101,12 @@ impl Lifecycle {
         let is_forgotten = held.is_some_and(|entry| entry.is_forgotten());
         let is_listed = held.is_some_and(|entry| entry.listed);
         if !is_forgotten && !is_listed && self.stored_record(cx, member).is_none() {
-            return Forgetting::Unknown;
+            return match self.removals.get(&member) {
+                _ if !self.has_left_lone_node(cx, member) => Forgetting::Unknown,
+                Some(_) => Forgetting::Spreading { known: 1, alive: 1 },
+                None if self.is_cut_off(cx) => Forgetting::Isolated,
+                None => Forgetting::Unknown,
+            };
         }
         let alive = cx.table.size();
         match self.removals.get(&member) {
@@ -114,15 +119,13 @@ impl Lifecycle {
                 let known = 1 + confirmed.iter().filter(knows).count();
                 Forgetting::Spreading { known, alive }
             }
-            _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
-            Some(Stage::Asking { .. }) | None if self.is_cut_off(cx, membership) => {
-                Forgetting::Isolated
-            }
-            Some(Stage::Asking { until, .. }) => Forgetting::Asking {
-                left: until.since(cx.now),
-            },
             Some(Stage::Refused { at, .. }) => Forgetting::Refused {
                 ago: cx.now.since(*at),
+            },
+            _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
+            Some(Stage::Asking { .. }) | None if self.is_cut_off(cx) => Forgetting::Isolated,
+            Some(Stage::Asking { until, .. }) => Forgetting::Asking {
+                left: until.since(cx.now),
             },
             None => Forgetting::Busy,
         }
@@ -138,7 +141,7 @@ impl Lifecycle {
         name: &NodeName,
     ) {
         let member = name.hash();
-        if cx.life != Life::Ready || member == cx.local.hash {
+        if self.view == ClusterView::Outsider || member == cx.local.hash {
             return;
         }
         let Some(standing) = self.presumed_standing(cx, member) else {
@@ -146,15 +149,48 @@ impl Lifecycle {
         };
         let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
         if standing.forgotten {
-            self.start_confirming(cx, member);
+            if !self.is_decided(cx, member, standing.generation) {
+                self.start_confirming(cx, member);
+            }
         } else if !standing.status.is_active() && is_listed {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else if standing.status.is_active()
             && !self.is_decided(cx, member, standing.generation)
-            && !self.is_cut_off(cx, membership)
+            && !self.is_cut_off(cx)
         {
             self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
         }
+    }
+
+    /// Forgets `name` at once. It is probed all the same, because a member that answers will come back.
+    pub fn force_forget(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        name: &NodeName,
+    ) {
+        let member = name.hash();
+        if self.view == ClusterView::Outsider {
+            return;
+        }
+        let stored = self.stored_record(cx, member);
+        if cx.table.is_active(member) || stored.is_some() {
+            self.probe_liveness(cx, piggyback, prober, member, ASK_PAUSE);
+            self.removals.remove(&member);
+            membership.declare_forgotten(cx, &mut piggyback.gossip, prober, member, stored);
+        } else if self.has_left_lone_node(cx, member) && self.make_room_for(member) {
+            self.removals
+                .insert(member, Stage::Confirmed(Generation(0)));
+            self.give_up_seeds();
+        }
+        self.forget(cx, piggyback, prober, membership, name);
+    }
+
+    /// Whether `member` left before this run, and this node has no peer that could list it.
+    fn has_left_lone_node(&self, cx: &Context, member: NameHash) -> bool {
+        cx.table.active().is_empty() && self.left_earlier().iter().any(|it| it.hash() == member)
     }
 
     /// The standing of `member`. One that is known only from an earlier run may still be alive.
@@ -163,18 +199,17 @@ impl Lifecycle {
         stored.or_else(|| Some(cx.table.get(member)?.record.standing))
     }
 
-    /// Whether silence proves nothing, because this node is isolated from several members or has
-    /// not found them again after a restart.
-    fn is_cut_off(&self, cx: &Context, membership: &Membership) -> bool {
+    /// Whether silence proves nothing. That of the only peer counts, as in failure detection.
+    fn is_cut_off(&self, cx: &Context) -> bool {
         match cx.table.active().len() {
-            0 => !self.awaited(cx).is_empty(),
+            0 => self.view != ClusterView::Whole,
             1 => false,
-            _ => membership.is_isolated(),
+            _ => self.view == ClusterView::Alone,
         }
     }
 
     /// Whether this generation is being probed or has answered recently. An answer expires sooner
-    /// during maintenance, when nobody would report the member's failure.
+    /// if nobody would report the member's failure: during maintenance, and once it is forgotten.
     fn is_decided(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
         match self.removals.get(&member) {
             Some(Stage::Asking {
@@ -184,7 +219,7 @@ impl Lifecycle {
                 generation: asked,
                 at,
             }) => {
-                let excused = cx.in_maintenance(member);
+                let excused = cx.in_maintenance(member) || !cx.table.is_active(member);
                 let brief = excused.then_some(cx.config.pause_tolerance);
                 *asked == generation && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
             }
@@ -246,20 +281,21 @@ impl Lifecycle {
         finished.is_some_and(|member| self.removals.remove(&member).is_some())
     }
 
-    /// Refuses to forget `member`, which answered a probe sent at `asked_at`.
+    /// Ends the removal of `member`, which answered a probe sent at `asked_at`.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
-        if let Some(Stage::Asking {
-            generation, since, ..
-        }) = self.removals.get(&member)
-            && asked_at >= *since
-        {
-            let refused = Stage::Refused {
-                generation: *generation,
-                at: cx.now,
-            };
-            self.removals.insert(member, refused);
-            cx.timers.cancel(Timer::Forget(member));
-        }
+        let generation = match self.removals.get(&member) {
+            Some(&Stage::Asking { since, .. }) if asked_at < since => return,
+            Some(
+                &(Stage::Asking { generation, .. }
+                | Stage::Confirming { generation, .. }
+                | Stage::Confirmed(generation)),
+            ) => generation,
+            Some(Stage::Refused { .. }) | None => return,
+        };
+        let at = cx.now;
+        self.removals
+            .insert(member, Stage::Refused { generation, at });
+        cx.timers.cancel(Timer::Forget(member));
     }
 
     /// Runs the next step of forgetting `member`.

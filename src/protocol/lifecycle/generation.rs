@@ -14,13 +14,11 @@ use std::time::Duration;
 
 use super::Lifecycle;
 use super::admission::is_elsewhere;
-use crate::member::{Generation, Metadata, Record, Standing, Status, Version};
-use crate::protocol::command::Notification;
+use crate::member::{Generation, Metadata, Record, Standing, Version};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, RefusalReason};
-use crate::situation;
 use crate::time::{Instant, doubled};
 use crate::wire::{Age, RecordUpdate};
 
@@ -68,9 +66,13 @@ pub(super) struct Raises {
 }
 
 impl Raises {
+    pub(super) fn is_paused(&self, cx: &Context) -> bool {
+        cx.now < self.next_at
+    }
+
     /// Whether a raise is allowed now. If so, it is counted.
     fn admit(&mut self, cx: &Context) -> bool {
-        if cx.now < self.next_at {
+        if self.is_paused(cx) {
             return false;
         }
         if cx.now.since(self.next_at) >= 2 * PAUSE_MAX {
@@ -88,28 +90,6 @@ impl Lifecycle {
         self.presence.on_contact(cx);
     }
 
-    /// Supersedes `claim` if it says that this name has no running process and no incarnation can
-    /// refute it. Returns whether it is such a claim. A node without a cluster has nobody to convince.
-    pub fn supersede_departure(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        membership: &mut Membership,
-        claim: Standing,
-    ) -> bool {
-        let own = cx.own_standing();
-        let is_later_run = claim.instance() > own.instance();
-        let is_final =
-            claim.status == Status::Left || (claim.status == Status::Dead && is_later_run);
-        if cx.life != Life::Ready || !is_final || claim <= own || cx.is_alone() {
-            return false;
-        }
-        if self.raise_past(cx, piggyback, membership, claim.generation) && claim.forgotten {
-            cx.notify(Notification::ForgottenWhileRunning);
-        }
-        true
-    }
-
     /// Whether `claim` is a later copy of this node at another address, although this node has not been
     /// away. A generation that is one raise after the local one is instead the original's answer.
     pub(super) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
@@ -120,23 +100,6 @@ impl Lifecycle {
             && generation.0 - cx.local.generation.0 != RAISE_STEP
             && is_elsewhere(cx, claim)
             && self.presence.is_unbroken(cx)
-    }
-
-    /// Supersedes `claim` if it is such a copy, and returns whether it is. During the backoff,
-    /// the claim is ignored until it arrives again.
-    pub fn supersede_copy(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        membership: &mut Membership,
-        claim: &Record,
-    ) -> bool {
-        let is_copy = self.outranks_copy(cx, claim);
-        if is_copy {
-            situation::note_if("copy-during-the-backoff", || cx.now < self.raises.next_at);
-            self.raise_past(cx, piggyback, membership, claim.standing.generation);
-        }
-        is_copy
     }
 
     /// Takes a new generation if a peer has shown that this node's state is from the past.
@@ -194,7 +157,7 @@ impl Lifecycle {
     }
 
     /// Continues with the same table and metadata as a generation after `past`, if allowed.
-    fn raise_past(
+    pub(super) fn raise_past(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,

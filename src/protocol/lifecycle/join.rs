@@ -79,7 +79,7 @@ impl Lifecycle {
 
     /// A node without a table needs only one, so it tries seeds in turn. Others try all at once.
     fn join_concurrency(&self, cx: &Context) -> Concurrency {
-        if matches!(cx.life, Life::Joining | Life::Silent) || self.is_returning() {
+        if matches!(cx.life, Life::Joining | Life::Silent) || self.search.is_some() {
             Concurrency::Sequential
         } else {
             Concurrency::Parallel
@@ -217,6 +217,7 @@ impl Lifecycle {
             Some(other) => send_join(cx, address, other),
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
+                self.seeds.note_refusal(address, false);
                 self.retry_join(cx, address);
             }
         }
@@ -247,7 +248,9 @@ impl Lifecycle {
             && let Some(tombstone) = refused.holder.iter().next()
         {
             let claim = tombstone.record.standing;
-            self.supersede_departure(cx, piggyback, membership, claim);
+            if cx.life == Life::Ready && !cx.is_alone() && claim.forgotten {
+                self.on_claim(cx, piggyback, prober, membership, &tombstone.record);
+            }
             return self.rejoin_past(cx, piggyback, membership, address, claim.generation);
         }
         let itself = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
@@ -313,6 +316,8 @@ impl Lifecycle {
         reason: RefusalReason,
     ) {
         self.clock_ahead = reason == RefusalReason::FutureGeneration;
+        self.seeds
+            .note_refusal(address, reason != RefusalReason::Unavailable);
         report_join(cx, address, JoinOutcome::Refused(reason));
         self.retry_join(cx, address);
     }

@@ -178,12 +178,13 @@ fn is_being_admitted(cx: &Context) -> bool {
 }
 
 fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, member: NameHash) {
-    // Queue the update again, so that every ping carries it.
+    // Queue the update again, so that every ping carries it. A joiner that does not list this node yet
+    // would acknowledge a bare status without applying it.
     let due = cx.now + cx.config.push_gap;
     let urgency = Urgency::First;
     piggyback
         .gossip
-        .publish_at(cx.local.hash, Form::Status, urgency, due);
+        .publish_at(cx.local.hash, Form::Record, urgency, due);
     prober.ping(cx, piggyback, member, Purpose::Leave);
 }
 

@@ -24,6 +24,8 @@ struct Held {
     silent_since: Instant,
     /// The earliest time of the next probe.
     due: Instant,
+    /// Whether an earlier run has forgotten the member, so that this one has no tombstone.
+    was_forgotten: bool,
 }
 
 /// The cached peers by name hash.
@@ -43,9 +45,23 @@ impl PeerCache {
             noted_at: now,
             silent_since: now,
             due: now,
+            was_forgotten: false,
             member,
         };
         self.held.insert(held.member.name.hash(), held);
+    }
+
+    /// Adds a member that an earlier run has forgotten.
+    pub fn remember_forgotten(&mut self, member: Remembered, now: Instant) {
+        let name = member.name.hash();
+        self.remember(member, now);
+        self.held
+            .entry(name)
+            .and_modify(|it| it.was_forgotten = true);
+    }
+
+    pub fn was_forgotten(&self, member: NameHash) -> bool {
+        self.held.get(&member).is_some_and(|it| it.was_forgotten)
     }
 
     /// Records whether a peer that was restored from an earlier run is active again.
@@ -68,8 +84,10 @@ impl PeerCache {
         retention: Duration,
         is_replaced: impl Fn(NameHash, bool) -> bool,
     ) -> usize {
-        self.held
-            .retain(|&member, held| !is_replaced(member, held.member.stored));
+        self.held.retain(|&member, held| {
+            let has_expired = held.was_forgotten && held.silence(now) >= retention;
+            !has_expired && !is_replaced(member, held.member.stored)
+        });
         let mut hidden = Vec::new();
         for (&member, held) in &mut self.held {
             let silence = held.silence(now);

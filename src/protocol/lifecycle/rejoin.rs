@@ -5,7 +5,7 @@
 //!
 //! Forgotten members are not probed, with one exception. A node that forgets a dead member while at
 //! least half of its table is gone may be on the small side of a partition. For the dead retention,
-//! it sends that member an occasional ping that only the same process can answer.
+//! and across restarts, it sends that member an occasional ping that only the same process can answer.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Lifecycle;
-use super::returning::RETURN_PATIENCE;
+use super::search::RETURN_PATIENCE;
 use crate::member::{NameHash, NodeName, Record, Remembered, Standing, Status};
 use crate::protocol::common::favour_latest;
 use crate::protocol::context::{Context, Life, Timer};
@@ -32,8 +32,10 @@ impl Lifecycle {
     /// Rejoins through the seeds and the former `peers` after a long suspension.
     pub fn rejoin(&mut self, cx: &mut Context, peers: &[Remembered]) {
         self.discard_until = cx.now + DISCARD_FOR;
-        self.restore_peers(cx, peers);
-        self.expect_peers(cx, peers);
+        if !peers.is_empty() {
+            self.presume_running_peers();
+            self.restore_peers(cx, peers);
+        }
         cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
         self.seeds.resume(cx.now);
         self.try_seeds(cx);
@@ -47,8 +49,7 @@ impl Lifecycle {
             }
         }
         self.prune_cache(cx);
-        let stored = self.remembered(cx, cx.now).filter(|it| it.stored);
-        self.expect_peers(cx, &stored.collect::<Vec<_>>());
+        self.expect_peers(cx, &Vec::from_iter(self.remembered(cx, cx.now)));
         if !self.peer_cache.is_empty() {
             cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
@@ -59,7 +60,10 @@ impl Lifecycle {
     pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
         match cx.table.get(responder) {
             Some(entry) => !entry.is_forgotten(),
-            None => self.peer_cache.get(responder).is_some(),
+            None => {
+                self.peer_cache.get(responder).is_some()
+                    && !self.peer_cache.was_forgotten(responder)
+            }
         }
     }
 
@@ -75,18 +79,25 @@ impl Lifecycle {
         stored.map(|it| it.name).collect()
     }
 
-    /// The cached former members that the table does not list, ordered by name hash.
+    /// The cached former members that the table does not list, ordered by name hash. Those that
+    /// the search waits for stay visible, so that an operator can forget them.
     pub fn remembered(&self, cx: &Context, now: Instant) -> impl Iterator<Item = Remembered> {
         self.peer_cache
             .iter(now)
-            .filter(move |&(member, _)| is_missing(cx, member))
-            .map(|(_, remembered)| remembered)
+            .filter(move |&(member, _)| {
+                is_missing(cx, member) && !self.peer_cache.was_forgotten(member)
+            })
+            .map(|(member, peer)| Remembered {
+                stored: peer.stored || self.expects(member),
+                ..peer
+            })
     }
 
     /// The last record of `member`, if it is shown only because an earlier run knew it.
     pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
         let former = self.peer_cache.get(member);
-        let former = former.filter(|it| it.stored && is_missing(cx, member))?;
+        let former =
+            former.filter(|it| (it.stored || self.expects(member)) && is_missing(cx, member))?;
         Some(Record {
             name: former.name.clone(),
             standing: Standing::alive(former.generation, former.node_id),

@@ -73,6 +73,8 @@ struct JoinAddress {
     is_discovered: bool,
     /// Whether the next attempt is made even if a known member has the address.
     is_forced: bool,
+    /// Whether the last attempt was refused for a reason that a retry is unlikely to change.
+    has_refused: bool,
     /// The consecutive answers from this node itself.
     self_answers: u8,
     /// The admissions since the seed was last settled.
@@ -338,6 +340,17 @@ impl Seeds {
         }
     }
 
+    pub fn note_refusal(&mut self, address: SocketAddr, has_refused: bool) {
+        if let Some(held) = self.addresses.get_mut(&address) {
+            held.has_refused = has_refused;
+        }
+    }
+
+    /// Whether a seed answers, but does not accept this node.
+    pub fn has_refusal(&self) -> bool {
+        self.addresses.values().any(|held| held.has_refused)
+    }
+
     /// Addresses that have admitted this node, and the members that did.
     pub fn joined(&self) -> impl Iterator<Item = (SocketAddr, Contact)> {
         self.addresses
@@ -392,6 +405,7 @@ impl JoinAddress {
             silent_since: now,
             is_discovered: origin == Origin::Discovered,
             is_forced: origin == Origin::Requested,
+            has_refused: false,
             self_answers: 0,
             admissions: 0,
             recheck_at: None,

@@ -151,11 +151,10 @@ impl Membership {
             })
             .take(REACHABLE_ENOUGH)
             .count();
-        // If only evicted members or the member's own host answer, this node is connected but has
-        // no relays.
-        let is_refused = || self.suspicions.get(&member).is_some_and(|it| it.is_refused);
+        // If only evicted members answer, this node is connected but has no relays.
         let is_left = reachable == 0
-            && (is_refused() || answering.clone().any(|(other, _)| was_evicted(cx, other)));
+            && (self.has_stopped(cx, member)
+                || answering.clone().any(|(other, _)| was_evicted(cx, other)));
         Conditions {
             cluster: if is_left { 2 } else { cluster },
             reachable,
@@ -165,8 +164,7 @@ impl Membership {
         }
     }
 
-    /// Records that the host of `target` refused a TCP ping. That adds no phi, but shows that the
-    /// silence is not caused by this node's own link.
+    /// Records that the host of `target` refused a TCP ping. That adds no phi.
     pub fn on_ping_refused(&mut self, cx: &Context, target: Target) {
         if cx.target(target.member) == Some(target)
             && let Some(suspicion) = self.suspicions.get_mut(&target.member)
@@ -407,16 +405,18 @@ impl Membership {
 
     /// Declares members dead that have been silent beyond the staleness limit. An isolated node
     /// that kept them alive for longer would resurrect them once their tombstones have expired
-    /// elsewhere.
+    /// elsewhere. Returns those that were declared dead only because this node is isolated.
     pub fn force_overdue_verdicts(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
-    ) {
+    ) -> Vec<NameHash> {
         let limit = cx.staleness_limit();
         let contact_at = self.contact_at.max(cx.local.first_period);
-        let overdue: Vec<NameHash> = if cx.now.since(contact_at) > limit {
+        let is_cut_off = cx.now.since(contact_at) > limit;
+        let is_isolated = self.isolated || (is_cut_off && cx.table.size() > 2);
+        let mut overdue: Vec<NameHash> = if is_cut_off {
             cx.table.active().to_vec()
         } else {
             let suspicions = self.suspicions.iter();
@@ -426,7 +426,7 @@ impl Membership {
             });
             old.map(|(&member, _)| member).collect()
         };
-        for member in overdue {
+        for &member in &overdue {
             // A member whose heartbeats still arrive is running, so its record is not stale.
             if cx.now.since(last_sign_of(cx, member)) <= limit {
                 situation::note_if("heartbeats-prevent-a-forced-verdict", || {
@@ -440,6 +440,8 @@ impl Membership {
             });
             self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
         }
+        overdue.retain(|&it| is_isolated && !cx.table.is_active(it));
+        overdue
     }
 
     /// The time since `member` last answered, or since its last heartbeat before the suspicion

@@ -15,6 +15,7 @@ use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::table::Change;
+use crate::situation;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
@@ -29,6 +30,8 @@ const EXTRA_RELAYS_MAX: usize = 6;
 pub(super) struct Exits {
     signals: SortedMap<NameHash, Signal>,
     distrusted_until: SortedMap<NameHash, Instant>,
+    /// The time since which all watches have been closed by their members.
+    watches_closed_at: Option<Instant>,
 }
 
 /// A closed watch. It counts only while the same suspicion stays open.
@@ -106,6 +109,28 @@ impl Membership {
             && suspicion.phase != Phase::Open
             && !self.isolated
             && !cx.in_maintenance(member)
+    }
+
+    /// Records since when all watches have been closed by their members, if they are.
+    pub fn note_watches_closed(&mut self, at: Option<Instant>) {
+        self.exits.watches_closed_at = at;
+    }
+
+    /// Whether the host of `member` refuses connections because the process is gone. A firewall
+    /// refuses them too, but closes no idle watch. This node watches only two members, so their exits
+    /// vouch for the others that fell silent at about that time.
+    pub(super) fn is_refused_after_exit(&self, cx: &Context, member: NameHash) -> bool {
+        let Some(suspicion) = self.suspicions.get(&member).filter(|it| it.is_refused) else {
+            return false;
+        };
+        // A watch moves on to another member only after a verdict.
+        let is_recent = |at| self.contact_at.since(at) <= 2 * cx.config.pause_tolerance;
+        let signal = self.exits.signals.get(&member);
+        let is_exit = signal.is_some_and(|it| it.suspicion_began == suspicion.began)
+            || cx.has_exited(member)
+            || self.exits.watches_closed_at.is_some_and(is_recent);
+        situation::note_if("refusal-without-an-exit", || !is_exit);
+        is_exit
     }
 
     /// Drops the origin that `change` outdates, and notes if the member has refuted an exit.

@@ -2,8 +2,8 @@
 //!
 //! A node that reaches nobody cannot tell their failure from its own, so it keeps its verdicts to
 //! itself. After half of the dead retention they become ordinary ones, so that it cannot bring back
-//! members that the cluster has forgotten. A host that refuses connections is evidently reachable,
-//! so its member is declared dead without witnesses.
+//! members that the cluster has forgotten. Only a member that is known to have stopped is declared
+//! dead without witnesses.
 
 use super::Membership;
 use super::suspicion::Suspicion;
@@ -11,13 +11,21 @@ use crate::member::NameHash;
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
-use crate::protocol::outbox::{EventKind, Evidence};
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::situation;
 use crate::time::Instant;
 
 impl Membership {
+    /// Whether the silence of `member` is explained without witnesses: it has exited, or it has not
+    /// returned from an announced restart. A successor could be running behind this node's broken
+    /// link, so the latter counts only if no other member's silence suggests that.
+    pub(super) fn has_stopped(&self, cx: &Context, member: NameHash) -> bool {
+        let has_announced = |&it: &NameHash| cx.is_restarting(it) || cx.is_restart_overdue(it);
+        self.is_refused_after_exit(cx, member)
+            || (cx.is_restart_overdue(member) && cx.table.active().iter().all(has_announced))
+    }
+
     /// Marks `member` dead locally if nobody is reachable. Such a verdict is shown but not
     /// gossiped, and the first reply lifts it.
     pub(super) fn evaluate_isolated(&mut self, cx: &mut Context, member: NameHash) {
@@ -32,10 +40,7 @@ impl Membership {
         }
         self.record_isolated_verdict(cx, member);
         cx.table.set_isolated_verdict(member, true);
-        if !self.isolated {
-            self.isolated = true;
-            self.emit_isolation(cx, "contact-lost");
-        }
+        self.isolated = true;
     }
 
     /// Lifts all verdicts made during isolation.
@@ -59,7 +64,6 @@ impl Membership {
             self.deferred.note_return(member, cx.now);
         }
         self.isolated_verdicts.clear();
-        self.emit_isolation(cx, "contact-regained");
     }
 
     /// Pings a silent relay directly if that may end a stalemate:
@@ -98,11 +102,5 @@ impl Membership {
             Some(&at) => at,
             None => entry.since,
         }
-    }
-
-    fn emit_isolation(&self, cx: &mut Context, rule: &'static str) {
-        let evidence = Evidence::new(rule, cx.now.since(self.contact_at));
-        let event = cx.own_event(EventKind::Isolated, None, Some(evidence));
-        cx.emit(event);
     }
 }

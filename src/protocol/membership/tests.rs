@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::member::Status;
 use crate::protocol::context::testing::{context, identity, member};
-use crate::protocol::context::{Punctuality, Timer, restated};
-use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::context::{Punctuality, Timer};
+use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::{Probe, Prober, Purpose};
 use crate::wire::{Centiseconds, List, MissRate, Nack, ProbeSeq};
 
@@ -82,17 +82,6 @@ fn a_probe_that_outlasts_a_forgotten_member_leaves_no_evidence() {
         }
     }
     assert!(membership.ledgers.probes(member(1)).is_empty());
-}
-
-#[test]
-fn a_claim_against_this_node_is_refuted_once() {
-    let cx = &mut context(0, 3);
-    let (mut membership, mut gossip) = (Membership::new(cx), Disseminator::new(cx));
-    let dead = cx.own_standing().with_status(Status::Dead);
-    let claim = restated(cx.table.get(member(0)).unwrap(), dead).record;
-    assert!(membership.on_claim_about_self(cx, &mut gossip, &claim));
-    assert!(cx.own_standing() > dead && gossip.queued_updates() == 1);
-    assert!(!membership.on_claim_about_self(cx, &mut gossip, &claim));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Membership, ephemeral, origins, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
-use crate::protocol::context::{Context, Life, Timer, restated, state_update};
+use crate::protocol::context::{Context, Timer, restated, state_update};
 use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
@@ -62,7 +62,8 @@ impl Membership {
     ) -> bool {
         let member = incoming.record.name.hash();
         self.record_accusation(cx, member, incoming.record.standing);
-        if restarts::interrupts_restart(cx, &incoming.record)
+        if cx.lacks_address(&incoming.record)
+            || restarts::interrupts_restart(cx, &incoming.record)
             || self.defer_verdict(cx, member, incoming)
         {
             return false;
@@ -201,20 +202,9 @@ impl Membership {
         }
     }
 
-    /// Refutes a claim against this node, or accepts an eviction. Returns whether the local record
-    /// changed.
-    pub fn on_claim_about_self(
-        &mut self,
-        cx: &mut Context,
-        gossip: &mut Disseminator,
-        incoming: &Record,
-    ) -> bool {
-        let (own, claim) = (cx.own_standing(), incoming.standing);
-        let other_instance = claim.instance() != own.instance();
-        let accused = !other_instance && !claim.forgotten && claim > own;
-        if !accused || matches!(cx.life, Life::Leaving | Life::Silent) {
-            return false;
-        }
+    /// Refutes a claim against this process, or accepts an eviction.
+    pub fn on_accusation(&mut self, cx: &mut Context, gossip: &mut Disseminator, claim: Standing) {
+        let own = cx.own_standing();
         if claim.status == Status::Dead && claim.strikes > own.strikes {
             self.record_own_accusation(cx, claim);
             let incarnation = claim.incarnation.max(own.incarnation);
@@ -222,8 +212,7 @@ impl Membership {
                 incarnation,
                 ..claim
             };
-            self.enter_quarantine(cx, gossip, evicted);
-            return true;
+            return self.enter_quarantine(cx, gossip, evicted);
         }
         cx.stats.refutations += 1;
         let refuted = Standing {
@@ -234,7 +223,6 @@ impl Membership {
         };
         self.record_own_refutation(cx, claim, refuted);
         set_own_standing(cx, gossip, refuted, Form::Status);
-        true
     }
 
     /// Propagates a changed record to suspicions, the probe schedule, gossip and events.

@@ -46,22 +46,30 @@ impl Parts {
         exchange: ExchangeId,
         update: &RecordUpdate,
     ) -> Option<RecordUpdate> {
-        let content = self.0.remove(&exchange);
-        let Some(excerpt) = update
-            .record
-            .current_metadata()
-            .filter(|it| packing::is_excerpt(it))
-        else {
-            return Some(update.clone());
-        };
-        let Some(content) = content else {
-            // The holder is an older agent. Nobody may have more of a member that is gone.
-            return (!update.record.standing.status.is_active()).then(|| update.clone());
-        };
-        let whole = packing::complete(excerpt, &content);
-        if whole.is_none() {
-            cx.reject(Rejection::Metadata);
-        }
-        Some(with_metadata(update.clone(), whole?.into()))
+        complete(cx, update, self.0.remove(&exchange))
     }
+}
+
+/// `update` with its whole metadata, given the `content` that came with it.
+pub(super) fn complete(
+    cx: &mut Context,
+    update: &RecordUpdate,
+    content: Option<Vec<u8>>,
+) -> Option<RecordUpdate> {
+    let Some(excerpt) = update
+        .record
+        .current_metadata()
+        .filter(|it| packing::is_excerpt(it))
+    else {
+        return Some(update.clone());
+    };
+    let Some(content) = content else {
+        // The holder is an older agent. Nobody may have more of a member that is gone.
+        return (!update.record.standing.status.is_active()).then(|| update.clone());
+    };
+    let whole = packing::complete(excerpt, &content);
+    if whole.is_none() {
+        cx.reject(Rejection::Metadata);
+    }
+    Some(with_metadata(update.clone(), whole?.into()))
 }

@@ -7,10 +7,13 @@ use crate::protocol::context::{Announcements, Context, Exchange};
 use crate::protocol::gossip::{Disseminator, Form, Urgency};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{Queue, Rejection};
-use crate::wire::{self, Announcement, Message, Pull, RecordUpdate};
+use crate::situation;
+use crate::wire::{self, Announcement, Message, Pull, RecordUpdate, Update};
 
 /// The maximum number of concurrent fetches.
 const PULLS_MAX: usize = 8;
+/// The maximum number of overdue fetches retried per period.
+pub(super) const RETRIES_PER_PERIOD: usize = 4;
 /// The timeout of a fetch.
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -19,19 +22,41 @@ pub fn reset(cx: &mut Context) {
     cx.announced = Announcements::default();
 }
 
-/// Abandons fetches that have had no holder to ask for a whole period. The announcement of an active
-/// member without metadata stays, because probes need its address to reach a verdict.
-pub fn sweep_fetches(cx: &mut Context) {
-    cx.announced.sweep(|member, instance| {
-        cx.table
-            .get(member)
-            .map(|entry| &entry.record)
-            .is_some_and(|record| {
-                record.standing.instance() == instance
-                    && record.standing.status.is_active()
-                    && record.current_metadata().is_none()
-            })
+/// Retries the overdue fetches of active members, and abandons the others. Runs once per period.
+pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
+    let overdue = cx.announced.sweep(|member, instance| {
+        let listed = cx.table.get(member).map(|it| it.record.standing);
+        listed.is_some_and(|it| it.instance() == instance && it.status.is_active())
     });
+    if overdue.iter().any(|&it| cx.lacks_metadata(it)) {
+        cx.table.note_seen_change();
+    }
+    for member in cx.announced.take_retries(RETRIES_PER_PERIOD) {
+        super::fragments::request(cx, member);
+        // Peers need the address to confirm a failure, and anti-entropy does not carry it.
+        if is_only_announced(cx, member) {
+            situation::note("active-member-lacks-metadata");
+            gossip.publish(cx, member, Form::Record, Urgency::Normal);
+        }
+    }
+}
+
+/// Whether `member` is active, and its record has no address.
+fn is_only_announced(cx: &Context, member: NameHash) -> bool {
+    cx.table.is_active(member)
+        && cx
+            .table
+            .get(member)
+            .is_some_and(|it| it.record.current_metadata().is_none())
+}
+
+/// The announcements that a joiner needs in addition to the records.
+pub fn announcements_for_joiner(cx: &Context) -> impl Iterator<Item = Update> {
+    let members = cx
+        .announced
+        .members()
+        .filter(|&it| is_only_announced(cx, it));
+    members.filter_map(|it| Some(cx.datagram_update(it, cx.table.get(it)?)))
 }
 
 /// Validates an announcement. Returns the record to merge and whether new metadata is now
@@ -73,10 +98,6 @@ pub fn finish_announcement(
     member: NameHash,
     wanted: bool,
 ) {
-    // The table keeps the previous process of a restarting member until the fetch has succeeded.
-    if cx.is_restarting(member) {
-        return start_fetches(cx);
-    }
     drop_obsolete_fetch(cx, member);
     if wanted && cx.announced.wanted(member).is_some() && !gossip.continue_broadcast(cx, member) {
         gossip.publish(cx, member, Form::Record, Urgency::Normal);

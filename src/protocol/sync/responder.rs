@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::parts::{DATAGRAMS_MAX, Part, Parts};
 use super::{AntiEntropy, compare_retention, digest, record_hashes, retention_extensions};
 use crate::member::{NameHash, keyed_hash};
-use crate::protocol::context::{Context, RequestSource, TABLE_TIMEOUT};
+use crate::protocol::context::{Context, RequestSource, TRANSFER_TIME_MAX};
 use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::nanos;
@@ -226,7 +226,7 @@ impl AntiEntropy {
         let now = cx.now;
         // Expire streams whose end the driver never reported.
         self.serving
-            .retain(|_, since| now.since(*since) < TABLE_TIMEOUT);
+            .retain(|_, since| now.since(*since) < TRANSFER_TIME_MAX);
         let room = self.serving.len() < TABLES_SERVED_MAX;
         if room {
             self.serving.insert(stream, now);

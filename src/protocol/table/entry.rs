@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::member::{HeartbeatState, Record, Standing, Status, Version, keyed_hash};
+use crate::member::{HeartbeatState, Metadata, Record, Standing, Status, Version, keyed_hash};
 use crate::time::Instant;
 use crate::wire::{Age, RecordUpdate};
 
@@ -26,6 +26,8 @@ pub struct Entry<A> {
     pub listed: bool,
     /// Whether this node declared the member dead during isolation, without gossiping it.
     pub isolated_verdict: bool,
+    /// Whether the member has been active ever since it had the record's metadata.
+    pub keeps_metadata: bool,
     pub arrivals: A,
 }
 
@@ -47,6 +49,18 @@ impl<A> Entry<A> {
         } else {
             self.record.standing.status
         }
+    }
+
+    /// The metadata shown to readers. A restart does not interrupt it: that of the previous process
+    /// stays until the next has arrived.
+    #[must_use]
+    pub fn shown_metadata(&self) -> Option<&Arc<Metadata>> {
+        let previous = self
+            .record
+            .metadata
+            .as_ref()
+            .filter(|_| self.keeps_metadata);
+        self.record.current_metadata().or(previous)
     }
 
     /// Whether the member was removed for good. Its tombstone is gossiped but not shown.

@@ -36,7 +36,11 @@ pub enum WatchSignal {
 
 /// The watches on other members.
 #[derive(Clone, Debug, Default)]
-pub struct OutgoingWatches(Vec<Watch>);
+pub struct OutgoingWatches {
+    watches: Vec<Watch>,
+    /// The time at which the last established watch ended, if its member closed it.
+    closed_at: Option<Instant>,
+}
 
 /// The watched process. A restart or a new address needs a new watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,18 +79,21 @@ impl OutgoingWatches {
             .split_at(cx.table.ring_after(cx.local.hash));
         let successors = after.iter().chain(before).take(WATCHED);
         let wanted: Vec<_> = successors.filter_map(|&it| Subject::of(cx, it)).collect();
-        for mut watch in self.0.extract_if(.., |it| !wanted.contains(&it.subject)) {
+        for mut watch in self
+            .watches
+            .extract_if(.., |it| !wanted.contains(&it.subject))
+        {
             watch.close(cx);
         }
         for subject in wanted {
-            if self.0.iter().all(|watch| watch.subject != subject) {
-                self.0.push(Watch::open(cx, subject));
+            if self.watches.iter().all(|watch| watch.subject != subject) {
+                self.watches.push(Watch::open(cx, subject));
             }
         }
     }
 
     pub(super) fn close_all(&mut self, cx: &mut Context) {
-        for mut watch in self.0.drain(..) {
+        for mut watch in self.watches.drain(..) {
             watch.close(cx);
         }
     }
@@ -94,17 +101,26 @@ impl OutgoingWatches {
     /// The members whose watch is established.
     pub fn established(&self) -> impl Iterator<Item = NameHash> {
         let is_established = |it: &&Watch| it.connection.is_some_and(|it| it.challenge.is_none());
-        self.0.iter().filter(is_established).map(Watch::member)
+        self.watches
+            .iter()
+            .filter(is_established)
+            .map(Watch::member)
+    }
+
+    /// The time since which no watch is established, if the last one was closed as by an exit.
+    pub fn all_closed_at(&self) -> Option<Instant> {
+        self.closed_at
+            .filter(|_| self.established().next().is_none())
     }
 
     /// Whether `exchange` is the connection of a watch.
     pub fn owns(&self, exchange: ExchangeId) -> bool {
-        self.0.iter().any(|watch| watch.uses(exchange))
+        self.watches.iter().any(|watch| watch.uses(exchange))
     }
 
     /// Handles the answer to a handshake. If it is valid, returns when the request was sent.
     pub fn on_ack(&mut self, cx: &mut Context, exchange: ExchangeId, ack: &Ack) -> Option<Instant> {
-        let watch = self.0.iter_mut().find(|watch| watch.uses(exchange))?;
+        let watch = self.watches.iter_mut().find(|watch| watch.uses(exchange))?;
         let (subject, timer) = (watch.subject, watch.timer());
         let connection = watch.connection.as_mut()?;
         let nonce = connection.challenge?;
@@ -124,6 +140,7 @@ impl OutgoingWatches {
             return None;
         }
         connection.challenge = None;
+        self.closed_at = None;
         watch.rechecks = None;
         cx.timers.cancel(timer);
         let handshake = WatchHandshake {
@@ -154,11 +171,14 @@ impl OutgoingWatches {
         exchange: ExchangeId,
         end: WatchEnd,
     ) -> Option<(NameHash, WatchSignal)> {
-        let index = self.0.iter().position(|watch| watch.uses(exchange))?;
-        let watch = &mut self.0[index];
+        let index = self.watches.iter().position(|watch| watch.uses(exchange))?;
+        let watch = &mut self.watches[index];
         let connection = watch.connection.take()?;
+        if connection.challenge.is_none() {
+            self.closed_at = (end == WatchEnd::Closed).then_some(cx.now);
+        }
         if !watch.subject.is_current(cx) {
-            self.0.remove(index).close(cx);
+            self.watches.remove(index).close(cx);
             return None;
         }
         let signal = match connection.challenge {
@@ -170,7 +190,11 @@ impl OutgoingWatches {
 
     /// Reconnects, or gives up an overdue handshake.
     pub fn on_timer(&mut self, cx: &mut Context, member: NameHash) {
-        let Some(watch) = self.0.iter_mut().find(|watch| watch.member() == member) else {
+        let Some(watch) = self
+            .watches
+            .iter_mut()
+            .find(|watch| watch.member() == member)
+        else {
             return;
         };
         if watch.connection.is_none() && watch.subject.is_current(cx) {

@@ -31,7 +31,7 @@ impl Peer {
     /// The member `n1`, which knows only `n0`, and its first request.
     fn watcher() -> (Self, Message) {
         let mut watcher = Peer::new(1, 2);
-        watcher.watches.on_period(&mut watcher.cx);
+        watcher.watches.follow_table(&mut watcher.cx);
         let hello = watcher.take_frame().unwrap();
         (watcher, hello)
     }
@@ -145,7 +145,7 @@ fn a_member_without_watches_is_asked_once() {
     ack.gossip = Gossip::default();
     assert_eq!(watcher.confirm(&ack), None);
     assert_eq!(watcher.end(WatchEnd::Closed), None);
-    watcher.watches.on_period(&mut watcher.cx);
+    watcher.watches.follow_table(&mut watcher.cx);
     assert_eq!(
         (watcher.take_frame(), watcher.cx.next_timer()),
         (None, None)
@@ -175,7 +175,7 @@ fn a_full_pool_refuses_watches_until_handshakes_expire() {
     let mut subject = Peer::new(0, 40);
     let accepts = |subject: &mut Peer, index: u8| {
         let mut watcher = Peer::new(index, 1);
-        watcher.watches.on_period(&mut watcher.cx);
+        watcher.watches.follow_table(&mut watcher.cx);
         let hello = watcher.take_frame().unwrap();
         subject.serve(index.into(), &hello).is_some()
     };

@@ -135,6 +135,7 @@ fn owners(agent: &Agent) -> usize {
 fn lose_both_peers(signal: Signal) -> (Agent, Vec<Agent>) {
     let (survivor, peers) = cluster(2, &["--service", "web=80"]);
     poll("three owners", || (owners(&survivor) == 3).then_some(()));
+    peers.iter().for_each(|peer| await_watches(peer, 2));
     peers.iter().for_each(|peer| peer.signal(signal));
     survivor.wait_for("both dead", |table| count(table, "dead") == 2);
     (survivor, peers)

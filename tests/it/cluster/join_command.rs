@@ -208,3 +208,16 @@ fn a_check_names_a_missing_program_and_runs_nothing() {
     assert!(!warning.contains("hunter2"));
     assert!(!check(" ").0);
 }
+
+#[test]
+fn an_agent_that_finds_only_itself_keeps_running_the_command_often() {
+    let script = Script::new("");
+    let agent = script.start("n1");
+    script.set(&format!("echo {}", agent.gossip));
+    agent.wait_for_status("/readyz", 200);
+    // At the pace of an agent with peers, these runs would outlast the wait.
+    script.await_runs(5);
+    let other = Agent::start("n2", &[]);
+    script.set(&format!("echo {} {}", agent.gossip, other.gossip));
+    all_alive([&agent, &other]);
+}

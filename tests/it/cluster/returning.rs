@@ -1,4 +1,5 @@
-//! An agent that is finding its cluster again returns an error or the whole catalog, never a part.
+//! An agent that is finding its cluster again returns an error or the whole catalog, never a part. One
+//! that stays alone serves its own instances and denies nothing.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use support::http::Client;
-use support::{Agent, BOUND, Cluster, all_alive, cpu, own_address, poll};
+use support::{Agent, BOUND, Cluster, all_alive, count, cpu, own_address, poll};
 
 use super::store::await_saved_peers;
 
@@ -20,6 +21,19 @@ const PATHS: [&str; 4] = [
 ];
 /// A query for the A records of `web.service.rumord`.
 const DNS_QUERY: &[u8] = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x06rumord\0\0\x01\0\x01";
+/// The same for a service that does not exist.
+const UNKNOWN_QUERY: &[u8] =
+    b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x02db\x07service\x06rumord\0\0\x01\0\x01";
+/// Requests that only an agent with the whole table can answer.
+const CLAIMS: [&str; 7] = [
+    "/v1/services?passing&service=db",
+    "/v1/health/service/db",
+    "/v1/health/checks/db",
+    "/v1/catalog/service/db",
+    "/v1/catalog/node/n9",
+    "/v1/sd/prometheus?service=db",
+    "/v1/ring/key",
+];
 const SERVFAIL: u8 = 2;
 /// How long the answers must stay whole.
 const WHOLE_FOR: Duration = Duration::from_millis(300);
@@ -30,6 +44,8 @@ const PEER_DELAY: Duration = Duration::from_millis(400);
 struct Fleet {
     cluster: Cluster,
     hosts: Vec<String>,
+    /// Whether all members have the first three as their join list.
+    shares_join_list: bool,
 }
 
 impl Fleet {
@@ -37,6 +53,7 @@ impl Fleet {
     fn start<const N: usize>() -> (Self, [Agent; N]) {
         let fleet = Fleet {
             cluster: Cluster::new(&[]).persistent(),
+            shares_join_list: false,
             hosts: (0..=N).map(|_| own_address().ip().to_string()).collect(),
         };
         let agents = std::array::from_fn(|index| fleet.launch(index));
@@ -55,7 +72,12 @@ impl Fleet {
     /// is too large to gossip inline.
     fn launch(&self, index: usize) -> Agent {
         let (host, number) = (&self.hosts[index], index + 1);
-        let join = Vec::from_iter((index > 0).then(|| format!("{}:7480", self.hosts[0])));
+        let seeds = if self.shares_join_list {
+            3
+        } else {
+            index.min(1)
+        };
+        let join = Vec::from_iter(self.hosts[..seeds].iter().map(|it| format!("{it}:7480")));
         let noise = |key: usize| RandomState::new().hash_one(key);
         let tags = (0..index % 2 * 100).map(|key| format!("k{key}={:x}", noise(key)));
         let settings = format!(
@@ -81,7 +103,7 @@ impl Fleet {
                 let numbers = steady.iter().chain([&index]).map(|&it| it as u8 + 1);
                 let wanted = BTreeSet::from_iter(numbers);
                 let wanted_in_dns = wanted.clone();
-                scope.spawn(move || watch("DNS", &wanted_in_dns, || ask_dns(host)));
+                scope.spawn(move || watch("DNS", &wanted_in_dns, || ask_dns(host, DNS_QUERY)));
                 let client = Client::new(&format!("{host}:7481"));
                 let mut paths = PATHS.iter().cycle();
                 scope.spawn(move || {
@@ -120,13 +142,13 @@ fn ask_http(client: &Client, path: &str) -> Option<BTreeSet<u8>> {
 }
 
 /// Like [`ask_http`].
-fn ask_dns(host: &str) -> Option<BTreeSet<u8>> {
+fn ask_dns(host: &str, query: &[u8]) -> Option<BTreeSet<u8>> {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket
         .set_read_timeout(Some(Duration::from_secs(1)))
         .unwrap();
     socket.connect((host, 8600)).unwrap();
-    socket.send(DNS_QUERY).ok()?;
+    socket.send(query).ok()?;
     let mut response = [0; 512];
     let length = socket.recv(&mut response).ok()?;
     let addresses = response[..length]
@@ -187,5 +209,161 @@ fn two_nodes_that_restart_at_once_serve_no_partial_catalog() {
             delaying(&peers, || [0, 2].map(|index| fleet.launch(index)))
         });
         all_alive(pair.iter().chain(&peers));
+    }
+}
+
+#[test]
+fn a_node_that_has_just_restarted_keeps_the_instances_of_one_that_follows() {
+    let _slot = cpu::heavy();
+    let (fleet, mut agents) = Fleet::start::<6>();
+    for _ in 0..5 {
+        [2, 3]
+            .into_iter()
+            .for_each(|it| end(&mut agents[it], Signal::USR2));
+        agents[2] = fleet.launch(2);
+        agents[2].wait_for_status(PATHS[0], 200);
+        let (client, mut index) = (agents[2].client(), 0);
+        agents[3] = thread::scope(|scope| {
+            let second = scope.spawn(|| {
+                let agent = fleet.launch(3);
+                assert!(agent.command(&["wait", "--converged"]).status.success());
+                agent
+            });
+            while !second.is_finished() {
+                let list = client
+                    .json(&format!("{}&index={index}&wait=1s", PATHS[0]))
+                    .unwrap();
+                assert_eq!(list["instances"].as_array().unwrap().len(), 6, "{list}");
+                index = list["index"].as_u64().unwrap();
+            }
+            second.join().unwrap()
+        });
+    }
+}
+
+/// Asserts that the member at `index` comes to serve its own instance, and denies nothing.
+fn assert_alone(fleet: &Fleet, agent: &Agent, index: usize) {
+    let (host, own) = (&fleet.hosts[index], Some(BTreeSet::from([index as u8 + 1])));
+    agent.wait_for_status(PATHS[0], 200);
+    for path in PATHS {
+        assert_eq!(ask_http(&agent.client(), path), own, "{path}");
+    }
+    for path in CLAIMS {
+        assert_eq!(agent.get(path).unwrap().status, 503, "{path}");
+    }
+    assert_eq!(
+        [DNS_QUERY, UNKNOWN_QUERY].map(|it| ask_dns(host, it)),
+        [own, None]
+    );
+    assert_eq!(agent.get("/readyz").unwrap().status, 200);
+    let report = String::from_utf8(agent.command(&["doctor"]).stdout).unwrap();
+    assert!(report.contains("forget --force"), "{report}");
+}
+
+fn await_whole(agent: &Agent) {
+    for path in CLAIMS {
+        agent.wait_for_status(path, 200);
+    }
+}
+
+#[test]
+fn a_first_node_that_restarts_while_cut_off_denies_nothing() {
+    let (fleet, [mut first, peers @ ..]) = Fleet::start::<3>();
+    peers.iter().for_each(|it| it.signal(Signal::STOP));
+    for signal in [Signal::KILL, Signal::TERM] {
+        end(&mut first, signal);
+        first = fleet.launch(0);
+        assert_alone(&fleet, &first, 0);
+    }
+    peers.iter().for_each(|it| it.signal(Signal::CONT));
+    await_whole(&first);
+    all_alive(peers.iter().chain([&first]));
+}
+
+#[test]
+fn the_last_of_a_join_list_serves_alone_until_the_others_are_forgotten() {
+    for signal in [Signal::KILL, Signal::TERM] {
+        let (mut fleet, mut agents) = Fleet::start::<3>();
+        agents.iter_mut().for_each(|it| end(it, signal));
+        fleet.shares_join_list = true;
+        let last = fleet.launch(2);
+        assert_alone(&fleet, &last, 2);
+        for name in ["n1", "n2"] {
+            let output = last.command(&["forget", name, "--force", "--wait"]);
+            assert!(output.status.success(), "{output:?}");
+        }
+        await_whole(&last);
+    }
+}
+
+#[test]
+fn a_forced_removal_fails_if_the_member_is_running() {
+    let (_fleet, agents) = Fleet::start::<3>();
+    for _ in 0..2 {
+        let output = agents[0].command(&["forget", "n2", "--force", "--wait"]);
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            !output.status.success() && error.contains("still running"),
+            "{error}"
+        );
+        all_alive(&agents);
+    }
+}
+
+#[test]
+fn a_scale_down_leaves_only_a_warning() {
+    let (fleet, mut agents) = Fleet::start::<5>();
+    let kinds = |agent: &Agent| {
+        let list = agent.json("/v1/problems");
+        Vec::from_iter(
+            list["problems"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["kind"].clone()),
+        )
+    };
+    for size in [3, 1] {
+        agents[size..size + 2]
+            .iter_mut()
+            .for_each(|it| end(it, Signal::USR2));
+        agents[0].wait_for("the deaths", |it| {
+            count(it, "dead") + count(it, "left") == 5 - size as u64
+        });
+        await_whole(&agents[0]);
+        assert_eq!(kinds(&agents[0]), ["restart-overdue"]);
+        assert!(agents[0].command(&["doctor"]).status.success());
+    }
+    end(&mut agents[0], Signal::USR2);
+    let last = fleet.launch(0);
+    await_whole(&last);
+    assert_eq!(kinds(&last), [""; 0]);
+}
+
+#[test]
+fn a_host_that_has_left_returns_to_its_peers_only_with_a_shared_join_address() {
+    let cluster = Cluster::new(&[]).persistent();
+    let [mut seed, peer, mut host] = cluster.start();
+    let other = Agent::start("other", &[]);
+    end(&mut host, Signal::TERM);
+    end(&mut seed, Signal::TERM);
+    let unused = format!("{}:7480", own_address().ip());
+    host = cluster.launch(2, &["--join", &seed.gossip, "--join", &unused]);
+    all_alive([&peer, &host]);
+
+    end(&mut host, Signal::TERM);
+    assert!(peer.command(&["forget", "n3", "--wait"]).status.success());
+    for _ in 0..2 {
+        host = cluster.launch(2, &["--join", &other.gossip]);
+        assert!(host.command(&["wait", "--converged"]).status.success());
+        assert_eq!(
+            host.json("/v1/members")["members"]
+                .as_array()
+                .unwrap()
+                .len(),
+            2
+        );
+        assert_eq!(count(&peer.json("/v1/members"), "alive"), 1);
+        end(&mut host, Signal::TERM);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+use rumord::protocol::ClusterView;
 use rumord::{Config, Node, Readiness, Selection, TestNetwork};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -205,11 +206,12 @@ async fn the_wait_for_unobtainable_metadata_ends_with_a_new_index() {
     let (_nodes, node) = join_without_metadata(&network, config).await;
     network.partition(&["n3"], &["n1", "n2"]);
     let mut indexes = Vec::new();
-    let complete = node.wait_until(|it| {
+    let ended = node.wait_until(|it| {
         indexes.push(it.index);
-        it.is_complete()
+        it.view() == ClusterView::Alone
     });
-    timeout(MINUTE, complete).await.unwrap().unwrap();
+    timeout(MINUTE, ended).await.unwrap().unwrap();
+    assert!(node.ring(&Selection::all()).is_empty());
     assert!(indexes.pop() > indexes.pop());
 }
 
@@ -227,4 +229,46 @@ async fn a_leaving_node_keeps_its_shards_until_peers_take_them() {
     assert!(counts()[1] > 0 && counts()[0] + counts()[1] == 256);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(counts(), [256, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_restart_moves_no_shards_whatever_the_size_of_its_tags() {
+    for bytes in [100, 400, 100_000] {
+        let network = TestNetwork::new(1);
+        let nodes = cluster(&network, ["n1", "n2", "n3"]).await;
+        let start = || {
+            network
+                .node("n4")
+                .tag("load", "x".repeat(bytes))
+                .join(["n1"])
+                .spawn()
+        };
+        let node = start().await.unwrap();
+        let mut holdings = nodes.each_ref().map(hold_shards);
+        sleep(MINUTE).await;
+        holdings
+            .iter_mut()
+            .for_each(watch::Receiver::mark_unchanged);
+        network.crash(&node).await;
+        sleep(Duration::from_millis(200)).await;
+        let _back = start().await.unwrap();
+        sleep(MINUTE).await;
+        assert!(
+            holdings.iter().all(|it| !it.has_changed().unwrap()),
+            "{bytes}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_survivor_of_stopped_nodes_takes_all_shards() {
+    let [survivor, others @ ..] =
+        cluster(&TestNetwork::new(1), ["n1", "n2", "n3", "n4", "n5"]).await;
+    let held = hold_shards(&survivor);
+    sleep(MINUTE).await;
+    for node in others {
+        node.stop().await;
+    }
+    sleep(MINUTE).await;
+    assert_eq!(held.borrow().len(), 256);
 }

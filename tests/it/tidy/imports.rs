@@ -20,7 +20,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::node",
-        "error clock net crypto discovery snapshot events queries options driver api diagnostics storage",
+        "error clock net crypto discovery snapshot events queries options last_run driver api \
+         diagnostics storage",
     ),
     (
         "crate::daemon",

@@ -57,6 +57,7 @@ impl World {
             disk: old.disk.clone(),
             sent: old.sent.clone(),
             ended_at: None,
+            restored_from: None,
             starved_until: None,
             late: None,
             cipher: Cipher::new(&old.cluster, Arc::clone(ring), self.options.sealing),

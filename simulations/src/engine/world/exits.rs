@@ -158,7 +158,7 @@ impl World {
                 };
                 self.exits.open.insert(stream, socket);
                 self.exits.held.insert((id, exchange), stream);
-                if self.exits.refusing {
+                if self.exits.refusing || self.is_rejected(from, to) {
                     self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
                 } else {
                     let frames = self.encrypt_request(id, to, vec![frame]);
@@ -224,7 +224,10 @@ impl World {
 
     fn forge_end(&mut self, stream: StreamId, end: WatchEnd, refuse: bool) {
         let connection = self.exits.open[&stream].connection;
-        if self.processes[connection.caller.0].condition == Condition::Running {
+        // A forged FIN would not pass the firewall.
+        if self.processes[connection.caller.0].condition == Condition::Running
+            && !self.is_rejected(connection.from, connection.to)
+        {
             self.exits.refusing = refuse;
             self.receive_as_watcher(connection, Segment::Last(end));
             self.exits.refusing = false;
@@ -260,12 +263,15 @@ impl World {
             return;
         };
         let is_cut = self.is_stream_cut(connection);
+        let is_rejected = self.is_rejected(connection.from, connection.to);
         let watcher = &self.processes[connection.caller.0];
         // The member's inbox holds segments during a stall; the watcher's has no entry for them.
         let is_stalled = watcher.is_up() && watcher.condition != Condition::Running;
         let socket = self.exits.open.get_mut(&stream).expect("found above");
         let queue = &mut socket.queues[end as usize];
         let (sent_at, mut segment) = queue.pop_front().expect("one step per segment");
+        let is_cut =
+            is_cut && !(is_rejected && matches!(segment, Segment::Last(WatchEnd::Refused)));
         if (is_stalled && end == End::Watcher) || (is_cut && self.now.since(sent_at) < GIVE_UP) {
             queue.push_front((sent_at, segment));
             return self.plan_watch_step(RETRANSMIT, Step::Deliver(stream, end));

@@ -94,6 +94,7 @@ impl World {
     pub fn lift(&mut self, rule: RuleId) {
         self.trace
             .note(self.now, None, "lift", format_args!("{rule:?}"));
+        self.rejecting.retain(|it| it.1 != rule);
         for packet in self.network.lift(rule) {
             let to = packet.to;
             let sending = self.network.resend(self.now, packet);
@@ -158,6 +159,18 @@ impl World {
                 effect: Effect::Lose(1.0),
             })
         })
+    }
+
+    /// Like a [`partition`](Self::partition) of one host, whose firewall also refuses new connections in
+    /// both directions.
+    pub fn reject(&mut self, id: ProcessId) -> [RuleId; 2] {
+        let rules = self.partition(&[id]);
+        self.rejecting.push((self.address(id), rules[0]));
+        rules
+    }
+
+    pub(super) fn is_rejected(&self, from: SocketAddr, to: SocketAddr) -> bool {
+        from != to && self.rejecting.iter().any(|it| it.0 == from || it.0 == to)
     }
 
     /// Replaces the links of limited capacity. A datagram uses the first that matches it.

@@ -188,6 +188,7 @@ impl World {
             disk: Default::default(),
             sent: BTreeMap::new(),
             ended_at: None,
+            restored_from: None,
             changes: 0,
             starved_until: None,
             late: None,

@@ -88,6 +88,9 @@ impl World {
     }
 
     fn on_connect(&mut self, id: ConnectionId, connection: Connection, frames: Frames) {
+        if self.is_rejected(connection.from, connection.to) {
+            return self.plan(Duration::ZERO, id, Step::Refused);
+        }
         if self.is_stream_cut(connection) {
             return;
         }

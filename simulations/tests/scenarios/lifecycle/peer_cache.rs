@@ -1,7 +1,7 @@
 //! The cache of previously known peers.
 
 use rumord::member::{Remembered, Status};
-use rumord::protocol::{Config, EventKind};
+use rumord::protocol::{Command, Config, EventKind};
 use rumord_sim::engine::world::{AddressChoice, NodeIdChoice};
 use rumord_sim::{Options, ProcessId, Restart, World};
 
@@ -39,7 +39,7 @@ fn listed(world: &World, id: ProcessId) -> usize {
 /// A restarted node that knows only itself must not report convergence, or a rolling restart would
 /// proceed too early.
 #[test]
-fn a_restarted_node_reports_convergence_only_after_finding_peers_or_giving_up() {
+fn a_restarted_node_reports_convergence_only_after_finding_or_forgetting_its_peers() {
     let state = |world: &World, id: ProcessId| {
         let node = &world.process(id).node;
         (node.state().returning, node.has_converged())
@@ -63,8 +63,11 @@ fn a_restarted_node_reports_convergence_only_after_finding_peers_or_giving_up() 
         world.crash(nodes[2]);
         world.crash(back);
         let alone = world.restart_through(back, Restart::default(), Vec::new());
-        world.run_for(seconds(29.0));
+        world.run_for(seconds(60.0));
         assert_eq!(state(&world, alone), (true, false), "seed {seed}");
+        for peer in stored(&world, alone) {
+            world.command(alone, Command::ForceForget(&peer.name));
+        }
         world.run_for(seconds(2.0));
         assert_eq!(state(&world, alone), (false, true), "seed {seed}");
     }

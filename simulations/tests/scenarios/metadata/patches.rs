@@ -396,9 +396,10 @@ fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() 
         fleet.world.mute(slow, Carried::Streams),
         fleet.world.deafen(slow, Carried::Streams),
     ];
+    // These tags are too large to be fetched over UDP.
     fleet
         .world
-        .describe(owner, &MetadataChange::Tags(numbered_tags(200, 100)));
+        .describe(owner, &MetadataChange::Tags(numbered_tags(200, 200)));
     fleet.world.command(
         owner,
         Command::AwaitCheckpoint {

@@ -40,7 +40,7 @@ impl Identity {
     fn of(member: &MemberView) -> Self {
         Identity {
             node_id: member.node_id,
-            generation: member.generation,
+            generation: member.described_generation(),
             ip: member.address.map(|address| address.ip()),
             has_left: member.status == Status::Left,
         }
@@ -80,7 +80,7 @@ impl Row {
             services,
             versions: Versions::default(),
         };
-        let old = old.filter(|old| old.identity.generation == member.generation);
+        let old = old.filter(|old| old.identity.generation == member.described_generation());
         row.versions = row.versions_after(old, Versions::latest(member));
         (row, keys)
     }

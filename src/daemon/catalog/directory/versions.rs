@@ -25,7 +25,7 @@ impl Versions {
             .as_ref()
             .map_or(0, |metadata| metadata.version);
         let changes = u64::from(version) + u64::from(member.incarnation.0);
-        member.generation.0.saturating_add(changes)
+        member.described_generation().0.saturating_add(changes)
     }
 
     /// Unchanged instances and checks keep their `previous` versions. All else gets `latest`.

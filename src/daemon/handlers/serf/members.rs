@@ -66,7 +66,7 @@ pub(super) async fn watch(
         if snapshot.node.readiness == Readiness::Leaving {
             return;
         }
-        if snapshot.node.returning {
+        if snapshot.view() == crate::protocol::ClusterView::Searching {
             returned = Instant::now();
         }
         let mut batch = MemberCalls::default();

@@ -93,6 +93,9 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
         }
         targets.extend(routable(candidates()));
     }
+    if targets.is_empty() && !catalog.may_deny() {
+        return Err(isolated());
+    }
     targets.sort_by_key(|one| &one.host.member.name);
     output.list(targets.into_iter().map(|one| Ok(Group::new(&catalog, one))))
 }

@@ -13,6 +13,7 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
+use crate::protocol::ClusterView;
 
 const TEXT: [(HeaderName, HeaderValue); 2] = [
     (
@@ -31,8 +32,8 @@ const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of it
 const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
 const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget); to rejoin, \
                          restart the agent or run rumord join ADDRESS";
-const ISOLATED: &str = "no contact with any other member; check this host's network (does not \
-                        affect readiness)";
+const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network, or run \
+                        `rumord forget --force NAME` for each member that is gone for good";
 
 const EVICTED: &str = "this node was evicted for heavy packet loss and will rejoin once its \
                        probes succeed, after a minute at the earliest; check this host's network \
@@ -85,7 +86,10 @@ pub(crate) fn ready_doc() -> Operation {
 
 /// The error for a node whose view of the cluster is incomplete.
 pub(crate) fn not_ready(snapshot: &Snapshot) -> Problem {
-    let detail = cause(snapshot).unwrap_or_else(|| RETURNING.into());
+    let detail = cause(snapshot).unwrap_or_else(|| match snapshot.view() {
+        ClusterView::Alone => ISOLATED.into(),
+        _ => RETURNING.into(),
+    });
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
@@ -133,7 +137,9 @@ pub(super) fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
             format!("{reason} (does not affect readiness: this node keeps the name)")
         }
     });
-    let returning = || format!("{RETURNING} (does not affect readiness)");
+    let in_view = |view, reason| {
+        (snapshot.view() == view).then(|| format!("{reason} (does not affect readiness)"))
+    };
     let mut own = snapshot.members.iter().filter(|member| member.local);
     let evicted = own.any(|member| member.status == Status::Dead);
     let checks = [
@@ -142,8 +148,8 @@ pub(super) fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
         ("name", name),
         ("serving", only(Readiness::Leaving)),
         ("membership", only(Readiness::Forgotten)),
-        ("cluster", node.returning.then(returning)),
-        ("contact", node.isolated.then(|| ISOLATED.to_owned())),
+        ("cluster", in_view(ClusterView::Searching, RETURNING)),
+        ("contact", in_view(ClusterView::Alone, ISOLATED)),
         ("network", evicted.then(|| EVICTED.to_owned())),
     ];
     let store = node.store.failure.as_ref();

@@ -15,6 +15,7 @@ use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::Lane;
+use crate::daemon::problems::planned::{Plans, Symptom};
 use crate::daemon::problems::{self, events, incidents, members, node, services};
 use crate::member::Status;
 use crate::node::Snapshot;
@@ -45,10 +46,9 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         let snapshot = app.node.snapshot();
         let is_new = uptime < crate::daemon::telemetry::incidents::RESTART_TIME;
         all = problems::locks::find(&group, is_new, |name| {
-            snapshot
-                .member(name)
-                .is_some_and(|it| it.maintenance_until.is_some())
-                || app.metrics.incidents().is_restarting(name)
+            snapshot.member(name).is_some_and(|it| {
+                Plans::of(it, &app.metrics.incidents()).explain(Symptom::MissingVote)
+            })
         });
     }
     all.extend(known(&app, &*app.sampled().await).await);
@@ -96,7 +96,8 @@ pub(super) fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let failed = snapshot
         .members
         .iter()
-        .filter(|it| matches!(it.status, Status::Suspect | Status::Dead));
+        .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
+        .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
     members::find(&Vec::from_iter(
         failed.map(|it| api::Member::cached(it, Some(&app.views.cache))),
     ))

@@ -45,7 +45,7 @@ pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, 
     let read = caller.app.read_snapshot(&key, move |app, output| {
         let view = app.view();
         let index = latest_index(&view);
-        let complete = view.is_complete() && !view.snapshot.node.isolated;
+        let complete = ServiceTable::of(&view).may_deny();
         // This is `api::ServiceInstances`, without holding all instances at once.
         output.text(&format!(
             r#"{{"index":{index},"complete":{complete},"instances":"#
@@ -186,7 +186,7 @@ impl Selection {
     }
 
     fn check(&self, view: &View) -> Result<(), Problem> {
-        match self.passing && !view.is_complete() {
+        match self.passing && !view.snapshot.is_serving() {
             true => Err(not_ready(&view.snapshot)),
             false => Ok(()),
         }
@@ -214,6 +214,9 @@ impl Selection {
                 let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
                 selected.extend(matching().map(|one| (one, chosen.contains(&key(&one)))));
             }
+        }
+        if self.passing && selected.is_empty() && !table.may_deny() {
+            return Err(isolated());
         }
         selected.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
         let selected = selected.into_iter();

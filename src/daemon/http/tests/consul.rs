@@ -386,7 +386,7 @@ async fn one_blocking_query_too_many_is_refused() {
 }
 
 #[tokio::test]
-async fn a_list_emptied_by_isolation_is_an_error() {
+async fn an_isolated_node_returns_no_empty_list() {
     let api = serve().await;
     api.node.change(|shown| {
         isolate(shown);
@@ -397,12 +397,11 @@ async fn a_list_emptied_by_isolation_is_an_error() {
         "service/web?passing",
         "service/web?passing&tag=v=1",
         "state/passing?node-meta=zone:b",
+        "service/other",
+        "service/web?passing&tag=red",
     ] {
         let detail = api.get(&format!("/v1/health/{path}")).await.problem(503);
         assert!(detail.contains("lost contact"), "{path}: {detail}");
-    }
-    for path in ["service/other?passing", "service/web?passing&tag=red"] {
-        assert_eq!(api.get(&format!("/v1/health/{path}")).await.body, "[]");
     }
     let all = api.get("/v1/health/service/web").await.json();
     assert_eq!(
@@ -430,4 +429,22 @@ async fn key_value_and_session_routes_explain_their_absence() {
         assert!(api.get(path).await.problem(501).contains("consensus"));
     }
     api.get("/v1/kvetch").await.problem(404);
+}
+
+#[tokio::test]
+async fn an_empty_list_is_an_error_only_while_metadata_is_overdue() {
+    let api = serve().await;
+    let path = "/v1/health/service/other";
+    let announce = |address| {
+        api.node.change(|shown| {
+            shown.node.queues[2] = (crate::protocol::Queue::MetadataPulls, 1);
+            (shown.members[1].metadata, shown.members[1].address) = (None, address);
+        });
+    };
+    announce(None);
+    let overdue = || announce("10.0.0.2:7480".parse().ok());
+    while_blocked(&api, path, overdue).await.problem(503);
+    api.node
+        .change(|shown| shown.members[1].status = Status::Dead);
+    assert_eq!(api.get(path).await.body, "[]");
 }

@@ -109,7 +109,12 @@ fn change(rng: &mut Rng, snapshot: &mut Snapshot) {
         1 | 2 => member.status = pick(rng, &Status::ALL),
         3 | 4 => member.status = Status::Alive,
         5 => member.incarnation.0 += 1,
-        6 => member.generation.0 += 1000,
+        6 => {
+            member.generation.0 += 1000;
+            if let Some(metadata) = &mut member.metadata {
+                std::sync::Arc::make_mut(metadata).generation = member.generation;
+            }
+        }
         7 => member.maintenance_until = member.maintenance_until.xor(Some(SystemTime::UNIX_EPOCH)),
         8 => member.address = Some(([10, 0, 1, rng.random()], 7480).into()),
         _ => change_metadata(rng, member),

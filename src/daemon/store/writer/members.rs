@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::super::rows::{self, MemberRow};
-use super::super::stamps;
+use super::super::{last_run_row, stamps};
 use super::{Medium, Writer};
+use crate::daemon::mutex::locked;
 use crate::member::{NodeName, Status};
 use crate::node::Snapshot;
+use crate::node::storage::LastRun;
 
 /// How often the last-seen time of live members is saved.
 const SEEN_PERIOD: Duration = Duration::from_secs(10);
@@ -21,6 +23,7 @@ pub(super) struct WrittenMembers {
     index: Option<u64>,
     /// When the last-seen time was saved.
     seen: Option<Instant>,
+    run: Option<LastRun>,
 }
 
 impl WrittenMembers {
@@ -37,7 +40,9 @@ impl Writer {
             return Ok(());
         }
         let seen = self.written.members.seen;
-        let due = seen.is_none_or(|seen| seen.elapsed() >= SEEN_PERIOD);
+        let run = locked(&self.shared.last_run).clone();
+        let is_run_new = self.written.members.run.as_ref() != Some(&run);
+        let due = is_run_new || seen.is_none_or(|seen| seen.elapsed() >= SEEN_PERIOD);
         if self.written.members.index == Some(snapshot.index) && !due {
             return Ok(());
         }
@@ -76,6 +81,9 @@ impl Writer {
         if members != held {
             stamps::stamp_members(&transaction)?;
         }
+        if is_run_new {
+            last_run_row::write(&transaction, &run)?;
+        }
         transaction.commit()?;
         self.written.members = WrittenMembers {
             rows: member_rows(snapshot)
@@ -83,6 +91,7 @@ impl Writer {
                 .collect(),
             index: Some(snapshot.index),
             seen: Some(Instant::now()),
+            run: Some(run),
         };
         Ok(())
     }

@@ -20,7 +20,7 @@ pub(super) struct Rows {
 impl Rows {
     /// Reads every member, with fresh samples.
     pub(super) fn read(core: &Node, now: Instant, clock: &Clock) -> Self {
-        let mut members: Vec<_> = core.members(now).map(|it| view(it, clock)).collect();
+        let mut members: Vec<_> = core.members(now).map(|it| view(it, core, clock)).collect();
         members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Rows {
             members,
@@ -46,8 +46,8 @@ impl Rows {
         }
         for member in listed {
             match position(&self.members, &member.name) {
-                Ok(at) => self.members[at] = view(member, clock),
-                Err(at) => self.members.insert(at, view(member, clock)),
+                Ok(at) => self.members[at] = view(member, core, clock),
+                Err(at) => self.members.insert(at, view(member, core, clock)),
             }
         }
         self.cursor = core.table_cursor();
@@ -79,10 +79,11 @@ pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTree
     changed.flatten().filter_map(|row| row?.address).collect()
 }
 
-fn view(member: MemberState, clock: &Clock) -> MemberView {
+fn view(member: MemberState, core: &Node, clock: &Clock) -> MemberView {
     let current = member.heartbeat.generation == member.generation;
+    let address = member.metadata.as_ref().map(|metadata| metadata.address);
     MemberView {
-        address: member.metadata.as_ref().map(|metadata| metadata.address),
+        address: address.or_else(|| core.address_without_metadata(member.name.hash())),
         version: if current {
             member.heartbeat.version
         } else {

@@ -46,7 +46,7 @@ async fn nodes(lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::Hosts, |reading, output| {
         let hosts = reading.hosts()?.into_iter();
         let nodes = hosts.map(|host| NodeJson::new(reading.catalog, host));
-        output.list(reading.filter.select(nodes))
+        reading.list(output, reading.filter.select(nodes))
     });
     answer.await
 }
@@ -77,9 +77,9 @@ async fn services(lookup: Lookup) -> Answer {
             }
             is_kept
         });
-        error
-            .into_inner()
-            .map_or_else(|| output.json(&services), Err)
+        error.into_inner().map_or(Ok(()), Err)?;
+        reading.vouch(services.is_empty())?;
+        output.json(&services)
     });
     answer.await
 }
@@ -99,7 +99,7 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let instances = reading.instances(&name)?.into_iter();
         let entries = instances.map(|one| CatalogServiceJson::new(reading.catalog, one));
-        output.list(reading.filter.select(entries))
+        reading.list(output, reading.filter.select(entries))
     });
     answer.await
 }
@@ -137,6 +137,7 @@ fn node_services_doc() -> Operation {
 
 fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'a>, Problem> {
     let host = reading.catalog.host(name);
+    reading.vouch(host.is_none_or(|it| it.member.metadata.is_none()))?;
     let instances = host.into_iter().flat_map(Host::instances);
     let services = reading.filter.select(instances.map(ServiceJson::new));
     Ok(NodeServicesJson {

@@ -10,13 +10,13 @@ use super::{Answer, Named};
 use crate::daemon::catalog::{Instance, Topic, routable};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::member::{Availability, Health};
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
-const ISOLATED: &str = "The list would be empty only because this node is isolated.";
+const ISOLATED: &str = "The list is empty, but this node does not know the whole cluster.";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -39,16 +39,15 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
         }
         if reading.query.passing {
             instances.retain(|one| one.check_health() == Health::Passing);
-            let hidden = instances.iter().any(Instance::is_hidden_by_isolation);
             instances = routable(instances);
-            if instances.is_empty() && hidden {
-                return Err(isolated());
-            }
         }
         let is_available = |one: &Instance<'_>| one.availability() == Availability::Available;
         let has_alternative = instances.iter().any(is_available);
         let entries = instances.into_iter().map(entry);
-        output.list(entries.map(|entry| Ok(entry.bypassing_suspects(has_alternative))))
+        reading.list(
+            output,
+            entries.map(|entry| Ok(entry.bypassing_suspects(has_alternative))),
+        )
     });
     answer.await
 }
@@ -69,7 +68,7 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         let host = reading.catalog.host(&name).into_iter();
         let checks = host.flat_map(|host| CheckJson::all(host, Health::Passing));
-        output.list(reading.filter.select(checks))
+        reading.list(output, reading.filter.select(checks))
     });
     answer.await
 }
@@ -84,7 +83,7 @@ async fn checks(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let instances = reading.instances(&name)?.into_iter();
         let checks = instances.flat_map(CheckJson::own_or_inherited);
-        output.list(reading.filter.select(checks))
+        reading.list(output, reading.filter.select(checks))
     });
     answer.await
 }
@@ -104,17 +103,12 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
     }
     let answer = lookup.answer(Topic::All, move |reading, output| {
         let hosts = reading.hosts()?;
-        let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
         let least = state.parse().unwrap_or(Health::Passing);
         let checks = hosts
             .into_iter()
             .flat_map(|host| CheckJson::all(host, least));
         let checks = checks.filter(|check| state == "any" || state == check.status.as_str());
-        let mut checks = reading.filter.select(checks).peekable();
-        if checks.peek().is_none() && hidden && state == "passing" {
-            return Err(isolated());
-        }
-        output.list(checks)
+        reading.list(output, reading.filter.select(checks))
     });
     answer.await
 }

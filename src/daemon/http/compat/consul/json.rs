@@ -251,7 +251,7 @@ impl<'a> NodeJson<'a> {
 impl IndexesJson {
     fn new(member: &MemberView, modify_index: u64) -> Self {
         IndexesJson {
-            create_index: member.generation.0,
+            create_index: member.described_generation().0,
             modify_index,
         }
     }

@@ -16,7 +16,7 @@ use crate::daemon::http::agent::Agent;
 use crate::daemon::http::blocking::Blocking;
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::render::{Content, Output};
 use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
@@ -76,6 +76,25 @@ impl FromRequestParts<Agent> for Lookup {
 }
 
 impl<'a> Reading<'a> {
+    /// Fails if the result `is_empty`, and this node cannot know that.
+    pub(super) fn vouch(&self, is_empty: bool) -> Written {
+        match is_empty && !self.catalog.may_deny() {
+            true => Err(isolated()),
+            false => Ok(()),
+        }
+    }
+
+    /// Writes the result of a lookup.
+    pub(super) fn list<T: Serialize>(
+        &self,
+        output: &mut Output<'_>,
+        items: impl Iterator<Item = Result<T, Problem>>,
+    ) -> Written {
+        let mut items = items.peekable();
+        self.vouch(items.peek().is_none())?;
+        output.list(items)
+    }
+
     /// The hosts that match `node-meta`, sorted by `near`.
     pub(super) fn hosts(&self) -> Result<Vec<Host<'a>>, Problem> {
         let mut hosts = Vec::new();
@@ -211,10 +230,10 @@ impl Request {
         )
     }
 
-    /// Fails while the catalog may be incomplete.
+    /// Fails while the node answers no discovery requests.
     fn view(&self) -> Result<View, Problem> {
         let view = self.caller.app.view();
-        match view.is_complete() {
+        match view.snapshot.is_serving() {
             true => Ok(view),
             false => Err(not_ready(&view.snapshot)),
         }

@@ -1,0 +1,302 @@
+//! What a restarted or lonely node claims about its cluster.
+
+use rumord::member::{Attribute, Status};
+use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
+use rumord::protocol::{Command, Config, EventKind, Forgetting};
+use rumord_sim::engine::world::NodeIdChoice;
+use rumord_sim::{Options, ProcessId, Restart, Start, World};
+
+use crate::support::seconds;
+
+/// A cluster with exit detection, whose dead members are listed for 20 minutes.
+fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
+    let config = Config {
+        dead_retention: seconds(1200.0),
+        ..Config::lan()
+    };
+    let mut world = World::new(Options {
+        config,
+        ..Options::seeded(seed)
+    });
+    world.enable_watches();
+    let nodes = world.start_cluster(count);
+    world.run_for(seconds(10.0));
+    (world, nodes)
+}
+
+fn view(world: &World, id: ProcessId) -> ClusterView {
+    world.process(id).node.view()
+}
+
+#[track_caller]
+fn assert_becomes(world: &mut World, id: ProcessId, wanted: ClusterView, within: f64) {
+    world.run_until(seconds(within), |world| view(world, id) == wanted);
+    assert_eq!(view(world, id), wanted, "{:?}", world.matrix());
+}
+
+#[track_caller]
+fn assert_stays(world: &mut World, id: ProcessId, wanted: ClusterView, length: f64) {
+    world.run_until(seconds(length), |world| view(world, id) != wanted);
+    assert_eq!(view(world, id), wanted, "{:?}", world.matrix());
+}
+
+fn restart(world: &mut World, id: ProcessId, seeds: &[ProcessId]) -> ProcessId {
+    world.exit(id);
+    let join = seeds.iter().map(|&it| world.address(it)).collect();
+    world.restart_through(id, Restart::default(), join)
+}
+
+fn leave(world: &mut World, id: ProcessId) {
+    world.leave(id, seconds(1.0));
+    world.run_for(seconds(1.5));
+    world.exit(id);
+}
+
+/// Ends a pod, whose address disappears with it.
+fn scale_down(world: &mut World, id: ProcessId) {
+    world.announce_restart(id, seconds(1.0));
+    world.run_for(seconds(0.1));
+    world.fail_host(id);
+}
+
+fn force_forget(world: &mut World, id: ProcessId, other: ProcessId) -> Forgetting {
+    let name = world.process(other).name.clone();
+    world.command(id, Command::ForceForget(&name));
+    world.run_for(seconds(0.5));
+    world.process(id).node.forgetting(&name)
+}
+
+#[test]
+fn a_rejecting_firewall_isolates_and_leads_to_no_accusation() {
+    for (seed, count, length) in [(1, 3, 5.0), (2, 3, 60.0), (3, 8, 5.0), (4, 8, 60.0)] {
+        let (mut world, nodes) = watching(seed, count);
+        let rules = world.reject(nodes[0]);
+        world.run_for(seconds(length));
+        assert_eq!(view(&world, nodes[0]) == Alone, length > 10.0);
+        rules.into_iter().for_each(|it| world.lift(it));
+        world.run_for(seconds(20.0));
+        assert!(world.all_alive() && view(&world, nodes[0]) == Whole);
+        let mut accused = world.news().filter(|it| {
+            matches!(
+                it.event.kind,
+                EventKind::MemberSuspect | EventKind::MemberDead
+            )
+        });
+        assert!(
+            accused.all(|it| it.event.member.as_str() == "n1"),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn one_exit_does_not_vouch_for_the_refusals_of_a_firewall() {
+    for exited in 1..5 {
+        let (mut world, nodes) = watching(1, 5);
+        world.exit(nodes[exited]);
+        world.run_for(seconds(0.5));
+        world.reject(nodes[0]);
+        assert_becomes(&mut world, nodes[0], Alone, 15.0);
+        assert_stays(&mut world, nodes[0], Alone, 120.0);
+    }
+}
+
+#[test]
+fn the_survivor_of_exits_takes_over_whatever_their_pace() {
+    for (seed, gap) in (1..=40).zip([0.0, 0.05, 0.7, 2.0, 4.0].into_iter().cycle()) {
+        let (mut world, nodes) = watching(seed, 3 + seed as usize % 8);
+        for &id in &nodes[1..] {
+            world.exit(id);
+            world.run_for(seconds(gap));
+        }
+        world.run_for(seconds(30.0));
+        let survivor = &world.process(nodes[0]).node;
+        assert!(
+            survivor.has_converged() && survivor.agreeing() == 1,
+            "seed {seed}"
+        );
+        let back = restart(&mut world, nodes[0], &[]);
+        assert_becomes(&mut world, back, Whole, 11.0);
+    }
+}
+
+#[test]
+fn neither_time_nor_restarts_make_a_cut_off_node_certain() {
+    for restarts in 0..=2 {
+        let (mut world, nodes) = watching(1, 3);
+        let (rules, mut id) = (world.partition(&nodes[..1]), nodes[0]);
+        assert_becomes(&mut world, id, Alone, 15.0);
+        for _ in 0..restarts {
+            id = restart(&mut world, id, &[]);
+            assert_stays(&mut world, id, Searching, 9.5);
+            assert_becomes(&mut world, id, Alone, 1.5);
+        }
+        assert_stays(&mut world, id, Alone, 3000.0);
+        let (node, clock) = (&world.process(id).node, &world.process(id).clock);
+        assert!(node.is_returning(), "it must own no keys");
+        assert_eq!(
+            node.remembered(clock.local(world.now()))
+                .filter(|it| it.stored)
+                .count(),
+            2
+        );
+        rules.into_iter().for_each(|it| world.lift(it));
+        assert_becomes(&mut world, id, Whole, 40.0);
+        assert!(world.run_until(seconds(5.0), World::all_alive).is_some());
+    }
+}
+
+#[test]
+fn the_last_of_a_join_list_serves_alone_until_its_peers_are_forgotten() {
+    for end in [World::exit, World::fail_host, leave] {
+        let (mut world, nodes) = watching(1, 3);
+        nodes[..2].iter().for_each(|&id| end(&mut world, id));
+        world.run_for(seconds(20.0));
+        let back = restart(&mut world, nodes[2], &nodes);
+        assert_becomes(&mut world, back, Alone, 11.0);
+        assert_stays(&mut world, back, Alone, 100.0);
+        assert!(world.process(back).node.state().ready);
+        for &gone in &nodes[..2] {
+            assert_eq!(
+                force_forget(&mut world, back, gone),
+                Forgetting::Spreading { known: 1, alive: 1 }
+            );
+        }
+        assert_stays(&mut world, back, Whole, 5.0);
+        let again = restart(&mut world, back, &nodes);
+        assert_becomes(&mut world, again, Whole, 11.0);
+    }
+}
+
+#[test]
+fn a_node_that_was_never_a_member_or_is_refused_stays_outside() {
+    let (mut world, nodes) = watching(1, 2);
+    world.exit(nodes[0]);
+    let new = world.start(Start::named("new").joining([world.address(nodes[0])]));
+    let new = restart(&mut world, new, &nodes[..1]);
+    assert_stays(&mut world, new, Outsider, 60.0);
+    let foreign = world.start(Start {
+        cluster: "other".into(),
+        ..Start::named("foreign")
+    });
+    let refused = restart(&mut world, nodes[1], &[foreign]);
+    assert_becomes(&mut world, refused, Outsider, 1.0);
+    assert_stays(&mut world, refused, Outsider, 60.0);
+}
+
+#[test]
+fn a_clone_that_has_served_alone_does_not_take_the_name() {
+    let (mut world, nodes) = watching(1, 3);
+    let rules = world.partition(&nodes);
+    let clone = world.boot_clone(nodes[1], vec![world.address(nodes[0])]);
+    assert_becomes(&mut world, clone, Alone, 11.0);
+    rules.into_iter().for_each(|it| world.lift(it));
+    assert_stays(&mut world, nodes[1], Whole, 30.0);
+    assert_eq!(view(&world, clone), Outsider);
+}
+
+#[test]
+fn any_two_hosts_of_a_stopped_cluster_serve_without_the_late_ones() {
+    for (one, other) in [(0, 1), (1, 0), (1, 2), (2, 0), (3, 1), (0, 3)] {
+        let (mut world, nodes) = watching(1, 4);
+        nodes.iter().for_each(|&id| leave(&mut world, id));
+        let first = restart(&mut world, nodes[one], &nodes);
+        assert_becomes(&mut world, first, Alone, 11.0);
+        let second = restart(&mut world, nodes[other], &nodes);
+        assert_becomes(&mut world, first, Whole, 4.0);
+        assert_becomes(&mut world, second, Whole, 2.0);
+    }
+}
+
+#[test]
+fn a_scale_down_needs_no_help_even_if_a_restart_follows() {
+    for (from, to, restarts) in [(3, 1, false), (3, 1, true), (5, 3, false), (5, 3, true)] {
+        let (mut world, nodes) = watching(1, from);
+        let (mut id, removed) = (nodes[0], &nodes[to..]);
+        removed.iter().for_each(|&it| scale_down(&mut world, it));
+        assert_stays(&mut world, id, Whole, 25.0);
+        assert!(
+            removed
+                .iter()
+                .all(|&it| world.everyone_sees(it, Status::Dead))
+        );
+        if restarts {
+            scale_down(&mut world, id);
+            id = restart(&mut world, id, &nodes[..to]);
+            assert_becomes(&mut world, id, Whole, 1.0);
+        } else {
+            assert_stays(&mut world, id, Whole, 600.0);
+        }
+        assert!(
+            removed
+                .iter()
+                .all(|&it| world.status(id, it).is_none_or(|it| it == Status::Left))
+        );
+    }
+}
+
+#[test]
+fn a_cut_during_the_restart_of_one_peer_is_no_scale_down() {
+    let (mut world, nodes) = watching(1, 3);
+    scale_down(&mut world, nodes[1]);
+    world.partition(&nodes[..1]);
+    restart(&mut world, nodes[1], &nodes);
+    assert_becomes(&mut world, nodes[0], Alone, 15.0);
+    assert_stays(&mut world, nodes[0], Alone, 120.0);
+}
+
+#[test]
+fn a_forced_removal_of_a_running_member_is_reported_as_refused() {
+    let (mut world, nodes) = watching(1, 4);
+    let progress = force_forget(&mut world, nodes[0], nodes[1]);
+    assert!(
+        matches!(progress, Forgetting::Refused { .. }),
+        "{progress:?}"
+    );
+    world.run_for(seconds(5.0));
+    world.fail_host(nodes[1]);
+    assert_eq!(
+        force_forget(&mut world, nodes[0], nodes[1]),
+        Forgetting::Spreading { known: 3, alive: 3 }
+    );
+}
+
+#[test]
+fn ephemeral_members_that_restart_during_a_partition_rejoin() {
+    // A node with neither data nor seeds is a stranger at a forgotten member's address.
+    let ways = [(NodeIdChoice::Kept, false), (NodeIdChoice::Fresh, true)];
+    for (count, side, ephemeral, delay) in [
+        (2, 1, 2, 40.0),
+        (3, 1, 1, 1.0),
+        (4, 2, 2, 40.0),
+        (4, 2, 4, 40.0),
+        (5, 2, 5, 40.0),
+    ] {
+        for (node_id, has_seeds) in ways {
+            let (mut world, nodes) = watching(1, count);
+            for &id in &nodes[count - ephemeral..] {
+                world.command(id, Command::SetAttribute(Attribute::Ephemeral, "5"));
+            }
+            world.run_for(seconds(2.0));
+            let rules = world.partition(&nodes[count - side..]);
+            world.run_for(seconds(delay));
+            for &id in &nodes[count - side..] {
+                world.exit(id);
+                let join = Vec::from_iter(has_seeds.then(|| world.address(nodes[0])));
+                world.restart_through(
+                    id,
+                    Restart {
+                        node_id,
+                        ..Restart::default()
+                    },
+                    join,
+                );
+                world.run_for(seconds(3.0));
+            }
+            world.run_for(seconds(40.0));
+            rules.into_iter().for_each(|it| world.lift(it));
+            let rejoined = world.run_until(seconds(40.0), World::all_alive);
+            assert!(rejoined.is_some(), "{side} of {count}, {node_id:?}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Decides whether a member's absence is planned. `docs/monitoring.md` has the same table.
+
+use crate::api::Member;
+use crate::daemon::telemetry::incidents::{Incidents, RESTART_TIME};
+use crate::member::Status;
+use crate::node::MemberView;
+
+/// The ways in which an absence shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Symptom {
+    /// The member is suspect or dead, or does not answer a probe.
+    Silence,
+    FailingChecks,
+    #[cfg(feature = "locks")]
+    MissingVote,
+    /// The member pauses or crashes repeatedly.
+    Interruptions,
+}
+
+/// The circumstances that can explain a member's absence.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Plans {
+    in_maintenance: bool,
+    is_ephemeral: bool,
+    is_local: bool,
+    /// Whether it is not alive, or has only just become so.
+    comes_or_goes: bool,
+    /// Whether it has just left or announced a restart.
+    is_restarting: bool,
+    /// Whether it has announced a restart and not returned, which is a problem of its own.
+    is_awaited: bool,
+}
+
+impl Plans {
+    /// Whether `symptom` is to be expected, and so no problem.
+    pub(crate) fn explain(self, symptom: Symptom) -> bool {
+        self.in_maintenance
+            || match symptom {
+                Symptom::Silence => self.is_ephemeral || self.is_awaited,
+                Symptom::FailingChecks => {
+                    (self.is_ephemeral && self.comes_or_goes)
+                        || self.is_restarting
+                        || self.is_awaited
+                }
+                #[cfg(feature = "locks")]
+                Symptom::MissingVote => self.is_restarting,
+                // Only an ephemeral member itself can tell its crash from its replacement.
+                Symptom::Interruptions => self.is_ephemeral && !self.is_local,
+            }
+    }
+
+    pub(in crate::daemon) fn of(member: &MemberView, incidents: &Incidents) -> Self {
+        let is_new = member.since.elapsed().is_ok_and(|it| it < RESTART_TIME);
+        Plans {
+            in_maintenance: member.maintenance_until.is_some(),
+            is_ephemeral: member.is_ephemeral(),
+            is_local: member.local,
+            comes_or_goes: member.status != Status::Alive || is_new,
+            is_restarting: incidents.is_restarting(&member.name),
+            is_awaited: incidents.awaited_for(&member.name).is_some(),
+        }
+    }
+
+    /// The circumstances that a member's row shows to a client.
+    pub(crate) fn listed(member: &Member<'_>) -> Self {
+        Plans {
+            in_maintenance: member.maintenance.is_some(),
+            is_ephemeral: member.ephemeral_s.is_some(),
+            ..Plans::default()
+        }
+    }
+}

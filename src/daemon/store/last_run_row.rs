@@ -1,0 +1,130 @@
+//! The node's place in its cluster at the end of the last run.
+//!
+//! The table is created on first use, and releases before 0.5.0 ignore it.
+
+use std::time::Duration;
+
+use rusqlite::{Connection, OptionalExtension, Transaction, params};
+
+use super::rows::has_table;
+use crate::member::{Generation, NodeId, Remembered};
+use crate::node::storage::LastRun;
+use crate::protocol::{LastView, Peers};
+
+const PEERS: [(Peers, &str); 3] = [
+    (Peers::Running, "running"),
+    (Peers::Departed, "departed"),
+    (Peers::None, "none"),
+];
+
+pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Result<()> {
+    transaction.execute_batch(
+        "create table if not exists last_run (
+             peers text,
+             left_members text not null,
+             forgotten text not null,
+             has_left integer not null,
+             join_list text not null
+         ) strict;
+         delete from last_run",
+    )?;
+    let view = run.view.as_ref();
+    let peers = PEERS
+        .iter()
+        .find(|it| Some(it.0) == view.map(|it| it.peers));
+    let left = Vec::from_iter(view.iter().flat_map(|it| &it.left).map(|it| it.as_str()));
+    let forgotten = Vec::from_iter(view.iter().flat_map(|it| &it.forgotten).map(format_peer));
+    let row = params![
+        peers.map(|it| it.1),
+        left.join("\n"),
+        forgotten.join("\n"),
+        run.has_left,
+        run.join.join("\n")
+    ];
+    transaction
+        .execute("insert into last_run values (?1, ?2, ?3, ?4, ?5)", row)
+        .map(drop)
+}
+
+/// The member rows take precedence. They are saved sooner, and are all that earlier releases wrote.
+pub(super) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
+    let mut run = match has_table(connection, "last_run")? {
+        true => read_row(connection).optional()?.unwrap_or_default(),
+        false => LastRun::default(),
+    };
+    let query = "select max(last_seen_ms is null) from member";
+    let peers = match connection.query_row(query, [], |row| row.get(0))? {
+        Some(true) => Peers::Running,
+        Some(false) if run.view.is_none() => Peers::Departed,
+        _ => return Ok(run),
+    };
+    run.view.get_or_insert_default().peers = peers;
+    Ok(run)
+}
+
+fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
+    let query = "select peers, left_members, forgotten, has_left, join_list from last_run";
+    let (peers, left, forgotten, has_left, join): (Option<String>, String, String, bool, String) =
+        connection.query_row(query, [], |row| row.try_into())?;
+    let peers = PEERS.iter().find(|it| Some(it.1) == peers.as_deref());
+    Ok(LastRun {
+        view: peers.map(|&(peers, _)| LastView {
+            peers,
+            forgotten: forgotten.lines().filter_map(parse_peer).collect(),
+            left: left.lines().filter_map(|it| it.parse().ok()).collect(),
+        }),
+        has_left,
+        join: join.lines().map(String::from).collect(),
+    })
+}
+
+fn format_peer(peer: &Remembered) -> String {
+    let (id, generation, silence) = (peer.node_id.0, peer.generation.0, peer.silence.as_secs());
+    format!("{} {} {id} {generation} {silence}", peer.name, peer.address)
+}
+
+fn parse_peer(line: &str) -> Option<Remembered> {
+    let mut fields = line.split(' ');
+    Some(Remembered {
+        name: fields.next()?.parse().ok()?,
+        address: fields.next()?.parse().ok()?,
+        node_id: NodeId(fields.next()?.parse().ok()?),
+        generation: Generation(fields.next()?.parse().ok()?),
+        silence: Duration::from_secs(fields.next()?.parse().ok()?),
+        stored: false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_is_read_back_unless_a_member_row_contradicts_it() {
+        let mut connection = Connection::open_in_memory().unwrap();
+        connection
+            .execute("create table member (last_seen_ms)", [])
+            .unwrap();
+        assert_eq!(read(&connection), Ok(LastRun::default()));
+        let view = LastView {
+            peers: Peers::Departed,
+            left: vec!["n1".parse().unwrap(), "n2".parse().unwrap()],
+            forgotten: vec![parse_peer("n3 [::1]:7480 1 2 3").unwrap()],
+        };
+        let run = LastRun {
+            view: Some(view),
+            has_left: true,
+            join: vec!["a".into(), "b:1".into()],
+        };
+        let transaction = connection.transaction().unwrap();
+        write(&transaction, &run).unwrap();
+        assert_eq!(read(&transaction), Ok(run));
+        transaction
+            .execute("insert into member values (null)", [])
+            .unwrap();
+        assert_eq!(
+            read(&transaction).unwrap().view.unwrap().peers,
+            Peers::Running
+        );
+    }
+}

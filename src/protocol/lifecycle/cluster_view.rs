@@ -1,0 +1,75 @@
+//! Decides what this node may claim about its cluster. `docs/discovery.md` has the same table.
+
+use super::Lifecycle;
+use crate::protocol::context::{Context, Life};
+use crate::protocol::events::UserEvents;
+use crate::protocol::membership::Membership;
+use crate::protocol::outbox::{EventKind, Evidence};
+
+/// What a node may claim about its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterView {
+    /// The node is not a member: it has never joined, was refused, has lost its name or is leaving.
+    Outsider,
+    /// The node expects the table of its cluster within seconds.
+    Searching,
+    /// The node cannot reach its cluster, whose members may still be running. It can say what it
+    /// knows, but not that something does not exist.
+    Alone,
+    /// The node lists every running member.
+    Whole,
+}
+
+impl Lifecycle {
+    /// The view as of the end of the last command.
+    pub fn view(&self) -> ClusterView {
+        self.view
+    }
+
+    /// Updates the view. Runs after every command.
+    pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
+        // A node that leaves keeps the keys that it had.
+        if cx.life != Life::Leaving {
+            self.advance_search(cx, membership, events);
+            self.has_table = cx.life == Life::Ready && self.search.is_none();
+        }
+        let view = self.decide_view(cx, membership);
+        let rule = match (std::mem::replace(&mut self.view, view), view) {
+            (before, after) if before == after || after == ClusterView::Outsider => return,
+            (_, ClusterView::Alone) => Some("contact-lost"),
+            (ClusterView::Alone, ClusterView::Whole) => Some("contact-regained"),
+            _ => None,
+        };
+        cx.table.note_seen_change();
+        if let Some(rule) = rule {
+            let evidence = Evidence::new(rule, cx.now.since(membership.last_contact()));
+            cx.emit(cx.own_event(EventKind::Isolated, None, Some(evidence)));
+        }
+    }
+
+    fn decide_view(&self, cx: &Context, membership: &Membership) -> ClusterView {
+        match &self.search {
+            _ if self.is_outsider(cx) => ClusterView::Outsider,
+            Some(search) if !search.is_overdue() => ClusterView::Searching,
+            Some(_) => ClusterView::Alone,
+            None if membership.is_isolated() => ClusterView::Alone,
+            None => ClusterView::Whole,
+        }
+    }
+
+    /// A former member serves before its admission, unless somebody objects. It stays in
+    /// [`Life::Joining`] meanwhile, so that a copy of its disk cannot outrank the original.
+    pub(super) fn is_outsider(&self, cx: &Context) -> bool {
+        match cx.life {
+            Life::Ready => false,
+            Life::Joining => {
+                self.last_view.is_none()
+                    || self.search.is_none()
+                    || self.clock_ahead
+                    || self.seeds.has_refusal()
+                    || self.rival(cx).is_some_and(|it| it.prevails)
+            }
+            Life::Silent | Life::Leaving | Life::Forgotten => true,
+        }
+    }
+}

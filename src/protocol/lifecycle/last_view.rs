@@ -1,0 +1,69 @@
+//! What a run leaves to the next one about its cluster, besides the addresses of its peers.
+
+use super::Lifecycle;
+use crate::member::{NodeName, Status};
+use crate::protocol::context::Context;
+use crate::protocol::input::{LastView, Peers};
+
+/// The maximum number of members that are saved after their leave. The latest stay.
+const LEFT_MAX: usize = 256;
+
+impl Lifecycle {
+    /// Adopts the view of the previous run.
+    pub fn restore_view(&mut self, cx: &Context, view: &LastView) {
+        for member in &view.forgotten {
+            self.peer_cache.remember_forgotten(member.clone(), cx.now);
+        }
+        self.last_view = Some(view.clone());
+    }
+
+    /// The view to save for the next run. A run that has not found its cluster passes on what it got.
+    pub fn last_view(&self, cx: &Context) -> Option<LastView> {
+        let has_peers = !cx.table.active().is_empty();
+        if !self.has_table {
+            let inherited = self.last_view.clone();
+            return match has_peers {
+                true => Some(with_running_peers(inherited)),
+                false => inherited,
+            };
+        }
+        let others = cx.table.iter().filter(|it| it.0 != cx.local.hash);
+        let shown = others.map(|it| it.1).filter(|it| it.is_shown());
+        let mut left = Vec::from_iter(shown.filter(|it| it.shown_status() == Status::Left));
+        left.sort_by_key(|it| cx.now.since(it.since));
+        left.truncate(LEFT_MAX);
+        let lists_others = !left.is_empty()
+            || !cx.table.dead().is_empty()
+            || self.remembered(cx, cx.now).any(|it| it.stored);
+        let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {
+            let has_tombstone = cx.table.get(*member).is_some_and(|it| it.is_forgotten());
+            !peer.stored && (has_tombstone || self.peer_cache.was_forgotten(*member))
+        });
+        Some(LastView {
+            forgotten: forgotten.map(|it| it.1).collect(),
+            peers: match (has_peers, lists_others) {
+                (true, _) => Peers::Running,
+                (false, true) => Peers::Departed,
+                (false, false) => Peers::None,
+            },
+            left: left.iter().map(|it| it.record.name.clone()).collect(),
+        })
+    }
+
+    /// Records that peers are out of reach, although they may be running.
+    pub(super) fn presume_running_peers(&mut self) {
+        self.last_view = Some(with_running_peers(self.last_view.take()));
+    }
+
+    /// The members that left before this run.
+    pub(super) fn left_earlier(&self) -> &[NodeName] {
+        self.last_view.as_ref().map_or(&[], |it| &it.left)
+    }
+}
+
+fn with_running_peers(view: Option<LastView>) -> LastView {
+    LastView {
+        peers: Peers::Running,
+        ..view.unwrap_or_default()
+    }
+}

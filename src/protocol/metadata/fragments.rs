@@ -1,0 +1,101 @@
+//! Fetches metadata from its owner over UDP, after a fetch over TCP has become overdue.
+//!
+//! A member whose TCP is blocked stays alive, so its health must keep arriving. Patches are not
+//! enough: after one is lost or too large, none of the later ones applies.
+
+use std::net::SocketAddr;
+
+use super::excerpts::complete;
+use super::fetch::RETRIES_PER_PERIOD;
+use crate::member::{NameHash, Version};
+use crate::protocol::context::Context;
+use crate::protocol::gossip::bare_gossip;
+use crate::situation;
+use crate::sorted::SortedMap;
+use crate::time::TokenBucket;
+use crate::wire::{Extension, Fragment, Message, News, RecordUpdate};
+
+/// The bytes per second that a node sends as fragments, and their burst.
+const SEND_RATE: u32 = 32 * 1024;
+
+/// The fragments being received, and the budget for sending them.
+#[derive(Clone, Debug)]
+pub struct Fragments {
+    received: SortedMap<NameHash, Vec<Fragment>>,
+    budget: TokenBucket,
+}
+
+/// Asks `member` for its record.
+pub(super) fn request(cx: &mut Context, member: NameHash) {
+    let wanted = cx.announced.wanted(member);
+    if let Some(to) = wanted.and_then(|(instance, _)| cx.announced.address(member, instance)) {
+        send(cx, to, Extension::mark(Extension::FRAGMENTS_WANTED));
+    }
+}
+
+fn send(cx: &mut Context, to: SocketAddr, extension: Extension) {
+    if !cx.is_silent() {
+        let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));
+        gossip.extensions.push(extension);
+        cx.send(to, &Message::News(News { sender, gossip }));
+    }
+}
+
+impl Fragments {
+    pub fn new() -> Self {
+        Fragments {
+            received: SortedMap::new(),
+            budget: TokenBucket::new(SEND_RATE, SEND_RATE),
+        }
+    }
+
+    /// Whether `news` is a member's request for this node's record.
+    pub fn is_request(cx: &Context, news: &News) -> bool {
+        let mut marks = news.gossip.extensions.iter();
+        marks.any(|it| it.tag == Extension::FRAGMENTS_WANTED)
+            && cx.table.is_active(news.sender.member)
+    }
+
+    /// Sends this node's record to `member`.
+    pub fn serve(&mut self, cx: &mut Context, member: NameHash) {
+        if self.budget.wait(cx.now).is_zero()
+            && let Some(to) = cx.address_of(member)
+            && let Some(own) = cx.table.get(cx.local.hash)
+        {
+            // Without the heartbeat, a retry has the same bytes and fills the holes of the last one.
+            let (record, content) = cx.pack(RecordUpdate {
+                version: Version::default(),
+                ..cx.unpacked_update(own)
+            });
+            let fragments = Fragment::split(&record, &content);
+            // Finding out that the record is too large costs as much as a burst.
+            let bytes = fragments
+                .iter()
+                .map(|it| it.bytes.len())
+                .reduce(|a, b| a + b);
+            self.budget
+                .take(cx.now, bytes.unwrap_or(SEND_RATE as usize));
+            fragments.into_iter().for_each(|it| send(cx, to, it));
+        }
+    }
+
+    /// Stores a fragment in `news`. Returns the sender's record once it is complete.
+    pub fn receive(&mut self, cx: &mut Context, news: &News) -> Option<RecordUpdate> {
+        let member = news.sender.member;
+        let fragment = Fragment::find(&news.gossip).filter(|_| cx.announced.is_overdue(member))?;
+        self.received.retain(|&it, _| cx.announced.is_overdue(it));
+        if self.received.len() >= 4 * RETRIES_PER_PERIOD && !self.received.contains_key(&member) {
+            self.received.clear();
+        }
+        let held = self.received.get_or_insert_with(member, Vec::new);
+        held.retain(|it| it.checksum == fragment.checksum && it.index != fragment.index);
+        held.insert(
+            held.partition_point(|it| it.index < fragment.index),
+            fragment,
+        );
+        let (record, content) = Fragment::join(member, held)?;
+        self.received.remove(&member);
+        situation::note("metadata-arrives-in-fragments");
+        complete(cx, &record, Some(content))
+    }
+}
