@@ -158,18 +158,21 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
             let change = &MetadataChange::Tags(tags.collect());
             execute(Input::Describe { change }.into());
         }
-        Opcode::RestoreView => {
-            let mut view = LastView::default();
-            view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
-            view.left.push(name(1));
-            execute(Command::RestoreView(&view));
-            execute(Input::Remember { members: &[] }.into());
-        }
+        Opcode::RestoreView => restore_view(number, execute),
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),
         }),
     }
+}
+
+fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
+    let mut view = LastView::default();
+    view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
+    view.left.push(name(1));
+    execute(Command::ExpectScaleDowns);
+    execute(Command::RestoreView(&view));
+    execute(Input::Remember { members: &[] }.into());
 }
 
 /// Encodes a command for [`read`].

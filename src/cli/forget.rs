@@ -45,7 +45,7 @@ pub(super) struct Arguments {
     /// List the selected members without removing them
     #[arg(long)]
     dry_run: bool,
-    /// Remove without a probe, even if this node is isolated. A member that is still running comes
+    /// Remove at once, even if this node is isolated. A member that is still running comes
     /// back by itself, and --wait then fails
     #[arg(long)]
     force: bool,

@@ -276,6 +276,7 @@ async fn start_node(
         observer,
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
+        expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,
         maintenance: restored.window.as_ref().map(|window| Lease {
             length: window.remaining,

@@ -20,19 +20,25 @@ const COMMAND_DOMAIN: u64 = 40;
 pub(super) struct RunRecorder {
     /// The join list at the start.
     configured: BTreeSet<String>,
+    address: SocketAddr,
     saved: Option<LastRun>,
 }
 
 impl RunRecorder {
-    /// The node's own `address` is omitted, because it is in the join lists of any cluster.
+    /// The node's own `address` is omitted beside others, because it is in the lists of any cluster.
     pub(super) fn new(options: &NodeConfig, address: SocketAddr) -> Self {
         let is_other = |it: &&String| resolve::literals(std::slice::from_ref(it)) != [address];
         let hash = |it: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, it.as_bytes()));
-        let addresses = options.join.iter().filter(is_other).cloned();
+        let addresses = options
+            .join
+            .iter()
+            .filter(|it| options.join.len() == 1 || is_other(it))
+            .cloned();
         RunRecorder {
             configured: addresses
                 .chain(options.join_command.iter().map(hash))
                 .collect(),
+            address,
             saved: None,
         }
     }
@@ -55,12 +61,17 @@ impl RunRecorder {
     ) {
         let mut entries = self.configured.clone();
         entries.extend(join.cloned());
+        if entries.is_empty() {
+            // The first node of a cluster is its own seed.
+            entries.insert(self.address.to_string());
+        }
         let run = LastRun {
             view: core.last_view(),
             has_left: core.own_status() == Status::Left,
             join: entries.into_iter().collect(),
         };
-        if self.saved.as_ref() != Some(&run) {
+        // A start with a wrong join list must not erase the way back.
+        if run.view.is_some() && self.saved.as_ref() != Some(&run) {
             store.record_last_run(self.saved.insert(run));
         }
     }

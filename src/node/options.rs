@@ -34,6 +34,8 @@ pub(crate) struct NodeConfig {
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) addresses: GossipAddresses,
     pub(crate) exit_detection: bool,
+    /// Whether members announce a restart even when they are removed for good.
+    pub(crate) expects_scale_downs: bool,
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.
     pub(crate) maintenance: Option<Lease>,

@@ -97,9 +97,15 @@ impl Snapshot {
     /// and not have waited in vain for a member's metadata.
     #[cfg(feature = "status")]
     pub(crate) fn may_deny(&self) -> bool {
-        let is_overdue = |it: &MemberView| it.lacks_metadata() && it.address.is_some();
+        self.view() == ClusterView::Whole && self.overdue_members().next().is_none()
+    }
+
+    /// The running members whose first metadata is overdue. Only these have an address without it.
+    #[cfg(feature = "status")]
+    pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
-        self.view() == ClusterView::Whole && !(is_fetching && self.members.iter().any(is_overdue))
+        let members = self.members.iter().take_while(move |_| is_fetching);
+        members.filter(|it| it.lacks_metadata() && it.address.is_some())
     }
 
     /// Whether the node is in a cluster with other running members.

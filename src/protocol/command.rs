@@ -37,7 +37,7 @@ pub enum Command<'a> {
     /// Sets an attribute of the local member. The result is reported as
     /// [`Event::MetadataSet`](super::Event::MetadataSet).
     SetAttribute(Attribute, &'a str),
-    /// Like [`Input::Forget`], but without probing the member first, so it also works on an
+    /// Like [`Input::Forget`], but without waiting for the probe, so it also works on an
     /// isolated node. A member that is still running returns with a new generation.
     ForceForget(&'a NodeName),
     /// Like [`Input::Leave`], for a process that will be started again at once. Members keep its
@@ -49,6 +49,9 @@ pub enum Command<'a> {
         /// The maximum wait for acks. The announcement is limited to a quarter of the grace period.
         timeout: Duration,
     },
+    /// Declares that members also announce a restart when they are removed for good, as pods do. One
+    /// that does not return then counts as having left after some minutes.
+    ExpectScaleDowns,
     /// Turns on exit detection. The caller must then execute every [`Notification::Watch`], and
     /// therefore pass all inputs as commands.
     EnableWatches,

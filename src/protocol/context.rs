@@ -101,6 +101,8 @@ pub struct Context {
     packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
+    /// The latest join whose table came in several parts.
+    download: Option<ExchangeId>,
     /// The caller's buffer while a command runs, and empty otherwise.
     effects: Effects,
 }
@@ -153,6 +155,7 @@ impl Context {
             packing: PackingCache::default(),
             exchanges: SortedMap::new(),
             next_exchange: 0,
+            download: None,
             effects: Effects::new(),
             config,
         })

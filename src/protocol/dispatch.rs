@@ -113,6 +113,7 @@ impl Subsystems {
                 self.lifecycle.retain_seeds(cx, events, addresses);
             }
             Command::ExchangeRefused(exchange) => self.on_exchange_refused(cx, exchange),
+            Command::ExpectScaleDowns => self.lifecycle.expect_scale_downs(),
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
@@ -226,8 +227,6 @@ impl Subsystems {
     fn depart(&mut self, cx: &mut Context, departure: Departure, timeout: Duration) {
         let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
         piggyback.gossip.flush_local(cx);
-        self.membership
-            .retire_overdue(cx, &mut piggyback.gossip, prober);
         self.lifecycle
             .depart(cx, piggyback, prober, departure, timeout);
         self.watches.on_leave(cx);

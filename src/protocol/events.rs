@@ -61,7 +61,7 @@ use std::collections::BTreeMap;
 
 use super::common::SyncTrigger;
 use super::config::Config;
-use super::context::{Context, Life, Timer};
+use super::context::{Context, Timer};
 use super::outbox::{ExchangeId, StreamId};
 use super::stats::EventCount;
 use crate::member::{Capability, EventRef, NameHash, NodeName};
@@ -134,6 +134,7 @@ pub struct UserEvents {
     retired: BTreeMap<NameHash, Instant>,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
+    is_alone: bool,
     first_starts: FirstStarts,
     reverts: Reverts,
     /// Local events that the caller's store has yet to publish.
@@ -244,6 +245,7 @@ impl UserEvents {
             echo: false,
             join_heads: None,
             has_joined: false,
+            is_alone: false,
             first_starts: FirstStarts::default(),
             reverts: Reverts::default(),
             expected: 0,
@@ -310,7 +312,7 @@ impl UserEvents {
     pub fn on_events_due(&mut self, cx: &mut Context) {
         let released = self.at_most_once.release_due(cx.now);
         self.deliver(cx, released);
-        if cx.life != Life::Joining {
+        if !self.holds_broadcasts(cx) {
             self.send_broadcasts(cx);
         }
         self.send_sets(cx);
@@ -403,6 +405,11 @@ impl UserEvents {
     /// Records that the node has joined: from now on it is owed every event.
     pub fn on_ready(&mut self) {
         self.has_joined = true;
+    }
+
+    /// Records whether the node has found its cluster to be out of reach.
+    pub fn set_alone(&mut self, is_alone: bool) {
+        self.is_alone = is_alone;
     }
 
     /// Drops all transfers in progress. Received events stay known.

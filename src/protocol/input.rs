@@ -260,8 +260,7 @@ pub enum Peers {
 pub struct LastView {
     /// The state of the other members.
     pub peers: Peers,
-    /// The members that had left. They are recognised but never contacted, because their hosts may
-    /// have moved to another cluster.
+    /// The members that had left, or may have been [scaled down](super::Command::ExpectScaleDowns).
     pub left: Vec<NodeName>,
     /// The members that were forgotten during what may have been a partition. They are contacted but
     /// never listed.

@@ -23,6 +23,7 @@ mod last_view;
 mod leave;
 mod peer_cache;
 mod rejoin;
+mod scale_down;
 mod search;
 mod seeds;
 #[cfg(test)]
@@ -74,6 +75,7 @@ pub struct Lifecycle {
     /// The cluster before the latest search. `None` if this node was not a member then.
     last_view: Option<LastView>,
     search: Option<Search>,
+    expects_scale_downs: bool,
     /// The open joins whose table was announced as partial.
     partial_replies: SortedSet<ExchangeId>,
     /// The earliest time of the next join through a member.
@@ -110,6 +112,7 @@ impl Lifecycle {
             has_table: cx.life == Life::Ready,
             last_view: None,
             search: None,
+            expects_scale_downs: false,
             partial_replies: SortedSet::new(),
             ask_at: Instant::ORIGIN,
             raises: Raises::default(),

@@ -50,6 +50,7 @@ use quarantine::Quarantine;
 use suspicion::Suspicion;
 
 pub use origins::{decision, receive_origins};
+pub use partition::invite_refutation;
 pub use updates::{Source, set_own_standing};
 
 // For the test of the table in `limits`.

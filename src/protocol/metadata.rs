@@ -30,7 +30,7 @@ pub use correction::{correct_announcement, correct_record};
 pub use excerpts::{Parts, announce_excerpt};
 pub use fetch::{
     accept_announcement, announcements_for_joiner, finish_announcement, is_as_announced,
-    on_fetch_ended, reset, sweep_fetches,
+    on_fetch_ended, reset, start_fetches, sweep_fetches,
 };
 pub use fragments::Fragments;
 pub use local::{change_local, change_services, replace_local, set_attribute};

@@ -192,7 +192,11 @@ fn lists_alive(observer: &Process, subject: &Process) -> bool {
 /// Whether `process` has met nobody, although a peer that was active in its previous run is running.
 fn misses_earlier_peers(world: &World, process: &Process) -> bool {
     let is_running = |earlier: &Process| {
-        let mut peers = world.up().filter(|it| it.name != process.name);
+        // A peer that announced a restart may have been scaled down.
+        let left = earlier.node.last_view().unwrap_or_default().left;
+        let mut peers = world
+            .up()
+            .filter(|it| it.name != process.name && !left.contains(&it.name));
         peers.any(|peer| {
             let record = earlier.node.record_of(&peer.name);
             record

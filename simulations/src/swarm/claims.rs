@@ -102,17 +102,19 @@ fn check_delivery(world: &World, origin: &Process, batch: &Sent) -> Result<(), F
             continue;
         };
         let is_true_of = |member: &Process| match member.disk.write_of(&event) {
-            Some(Event::User(_)) => false,
-            Some(_) => !state.delivered.contains(&member.name),
+            _ if !state.delivered.contains(&member.name) && has_missed(world, member, event) => {
+                true
+            }
+            Some(_) => false,
             None if member.store.has_lost(&event) => !state.delivered.contains(&member.name),
             None => member.store.has(&event) || !batch.is_owed_to(member),
         };
         // After a revert, two processes have the listed generation, and either may have answered.
         let is_false = |member: &&Process| {
             let mut copies = world.processes().filter(|it| it.name == member.name);
-            !is_true_of(member)
-                && !state.owed.contains(&member.name)
+            !state.owed.contains(&member.name)
                 && lists(origin, member)
+                && !is_true_of(member)
                 && !copies.any(|it| lists(origin, it) && is_true_of(it))
         };
         if let Some(member) = world.processes().find(is_false) {
@@ -122,6 +124,19 @@ fn check_delivery(world: &World, origin: &Process, batch: &Sent) -> Result<(), F
         }
     }
     Ok(())
+}
+
+/// Whether a run of `member` has reported the loss of `event`. A crash can undo the write of the gap.
+fn has_missed(world: &World, member: &Process, event: EventRef) -> bool {
+    let runs = world.processes().filter(|it| it.node_id == member.node_id);
+    runs.flat_map(|it| &it.events).any(|(_, it)| match *it {
+        Event::UserMissed { first, last } => {
+            let mut end = first;
+            end.sequence = last;
+            (first..=end).contains(&event)
+        }
+        _ => false,
+    })
 }
 
 /// A leaver reports every event that one of its members is owed and no other process has stored. It

@@ -56,6 +56,7 @@ phrases! { Step:
     [Self::Start(node, Some(join), ppm)] ["start" node "joining" join "drifting" {ppm} "ppm"]
     [Self::Fault(fault)]                 [fault]
     [Self::AnnounceRestart(node)]        [node "announces a restart"]
+    [Self::ExpectScaleDowns(node)]       [node "expects scale-downs"]
     [Self::Describe(node, change)]       [node change]
     [Self::Publish(node, batch)]         [node "publishes" batch]
     [Self::PublishOnce(node, key, body)] [node "publishes body" {body} "under key" {key}]

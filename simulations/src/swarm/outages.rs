@@ -52,6 +52,9 @@ impl Outages<'_> {
         let (mut at, gap_ms) = (self.script.ends, 1 << self.rng.random_range(0..12));
         let manners = self.rng.random_range(1..=3);
         for &node in &nodes {
+            if self.rng.random_bool(0.3) {
+                self.script.add(at, Step::ExpectScaleDowns(node));
+            }
             at += self.delay(gap_ms);
             let step = match self.rng.random_range(0..manners) {
                 0 => Step::Fault(Fault::Leave(node)),

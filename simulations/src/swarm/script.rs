@@ -103,6 +103,7 @@ pub(super) enum Step {
     Start(Slot, Option<Vec<Slot>>, i32),
     Fault(Fault),
     AnnounceRestart(Slot),
+    ExpectScaleDowns(Slot),
     Describe(Slot, What),
     Publish(Slot, Batch),
     /// An event with this idempotency key and this body.

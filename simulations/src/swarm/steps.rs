@@ -30,6 +30,12 @@ impl Run<'_> {
             }
             Step::Fault(ref fault) => self.begin(fault),
             Step::AnnounceRestart(slot) => self.announce_restart(slot),
+            Step::ExpectScaleDowns(slot) => {
+                if let Some(id) = self.healthy(slot) {
+                    self.world
+                        .command(id, rumord::protocol::Command::ExpectScaleDowns);
+                }
+            }
             Step::Describe(slot, what) => self.describe(slot, what, number())?,
             Step::Publish(slot, batch) => self.publish(slot, batch, number()),
             Step::PublishOnce(slot, key, body) => self.publish_once(slot, key, body),

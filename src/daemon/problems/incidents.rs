@@ -1,7 +1,6 @@
 //! Problems that come and go: pauses, crashes and failed sends.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::named;
 use super::planned::{Plans, Symptom};
@@ -15,8 +14,6 @@ const REPEATS_MIN: usize = 3;
 /// Failed sends are a problem from this number and this percentage.
 const FAILED_SENDS_MIN: u64 = 5;
 const FAILED_PERCENT_MIN: u64 = 5;
-/// The time after an announced restart for which a member is reported as overdue.
-const OVERDUE_FOR: Duration = Duration::from_secs(600);
 const STALL_REMEDY: &str = "check the host for CPU limits, swapping and VM pauses";
 
 pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec<Finding> {
@@ -105,11 +102,8 @@ fn is_expected(member: &MemberView, incidents: &Incidents) -> bool {
 /// A scale-down looks like a failed rollout, so this warning ends by itself.
 fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
     let overdue = snapshot.members.iter().filter(|it| {
-        it.status != Status::Alive
-            && incidents
-                .awaited_for(&it.name)
-                .is_some_and(|it| it < OVERDUE_FOR)
-            && !Plans::of(it, incidents).explain(Symptom::Interruptions)
+        let plans = Plans::of(it, incidents);
+        it.status != Status::Alive && plans.is_awaited && !plans.explain(Symptom::Interruptions)
     });
     let names = Vec::from_iter(overdue.map(|it| it.name.as_str()));
     let finding = Finding::new(

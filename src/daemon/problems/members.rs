@@ -84,3 +84,13 @@ pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {
         .about(&pair.subject)
         .about(&pair.observer)
 }
+
+pub(in crate::daemon) fn missing_metadata(member: &crate::member::NodeName) -> Finding {
+    Finding::new(
+        Kind::PathBroken,
+        format!("The tags and services of {member} have not arrived"),
+        "this node answers empty discovery results with an error until they do",
+        format!("allow TCP to the gossip port of {member}, or stop its agent"),
+    )
+    .about(member)
+}

@@ -1,6 +1,8 @@
 //! Problems of the agent itself.
 
 use crate::api::{AgentInfo, Finding, FindingKind as Kind, RejectedSource};
+use crate::member::NodeName;
+use crate::node::Snapshot;
 
 /// The clock offset in seconds from which the agent warns.
 pub(crate) const CLOCK_OFF_FROM: u32 = 10;
@@ -92,4 +94,24 @@ fn key_mismatch(stranger: &RejectedSource) -> Finding {
         remedy,
     )
     .about(peer)
+}
+
+/// Adds the members that an isolated node waits for to its remedy. Those that had `left` before its
+/// restart are listed nowhere else.
+pub(in crate::daemon) fn name_absent(
+    finding: &mut Finding,
+    snapshot: &Snapshot,
+    left: &[NodeName],
+) {
+    let listed = snapshot
+        .members
+        .iter()
+        .filter(|it| it.stored || it.isolated_verdict);
+    let mut names = Vec::from_iter(listed.map(|it| it.name.as_str()));
+    if snapshot.members.len() == 1 {
+        names.extend(left.iter().map(NodeName::as_str));
+    }
+    if !names.is_empty() {
+        finding.remedy += &format!(" (absent: {})", super::named(&names));
+    }
 }

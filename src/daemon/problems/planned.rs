@@ -1,9 +1,14 @@
 //! Decides whether a member's absence is planned. `docs/monitoring.md` has the same table.
 
+use std::time::Duration;
+
 use crate::api::Member;
 use crate::daemon::telemetry::incidents::{Incidents, RESTART_TIME};
 use crate::member::Status;
 use crate::node::MemberView;
+
+/// The time for which a member is expected back from an announced restart.
+const AWAITED_FOR: Duration = Duration::from_secs(600);
 
 /// The ways in which an absence shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,7 +33,7 @@ pub(crate) struct Plans {
     /// Whether it has just left or announced a restart.
     is_restarting: bool,
     /// Whether it has announced a restart and not returned, which is a problem of its own.
-    is_awaited: bool,
+    pub(super) is_awaited: bool,
 }
 
 impl Plans {
@@ -57,7 +62,9 @@ impl Plans {
             is_local: member.local,
             comes_or_goes: member.status != Status::Alive || is_new,
             is_restarting: incidents.is_restarting(&member.name),
-            is_awaited: incidents.awaited_for(&member.name).is_some(),
+            is_awaited: incidents
+                .awaited_for(&member.name)
+                .is_some_and(|it| it < AWAITED_FOR),
         }
     }
 

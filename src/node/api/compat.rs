@@ -95,6 +95,7 @@ impl From<Options> for NodeConfig {
             dedicated_thread: false,
             maintenance: None,
             join_command: None,
+            expects_scale_downs: false,
             host: None,
         }
     }

@@ -75,13 +75,7 @@ async fn assemble(
         rng_seed,
         &clock,
     )?;
-    if options.exit_detection {
-        core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
-    }
-    if let Some(lease) = options.maintenance.clone() {
-        let change = &MetadataChange::BeginMaintenance(lease);
-        core.handle(clock.now(), Input::Describe { change }, &mut Outbox::new());
-    }
+    configure(&mut core, &options, clock.now());
     let encryption = encryption(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
     let services = ServiceCache::default();
@@ -128,6 +122,20 @@ async fn assemble(
         traffic: node.traffic.clone(),
     };
     Ok((node, Driver::new(parts, options).run(request_queue)))
+}
+
+/// Applies the options that are not part of the core's configuration.
+fn configure(core: &mut protocol::Node, options: &NodeConfig, now: Instant) {
+    if options.exit_detection {
+        core.handle_command(now, Command::EnableWatches, &mut Effects::new());
+    }
+    if options.expects_scale_downs {
+        core.handle_command(now, Command::ExpectScaleDowns, &mut Effects::new());
+    }
+    if let Some(lease) = options.maintenance.clone() {
+        let change = &MetadataChange::BeginMaintenance(lease);
+        core.handle(now, Input::Describe { change }, &mut Outbox::new());
+    }
 }
 
 fn identity(options: &NodeConfig, address: SocketAddr) -> Identity {
@@ -243,7 +251,9 @@ fn core(
         let members = store::remembered(&restored.members, clock.wall_now());
         core.handle(now, Input::Remember { members: &members }, &mut outbox);
     } else if !restored.members.is_empty() {
-        tracing::info!("dropped the saved members, because this node left and has a new join list");
+        tracing::info!(
+            "ignoring the saved members, because this node left and has a new join list"
+        );
     }
     restore_ages(&mut core, now, &ages, is_new);
     Ok(core)

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::Context;
+use super::{Context, Instance};
 use crate::member::NameHash;
 
 /// The longest grace period of an announced restart.
@@ -26,6 +26,11 @@ impl Context {
                 self.restarts.insert(member, (instance, ends_at));
             }
         }
+    }
+
+    /// Records that the process `instance` announced its restart to an earlier run of this node.
+    pub fn restore_restart(&mut self, member: NameHash, instance: Instance) {
+        self.restarts.insert(member, (instance, self.now));
     }
 
     /// Whether `member` has neither returned nor answered since the end of its grace period.

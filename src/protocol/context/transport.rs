@@ -177,6 +177,17 @@ impl Context {
         self.exchanges.values()
     }
 
+    /// Records that a large table is arriving on `exchange`.
+    pub fn note_download(&mut self, exchange: ExchangeId) {
+        self.download = Some(exchange);
+    }
+
+    /// Whether a large table is arriving. Other transfers of the same records would only slow it down.
+    pub fn is_downloading(&self) -> bool {
+        self.download
+            .is_some_and(|it| self.exchanges.contains_key(&it))
+    }
+
     /// The number of open outgoing streams.
     pub fn exchange_count(&self) -> usize {
         self.exchanges.len()

@@ -55,6 +55,7 @@ impl Subsystems {
             Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
             Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
             Message::News(news) => self.on_news(cx, news),
+            Message::Digest(_) if cx.is_downloading() => {}
             Message::Digest(digest) => {
                 self.sync
                     .on_digest(cx, RequestSource::Datagram { from, bytes }, digest)

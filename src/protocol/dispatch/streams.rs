@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::Subsystems;
 use crate::protocol::context::{Context, Exchange, RequestSource};
 use crate::protocol::gossip::bare_gossip;
-use crate::protocol::membership::Source;
+use crate::protocol::membership::{self, Source};
 use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::{self, ReplySource};
@@ -65,6 +65,7 @@ impl Subsystems {
                     self.admit(cx, stream, &joiner);
                 }
             }
+            Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
             Message::Digest(digest) => {
                 self.sync
                     .on_digest(cx, RequestSource::Stream(stream), &digest)
@@ -256,6 +257,7 @@ impl Subsystems {
             return lifecycle::redirect_joiner(cx, stream, member);
         }
         self.merge_record(cx, joiner, Source::Peer);
+        membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
         self.answer_table(cx, stream);
         self.lifecycle.join_through_any(cx);
@@ -289,6 +291,9 @@ impl Subsystems {
     ) {
         cx.current_sender = Some(table.sender.member);
         self.merge_records(cx, &table.records, Source::JoinTable);
+        for it in table.records.iter() {
+            membership::invite_refutation(cx, &it.record);
+        }
         cx.observe_sender(&table.sender);
         self.membership.on_reply(
             cx,
@@ -298,7 +303,7 @@ impl Subsystems {
         );
         if table.last {
             cx.close_exchange(exchange);
-            self.lifecycle.on_table(cx, exchange);
+            self.lifecycle.on_table(cx, exchange, table.sender.member);
             self.piggyback
                 .events
                 .begin_events(cx, exchange, table.sender.member);
@@ -309,8 +314,9 @@ impl Subsystems {
                 address,
                 table.sender.member,
             );
+            metadata::start_fetches(cx);
         } else {
-            self.lifecycle.on_table_part(cx, address);
+            cx.note_download(exchange);
         }
     }
 }

@@ -134,6 +134,7 @@ impl Subsystems {
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
         self.watches.follow_table(cx);
+        lifecycle.note_returns(cx);
         lifecycle.retry_lost_seeds(cx);
         lifecycle.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
@@ -143,7 +144,9 @@ impl Subsystems {
         if cx.life == Life::Ready {
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
             lifecycle.expect_lost(cx, &lost);
-            membership.expire_overdue(cx, &mut piggyback.gossip, prober);
+            for member in lifecycle.scaled_down(cx) {
+                membership.declare_left(cx, &mut piggyback.gossip, prober, member);
+            }
             prober.on_period(cx, piggyback, membership.is_isolated());
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);

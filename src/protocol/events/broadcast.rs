@@ -13,6 +13,7 @@ use super::{HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{Direction, EventCount, Queue, Transport};
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{
     self, EventSpan, Events, Extension, Fingerprint, Gossip, List, Message, MessageKind, MessageV2,
@@ -52,6 +53,9 @@ impl UserEvents {
     }
 
     fn publish(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
+        situation::note_if("lone-returner-publishes", || {
+            self.is_alone && cx.life == Life::Joining
+        });
         self.has_joined = true;
         self.start_after(cx, &event.event_ref());
         let acknowledged = event.delivery == Delivery::AtLeastOnce;
@@ -109,11 +113,17 @@ impl UserEvents {
         })
     }
 
+    /// Whether broadcasts wait for a join. They carry no age, so after a long wait they would reach
+    /// members that are newer than the events.
+    pub(super) fn holds_broadcasts(&self, cx: &Context) -> bool {
+        cx.life == Life::Joining && !self.is_alone
+    }
+
     pub(super) fn next_broadcast_due(&self, cx: &Context) -> Option<Instant> {
         let due = self
             .broadcasts
             .next_due()
-            .filter(|_| cx.life != Life::Joining)?;
+            .filter(|_| !self.holds_broadcasts(cx))?;
         Some(
             due.max(self.broadcast_at + cx.config.push_window)
                 .max(self.budget_ready_at(cx)),

@@ -16,7 +16,7 @@ pub enum ClusterView {
     /// The node cannot reach its cluster, whose members may still be running. It can say what it
     /// knows, but not that something does not exist.
     Alone,
-    /// The node lists every running member.
+    /// The node is in contact with its cluster, or knows why its peers are silent.
     Whole,
 }
 
@@ -34,6 +34,7 @@ impl Lifecycle {
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
         let view = self.decide_view(cx, membership);
+        events.set_alone(view == ClusterView::Alone);
         let rule = match (std::mem::replace(&mut self.view, view), view) {
             (before, after) if before == after || after == ClusterView::Outsider => return,
             (_, ClusterView::Alone) => Some("contact-lost"),
@@ -66,7 +67,7 @@ impl Lifecycle {
                 self.last_view.is_none()
                     || self.search.is_none()
                     || self.clock_ahead
-                    || self.seeds.has_refusal()
+                    || self.seeds.all_refuse()
                     || self.rival(cx).is_some_and(|it| it.prevails)
             }
             Life::Silent | Life::Leaving | Life::Forgotten => true,

@@ -190,7 +190,7 @@ impl Lifecycle {
 
     /// Whether `member` left before this run, and this node has no peer that could list it.
     fn has_left_lone_node(&self, cx: &Context, member: NameHash) -> bool {
-        cx.table.active().is_empty() && self.left_earlier().iter().any(|it| it.hash() == member)
+        cx.table.active().is_empty() && self.has_left_earlier(member)
     }
 
     /// The standing of `member`. One that is known only from an earlier run may still be alive.

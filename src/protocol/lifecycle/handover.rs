@@ -58,7 +58,7 @@ impl Lifecycle {
         let left = handover.until.since(cx.now);
         let count = events.count_not_handed_over(cx, &self.awaited(cx));
         let is_pending = count > 0 || events.is_broadcasting() || cx.now < handover.not_before;
-        if cx.life == Life::Ready && !left.is_zero() && is_pending {
+        if !self.is_outsider(cx) && !left.is_zero() && is_pending {
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
                 events.hurry_retries(cx);

@@ -18,9 +18,6 @@ use crate::protocol::stats::Queue;
 use crate::situation;
 use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
-/// The time for which a joiner waits for the next part of a table before it asks elsewhere.
-const PART_PATIENCE: Duration = Duration::from_secs(2);
-
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
@@ -57,6 +54,10 @@ impl Lifecycle {
 
     /// Tries every seed that is due.
     pub fn try_seeds(&mut self, cx: &mut Context) {
+        // The end of the download resumes this.
+        if cx.is_downloading() {
+            return cx.timers.cancel(Timer::Join);
+        }
         loop {
             let concurrency = self.join_concurrency(cx);
             let due = self.seeds.take_due(cx.now, concurrency, &mut cx.rngs.join);
@@ -173,12 +174,6 @@ impl Lifecycle {
         self.try_seeds(cx);
     }
 
-    /// Records that a table is arriving through `address`. Further downloads would only slow it down.
-    pub fn on_table_part(&mut self, cx: &Context, address: SocketAddr) {
-        self.ask_at = cx.now + PART_PATIENCE;
-        self.seeds.wait_for(address, self.ask_at);
-    }
-
     /// Completes a join after `member`, reached through `address`, has sent its table.
     pub fn on_joined(
         &mut self,
@@ -214,7 +209,10 @@ impl Lifecycle {
     /// Handles a join without an answer: tries the next redirect, or retries later.
     pub fn on_join_failed(&mut self, cx: &mut Context, address: SocketAddr) {
         match self.seeds.next_redirect(address, cx.now) {
-            Some(other) => send_join(cx, address, other),
+            Some(other) => {
+                send_join(cx, address, other);
+                self.arm_join(cx);
+            }
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
                 self.seeds.note_refusal(address, false);

@@ -1,7 +1,7 @@
 //! What a run leaves to the next one about its cluster, besides the addresses of its peers.
 
 use super::Lifecycle;
-use crate::member::{NodeName, Status};
+use crate::member::{NameHash, Status};
 use crate::protocol::context::Context;
 use crate::protocol::input::{LastView, Peers};
 
@@ -29,9 +29,16 @@ impl Lifecycle {
         }
         let others = cx.table.iter().filter(|it| it.0 != cx.local.hash);
         let shown = others.map(|it| it.1).filter(|it| it.is_shown());
-        let mut left = Vec::from_iter(shown.filter(|it| it.shown_status() == Status::Left));
+        let mut left = Vec::from_iter(shown.filter(|it| {
+            it.shown_status() == Status::Left || self.may_be_scaled_down(cx, it.record.name.hash())
+        }));
         left.sort_by_key(|it| cx.now.since(it.since));
-        left.truncate(LEFT_MAX);
+        let cached = self.remembered(cx, cx.now).map(|it| it.name);
+        let left = left
+            .iter()
+            .map(|it| it.record.name.clone())
+            .chain(cached.filter(|it| self.has_left_earlier(it.hash())));
+        let left = Vec::from_iter(left.take(LEFT_MAX));
         let lists_others = !left.is_empty()
             || !cx.table.dead().is_empty()
             || self.remembered(cx, cx.now).any(|it| it.stored);
@@ -46,7 +53,7 @@ impl Lifecycle {
                 (false, true) => Peers::Departed,
                 (false, false) => Peers::None,
             },
-            left: left.iter().map(|it| it.record.name.clone()).collect(),
+            left,
         })
     }
 
@@ -55,9 +62,20 @@ impl Lifecycle {
         self.last_view = Some(with_running_peers(self.last_view.take()));
     }
 
-    /// The members that left before this run.
-    pub(super) fn left_earlier(&self) -> &[NodeName] {
-        self.last_view.as_ref().map_or(&[], |it| &it.left)
+    /// Whether `member` left before this run, and has not been active since.
+    pub(super) fn has_left_earlier(&self, member: NameHash) -> bool {
+        self.last_view
+            .iter()
+            .flat_map(|it| &it.left)
+            .any(|it| it.hash() == member)
+    }
+
+    /// Drops the members that have come back from those that left earlier. Runs once per period.
+    pub fn note_returns(&mut self, cx: &Context) {
+        if let Some(view) = &mut self.last_view {
+            view.left
+                .retain(|it| !cx.table.is_active(it.hash()) || cx.is_restart_overdue(it.hash()));
+        }
     }
 }
 

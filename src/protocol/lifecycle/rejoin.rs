@@ -44,8 +44,13 @@ impl Lifecycle {
     /// Adds the members known to an earlier run to the cache, and starts looking for them.
     pub fn restore_peers(&mut self, cx: &mut Context, members: &[Remembered]) {
         for member in members.iter().take(MEMBERS_MAX) {
+            let mut member = member.clone();
+            if self.has_left_earlier(member.name.hash()) {
+                cx.restore_restart(member.name.hash(), (member.generation, member.node_id));
+                member.stored = false;
+            }
             if member.name.hash() != cx.local.hash {
-                self.peer_cache.remember(member.clone(), cx.now);
+                self.peer_cache.remember(member, cx.now);
             }
         }
         self.prune_cache(cx);

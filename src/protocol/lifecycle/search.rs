@@ -64,7 +64,7 @@ impl Search {
 
     fn misses_peers(&self, cx: &Context) -> bool {
         let mut expected = self.expected.iter();
-        expected.any(|&member| cx.table.get(member).is_none())
+        expected.any(|&member| cx.table.get(member).is_none_or(|it| !it.listed))
     }
 }
 
@@ -138,7 +138,7 @@ impl Lifecycle {
         let (expects_peers, has_silent_seeds) =
             (!search.expected.is_empty(), cx.life == Life::Joining);
         match self.last_view.as_ref().map_or(Peers::None, |it| it.peers) {
-            Peers::Running if expects_peers => false,
+            Peers::Running if !search.expected.iter().all(|&it| self.has_left_earlier(it)) => false,
             Peers::Running | Peers::Departed if has_silent_seeds => false,
             _ if expects_peers || has_silent_seeds || search.is_contacted => search.is_overdue(),
             _ => true,
@@ -223,8 +223,10 @@ impl Lifecycle {
     }
 
     /// Updates the search after the reply to a join has been merged, and before the node is ready.
-    pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId) {
-        let is_partial = self.partial_replies.remove(&exchange);
+    pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId, sender: NameHash) {
+        // Verdicts from a long isolation hide the sender's records until they are refuted.
+        let is_hidden = self.expects(sender) && !cx.table.is_active(sender);
+        let is_partial = self.partial_replies.remove(&exchange) || is_hidden;
         if self.has_table && self.search.is_none() {
             return;
         }

@@ -211,15 +211,6 @@ impl Seeds {
         Some((address, std::mem::take(&mut held.is_forced)))
     }
 
-    /// Makes a sequential join wait for the open request to `address` until `until`.
-    pub fn wait_for(&mut self, address: SocketAddr, until: Instant) {
-        if let Some(held) = self.addresses.get_mut(&address)
-            && matches!(held.state, JoinState::Asking(_))
-        {
-            held.state = JoinState::Asking(until);
-        }
-    }
-
     /// Stores the redirect targets of a busy seed and returns the first to try.
     pub fn redirect(
         &mut self,
@@ -346,9 +337,13 @@ impl Seeds {
         }
     }
 
-    /// Whether a seed answers, but does not accept this node.
-    pub fn has_refusal(&self) -> bool {
-        self.addresses.values().any(|held| held.has_refused)
+    /// Whether all seeds answer, but do not accept this node. One alone may have a new owner.
+    pub fn all_refuse(&self) -> bool {
+        let others = self
+            .addresses
+            .values()
+            .filter(|it| it.state != JoinState::Itself && !it.is_discovered);
+        others.map(|it| it.has_refused).min().unwrap_or(false)
     }
 
     /// Addresses that have admitted this node, and the members that did.

@@ -128,7 +128,10 @@ fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
         assert_eq!(joins_after(node, tenths, Input::Deadline), []);
     }
     let stalled = &mut node.clone();
-    assert!((40..=50).any(|tenths| !joins_after(stalled, tenths, Input::Deadline).is_empty()));
+    // The driver ends an exchange that makes no progress.
+    let mut joins = joins_after(stalled, 40, Input::ExchangeEnded { exchange });
+    joins.extend((40..=50).flat_map(|tenths| joins_after(stalled, tenths, Input::Deadline)));
+    assert_ne!(joins, []);
     assert_eq!(joins_after(node, 40, reply(end)), []);
     assert!(node.state().ready);
 }

@@ -2,7 +2,7 @@
 
 use super::Membership;
 use super::deferred::Deferred;
-use crate::member::{NameHash, Standing, Status};
+use crate::member::{NameHash, Record, Standing, Status};
 use crate::protocol::context::{Context, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
 use crate::protocol::probe::Prober;
@@ -158,5 +158,23 @@ impl Membership {
             let evidence = self.record_remote_verdict(cx, member, &change);
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
+    }
+}
+
+/// Tells a member of its death, if a join has shown it `running` but its expired record rejects that.
+/// Expired records are not gossiped, so the member would not learn of it otherwise.
+pub fn invite_refutation(cx: &mut Context, running: &Record) {
+    let (member, claim) = (running.name.hash(), running.standing);
+    let expired = cx.table.get(member).filter(|it| !it.listed);
+    if let Some(held) = expired.map(|it| it.record.standing)
+        && held.status == Status::Dead
+        && claim.status.is_active()
+        && held.instance() == claim.instance()
+    {
+        gossip::send_update(
+            cx,
+            member,
+            Update::Status(StatusUpdate::of(member, &held, Age(0))),
+        );
     }
 }

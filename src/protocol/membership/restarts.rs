@@ -3,23 +3,15 @@
 //! During the grace period this node neither suspects the member nor acts as a witness against it.
 //! The latter also restrains nodes that missed the announcement or do not understand it. If the
 //! member does not return, its next missed probe opens an ordinary suspicion.
-//!
-//! A failed restart looks like a scale-down, in which the member was not meant to return. It is
-//! therefore dead for a while, and then counts as having left.
-
-use std::time::Duration;
 
 use super::Membership;
 use crate::member::{NameHash, Record, Status};
 use crate::protocol::command::Notification;
-use crate::protocol::context::{Context, Life, restated};
+use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::SuspicionOutcome;
 use crate::wire::{Extension, Ping};
-
-/// The time for which a member is listed as dead if it does not return.
-const DEAD_FOR: Duration = Duration::from_secs(600);
 
 impl Membership {
     /// Starts the sender's grace period if `ping` announces a restart.
@@ -39,44 +31,18 @@ impl Membership {
         }
     }
 
-    /// Declares that members have left if they have been dead for long after an announced restart.
-    pub fn expire_overdue(
+    /// Declares that `member` has left, because it was not meant to return from its restart.
+    pub fn declare_left(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
+        member: NameHash,
     ) {
-        self.declare_left(cx, gossip, prober, DEAD_FOR);
-    }
-
-    /// Does that at once, because this node is about to stop and will forget their announcements.
-    pub fn retire_overdue(
-        &mut self,
-        cx: &mut Context,
-        gossip: &mut Disseminator,
-        prober: &mut Prober,
-    ) {
-        if cx.life == Life::Ready {
-            self.declare_left(cx, gossip, prober, Duration::ZERO);
-        }
-    }
-
-    fn declare_left(
-        &mut self,
-        cx: &mut Context,
-        gossip: &mut Disseminator,
-        prober: &mut Prober,
-        dead_for: Duration,
-    ) {
-        let leave = |&member: &NameHash| {
-            let entry = cx.table.get(member)?;
-            (cx.is_restart_overdue(member) && cx.now.since(entry.since) >= dead_for)
-                .then(|| restated(entry, entry.record.standing.with_status(Status::Left)))
-        };
-        for update in Vec::from_iter(cx.table.dead().iter().filter_map(leave)) {
-            if let Some(change) = cx.merge(&update) {
-                self.apply_change(cx, gossip, prober, update.record.name.hash(), &change, None);
-            }
+        let entry = cx.table.get(member);
+        let update = entry.map(|it| restated(it, it.record.standing.with_status(Status::Left)));
+        if let Some(change) = update.and_then(|it| cx.merge(&it)) {
+            self.apply_change(cx, gossip, prober, member, &change, None);
         }
     }
 }

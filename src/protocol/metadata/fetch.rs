@@ -24,6 +24,10 @@ pub fn reset(cx: &mut Context) {
 
 /// Retries the overdue fetches of active members, and abandons the others. Runs once per period.
 pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
+    if cx.is_downloading() {
+        return;
+    }
+    start_fetches(cx);
     let overdue = cx.announced.sweep(|member, instance| {
         let listed = cx.table.get(member).map(|it| it.record.standing);
         listed.is_some_and(|it| it.instance() == instance && it.status.is_active())
@@ -147,8 +151,8 @@ fn drop_obsolete_fetch(cx: &mut Context, member: NameHash) {
 }
 
 /// Starts pending fetches up to the concurrency limit.
-fn start_fetches(cx: &mut Context) {
-    while running_fetches(cx) < PULLS_MAX {
+pub fn start_fetches(cx: &mut Context) {
+    while running_fetches(cx) < PULLS_MAX && !cx.is_downloading() {
         let Some((member, source, (generation, node_id), digest)) = cx.announced.next() else {
             return;
         };

@@ -13,6 +13,8 @@ const BUCKET_BYTES_MAX: usize = 6;
 const ID_BYTES: usize = 4;
 /// Bytes of records in one frame.
 const FRAME_RECORD_BYTES: usize = 192 * 1024;
+/// A larger table begins with an empty frame, so that a joiner on a slow link knows that it is coming.
+const PROMPT_BYTES_MAX: usize = 16 * 1024;
 
 /// The content of one message.
 #[derive(Debug, Default)]
@@ -101,7 +103,10 @@ pub fn table_frames(cx: &Context) -> Vec<Table> {
         parts.put_record(cx.record_update(entry));
     }
     let sender = cx.sender();
-    let parts = parts.all();
+    let mut parts = parts.all();
+    if parts[0].bytes > PROMPT_BYTES_MAX {
+        parts.insert(0, Part::default());
+    }
     let count = parts.len();
     parts
         .into_iter()

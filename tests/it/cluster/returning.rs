@@ -51,8 +51,12 @@ struct Fleet {
 impl Fleet {
     /// Starts `N` members, joined through the first, and reserves addresses for one more.
     fn start<const N: usize>() -> (Self, [Agent; N]) {
+        Self::start_with(&[])
+    }
+
+    fn start_with<const N: usize>(flags: &[&str]) -> (Self, [Agent; N]) {
         let fleet = Fleet {
-            cluster: Cluster::new(&[]).persistent(),
+            cluster: Cluster::new(flags).persistent(),
             shares_join_list: false,
             hosts: (0..=N).map(|_| own_address().ip().to_string()).collect(),
         };
@@ -257,7 +261,10 @@ fn assert_alone(fleet: &Fleet, agent: &Agent, index: usize) {
     );
     assert_eq!(agent.get("/readyz").unwrap().status, 200);
     let report = String::from_utf8(agent.command(&["doctor"]).stdout).unwrap();
-    assert!(report.contains("forget --force"), "{report}");
+    assert!(
+        report.contains("forget --force") && report.contains("n2"),
+        "{report}"
+    );
 }
 
 fn await_whole(agent: &Agent) {
@@ -312,7 +319,7 @@ fn a_forced_removal_fails_if_the_member_is_running() {
 
 #[test]
 fn a_scale_down_leaves_only_a_warning() {
-    let (fleet, mut agents) = Fleet::start::<5>();
+    let (fleet, mut agents) = Fleet::start_with::<5>(&["--restart-on-sigterm", "on"]);
     let kinds = |agent: &Agent| {
         let list = agent.json("/v1/problems");
         Vec::from_iter(
@@ -326,15 +333,13 @@ fn a_scale_down_leaves_only_a_warning() {
     for size in [3, 1] {
         agents[size..size + 2]
             .iter_mut()
-            .for_each(|it| end(it, Signal::USR2));
-        agents[0].wait_for("the deaths", |it| {
-            count(it, "dead") + count(it, "left") == 5 - size as u64
-        });
+            .for_each(|it| end(it, Signal::TERM));
+        agents[0].wait_for("the deaths", |it| count(it, "dead") == 5 - size as u64);
         await_whole(&agents[0]);
         assert_eq!(kinds(&agents[0]), ["restart-overdue"]);
         assert!(agents[0].command(&["doctor"]).status.success());
     }
-    end(&mut agents[0], Signal::USR2);
+    end(&mut agents[0], Signal::TERM);
     let last = fleet.launch(0);
     await_whole(&last);
     assert_eq!(kinds(&last), [""; 0]);
@@ -348,6 +353,8 @@ fn a_host_that_has_left_returns_to_its_peers_only_with_a_shared_join_address() {
     end(&mut host, Signal::TERM);
     end(&mut seed, Signal::TERM);
     let unused = format!("{}:7480", own_address().ip());
+    // A start with a mistyped address must not erase the saved members.
+    end(&mut cluster.launch(2, &["--join", &unused]), Signal::TERM);
     host = cluster.launch(2, &["--join", &seed.gossip, "--join", &unused]);
     all_alive([&peer, &host]);
 

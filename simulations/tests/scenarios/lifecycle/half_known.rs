@@ -80,3 +80,21 @@ fn changes_that_no_patch_can_carry_arrive_without_tcp() {
         }
     }
 }
+
+#[test]
+fn a_member_that_does_not_list_a_leaver_yet_applies_the_leave_that_it_acknowledges() {
+    let (mut world, nodes) = settled(1, 8);
+    let (unaware, leaver) = (nodes[1], world.start(Start::named("leaver")));
+    let rule = world.deafen(unaware, Carried::Everything);
+    world.join(leaver, &[world.address(nodes[0])]);
+    world.run_for(seconds(4.5));
+    for &id in &nodes {
+        world.cut(id, unaware, Carried::Everything);
+    }
+    world.leave(leaver, seconds(1.0));
+    world.run_for(seconds(0.05));
+    assert_eq!(world.status(unaware, leaver), None);
+    world.lift(rule);
+    world.run_for(seconds(0.1));
+    assert_eq!(world.status(unaware, leaver), Some(Status::Left));
+}

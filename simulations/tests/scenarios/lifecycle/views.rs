@@ -182,6 +182,8 @@ fn a_node_that_was_never_a_member_or_is_refused_stays_outside() {
     let refused = restart(&mut world, nodes[1], &[foreign]);
     assert_becomes(&mut world, refused, Outsider, 1.0);
     assert_stays(&mut world, refused, Outsider, 60.0);
+    let partly_refused = restart(&mut world, refused, &[foreign, nodes[0]]);
+    assert_becomes(&mut world, partly_refused, Alone, 11.0);
 }
 
 #[test]
@@ -209,28 +211,68 @@ fn any_two_hosts_of_a_stopped_cluster_serve_without_the_late_ones() {
 }
 
 #[test]
-fn a_scale_down_needs_no_help_even_if_a_restart_follows() {
-    for (from, to, restarts) in [(3, 1, false), (3, 1, true), (5, 3, false), (5, 3, true)] {
-        let (mut world, nodes) = watching(1, from);
-        let (mut id, removed) = (nodes[0], &nodes[to..]);
-        removed.iter().for_each(|&it| scale_down(&mut world, it));
-        assert_stays(&mut world, id, Whole, 25.0);
-        assert!(
-            removed
-                .iter()
-                .all(|&it| world.everyone_sees(it, Status::Dead))
-        );
-        if restarts {
-            scale_down(&mut world, id);
-            id = restart(&mut world, id, &nodes[..to]);
-            assert_becomes(&mut world, id, Whole, 1.0);
-        } else {
-            assert_stays(&mut world, id, Whole, 600.0);
+fn a_scale_down_needs_no_help_even_if_a_rollout_follows() {
+    for (from, to, rollout_after) in [
+        (3, 1, 1.0),
+        (3, 1, 25.0),
+        (5, 3, 1.0),
+        (5, 3, 25.0),
+        (5, 3, 600.0),
+    ] {
+        let (mut world, mut nodes) = watching(1, from);
+        nodes
+            .iter()
+            .for_each(|&id| world.command(id, Command::ExpectScaleDowns));
+        nodes.drain(to..).for_each(|it| scale_down(&mut world, it));
+        assert_stays(&mut world, nodes[0], Whole, rollout_after);
+        for index in (0..to).chain(0..to) {
+            scale_down(&mut world, nodes[index]);
+            nodes[index] = restart(&mut world, nodes[index], &nodes);
+            world.command(nodes[index], Command::ExpectScaleDowns);
+            assert_becomes(&mut world, nodes[index], Whole, 11.0);
         }
+        world.run_for(seconds(20.0));
+        for process in world.up() {
+            let (node, now) = (&process.node, process.clock.local(world.now()));
+            assert_eq!(
+                node.members(now)
+                    .filter(|it| it.status != Status::Left)
+                    .count(),
+                to
+            );
+            assert!(node.remembered(now).all(|it| !it.stored));
+        }
+    }
+}
+
+#[test]
+fn a_failed_restart_ends_as_a_leave_only_where_scale_downs_are_expected() {
+    for status in [Status::Dead, Status::Left] {
+        let (mut world, nodes) = watching(1, 3);
+        if status == Status::Left {
+            world.command(nodes[0], Command::ExpectScaleDowns);
+        }
+        scale_down(&mut world, nodes[2]);
+        world.run_for(seconds(400.0));
+        assert!(world.everyone_sees(nodes[2], Status::Dead));
+        world.run_for(seconds(200.0));
+        assert!(world.everyone_sees(nodes[2], status));
+    }
+}
+
+#[test]
+fn a_cut_of_any_length_heals_without_a_false_claim() {
+    for length in (2..=11).map(|it| 300.0 * f64::from(it) + 50.0) {
+        let (mut world, nodes) = watching(1, 3);
+        let rules = world.partition(&nodes[..1]);
+        world.run_for(seconds(length));
+        rules.into_iter().for_each(|it| world.lift(it));
+        assert_becomes(&mut world, nodes[0], Whole, 45.0);
         assert!(
-            removed
+            nodes
                 .iter()
-                .all(|&it| world.status(id, it).is_none_or(|it| it == Status::Left))
+                .all(|&it| world.status(nodes[0], it) == Some(Status::Alive)),
+            "{length}"
         );
     }
 }

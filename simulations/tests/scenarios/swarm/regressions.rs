@@ -56,7 +56,6 @@ fn the_known_faults_are_still_open() {
     for (name, invariant) in [
         ("expired-heads", "an-event-comes-once"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
-        ("joiner-ignores-a-leave", "reported-leaves-are-true"),
         ("three-copies-of-a-key", "a-key-has-one-winner"),
     ] {
         let file = format!("{TESTS}/known-faults/{name}.script");

@@ -67,7 +67,7 @@ pub(crate) fn forget_doc() -> Operation {
         )
         .flag(
             "force",
-            "Skip the probe. This also works on an isolated node.",
+            "Do not wait for the probe. This also works on an isolated node.",
         )
         .json::<api::Forgetting>(202, "The progress of the removal.")
         .error(404, "No member has this name.")

@@ -32,8 +32,9 @@ const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of it
 const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
 const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget); to rejoin, \
                          restart the agent or run rumord join ADDRESS";
-const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network, or run \
-                        `rumord forget --force NAME` for each member that is gone for good";
+const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network (UDP and \
+                        TCP), or run `rumord forget --force NAME` for each member that \
+                        is gone for good";
 
 const EVICTED: &str = "this node was evicted for heavy packet loss and will rejoin once its \
                        probes succeed, after a minute at the earliest; check this host's network \

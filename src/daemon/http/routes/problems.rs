@@ -18,7 +18,7 @@ use crate::daemon::http::work::Lane;
 use crate::daemon::problems::planned::{Plans, Symptom};
 use crate::daemon::problems::{self, events, incidents, members, node, services};
 use crate::member::Status;
-use crate::node::Snapshot;
+use crate::node::{Snapshot, Store};
 
 /// The time after a start for which a request waits for the join instead of reporting it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
@@ -80,6 +80,18 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let recent = app.metrics.incidents().clone();
     let own = api::AgentInfo::new(snapshot, &app.process);
     let mut all = node::find(&own, &health::explain(snapshot, None));
+    if let Some(isolated) = all
+        .iter_mut()
+        .find(|it| it.kind() == Some(api::FindingKind::Isolated))
+    {
+        let last = app.store.load_last_run().view.unwrap_or_default();
+        node::name_absent(isolated, snapshot, &last.left);
+    }
+    all.extend(
+        snapshot
+            .overdue_members()
+            .map(|it| members::missing_metadata(&it.name)),
+    );
     #[cfg(feature = "daemon")]
     all.extend(app.process.credentials.expiry().and_then(|it| it.finding()));
     all.extend(of_members(app, snapshot));

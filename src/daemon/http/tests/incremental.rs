@@ -112,7 +112,7 @@ fn change(rng: &mut Rng, snapshot: &mut Snapshot) {
         6 => {
             member.generation.0 += 1000;
             if let Some(metadata) = &mut member.metadata {
-                std::sync::Arc::make_mut(metadata).generation = member.generation;
+                Arc::make_mut(metadata).generation = member.generation;
             }
         }
         7 => member.maintenance_until = member.maintenance_until.xor(Some(SystemTime::UNIX_EPOCH)),

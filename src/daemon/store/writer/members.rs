@@ -39,6 +39,13 @@ impl Writer {
         if !matches!(self.medium, Medium::File(_)) {
             return Ok(());
         }
+        // A node that ignores its saved members keeps them until it has joined another cluster.
+        if self.written.members.index.is_none()
+            && !snapshot.knows_owners()
+            && member_rows(snapshot).next().is_none()
+        {
+            return Ok(());
+        }
         let seen = self.written.members.seen;
         let run = locked(&self.shared.last_run).clone();
         let is_run_new = self.written.members.run.as_ref() != Some(&run);

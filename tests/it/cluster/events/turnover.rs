@@ -2,12 +2,19 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use serde_json::Value;
 use support::event_log::events;
 use support::{Agent, Dir, Starting, all_alive, own_address, poll, tools};
 
 use super::retention::{Member, publish, terminate, wait_for_payloads};
+
+/// Publishes an event and lets it age. Ages omit transit time, which is long on a busy machine.
+fn publish_old(origin: &Agent) {
+    publish(origin, "old");
+    std::thread::sleep(Duration::from_millis(500));
+}
 
 /// The payloads in the log, after one more from `origin`. Its earlier events would precede that one.
 fn payloads_up_to_now(agent: &Agent, origin: &Agent) -> Vec<Value> {
@@ -63,7 +70,7 @@ fn a_member_whose_first_join_failed_starts_at_its_first_successful_one() {
 #[test]
 fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
     let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
-    publish(&origin, "old");
+    publish_old(&origin);
     let member = Member::new("n2", &dir, &[]);
     terminate(&mut member.start());
     let member = member.start();
@@ -76,7 +83,7 @@ fn a_member_without_a_seed_skips_the_events_from_before_its_first_start() {
 #[test]
 fn a_restart_just_after_meeting_an_origin_brings_none_of_its_old_events() {
     let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
-    publish(&origin, "old");
+    publish_old(&origin);
     let member = Member::new("n2", &dir, &[]);
     let mut first = member.start();
     assert!(origin.command(&["join", &first.gossip]).status.success());
@@ -89,7 +96,7 @@ fn a_restart_just_after_meeting_an_origin_brings_none_of_its_old_events() {
 fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
     for restarts in [false, true] {
         let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
-        publish(&origin, "old");
+        publish_old(&origin);
         let stored = Member::new("n3", &dir, &["--join", &seed.gossip]);
         let mut member = stored.start();
         all_alive([&seed, &member]);
@@ -136,7 +143,7 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
     }
     for (offset, restarts) in [("+2h", false), ("+2h", true), ("+3s", true), ("-2h", true)] {
         let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
-        publish(&origin, "old");
+        publish_old(&origin);
         let (clock, data) = (dir.path("clock"), dir.path("n2"));
         fs::write(&clock, offset).unwrap();
         let setting = format!("FAKETIME_TIMESTAMP_FILE={clock}");
@@ -201,7 +208,7 @@ fn a_peer_that_restarts_with_a_later_clock_causes_no_replay() {
         return;
     }
     let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
-    publish(&origin, "old");
+    publish_old(&origin);
     let member = Agent::start("n2", &[]);
     let flags = ["--data-dir", &dir.path("n3"), "--join", &member.gossip];
     let mut peer = Agent::start("n3", &flags);

@@ -1,0 +1,39 @@
+//! Removes the members of a cluster that is scaled down.
+//!
+//! A pod cannot tell a rollout from its removal, so it always announces a restart. If it does not
+//! return, it is dead for a while and then counts as having left. A node that restarts meanwhile saves
+//! such members among those that have left.
+
+use std::time::Duration;
+
+use super::Lifecycle;
+use crate::member::NameHash;
+use crate::protocol::context::Context;
+
+/// The time for which such a member is listed as dead. It ends within ten minutes of the announcement.
+const DEAD_FOR: Duration = Duration::from_secs(480);
+
+impl Lifecycle {
+    pub fn expect_scale_downs(&mut self) {
+        self.expects_scale_downs = true;
+    }
+
+    /// Whether the restart that `member` has announced may be its removal.
+    pub(super) fn may_be_scaled_down(&self, cx: &Context, member: NameHash) -> bool {
+        self.expects_scale_downs && (cx.is_restarting(member) || cx.is_restart_overdue(member))
+    }
+
+    /// The dead members that now count as having left.
+    pub fn scaled_down(&self, cx: &Context) -> Vec<NameHash> {
+        let is_old = |member| {
+            cx.table
+                .get(member)
+                .is_some_and(|it| cx.now.since(it.since) >= DEAD_FOR)
+        };
+        let dead = cx.table.dead().iter().copied();
+        dead.filter(|&it| {
+            self.may_be_scaled_down(cx, it) && (is_old(it) || self.has_left_earlier(it))
+        })
+        .collect()
+    }
+}
