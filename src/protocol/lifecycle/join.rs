@@ -135,6 +135,7 @@ impl Lifecycle {
     /// Tries to join through `address` once. At most one such attempt starts per half period.
     fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
         if cx.now >= self.ask_at.max(self.conflict.return_at)
+            && !cx.is_downloading()
             && self.seeds.discover(address, cx.now, true)
         {
             self.ask_at = cx.now + cx.config.probe_period / 2;
