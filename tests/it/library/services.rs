@@ -23,6 +23,7 @@ async fn reported_health_decides_the_instances_and_the_ring() {
         .with_id("web-2")
         .with_address("127.0.0.9");
     let node = builder.instance(second).spawn().await.unwrap();
+    timeout(BOUND, node.wait_ready()).await.unwrap().unwrap();
     let first = Service {
         name: "web".parse().unwrap(),
         port: 1,
