@@ -252,8 +252,8 @@ impl World {
         socket.queues[end as usize].push_back((self.now, segment));
         let Connection { from, to, .. } = socket.connection;
         let delay = match end {
-            End::Watcher => self.network.stream_delay(to, from, 0),
-            End::Member => self.network.stream_delay(from, to, 0),
+            End::Watcher => self.segment_delay(to, from),
+            End::Member => self.segment_delay(from, to),
         };
         self.plan_watch_step(delay, Step::Deliver(stream, end));
     }

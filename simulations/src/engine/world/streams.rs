@@ -30,9 +30,17 @@ impl World {
             callee: None,
         });
         self.note_stream(caller, "connect", id, frames.len(), to);
-        let trip = self.network.stream_delay(from, to, 0);
+        let trip = self.segment_delay(from, to);
         self.plan(trip, id, Step::Connect(frames));
         self.plan(timeout, id, Step::Timeout);
+    }
+
+    /// The travel time of an empty segment. A firewall that rejects causes no retransmissions.
+    pub(super) fn segment_delay(&mut self, from: SocketAddr, to: SocketAddr) -> Duration {
+        match self.is_rejected(from, to) {
+            true => Duration::from_micros(100),
+            false => self.network.stream_delay(from, to, 0),
+        }
     }
 
     /// A core answers a request.
