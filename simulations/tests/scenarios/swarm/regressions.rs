@@ -56,6 +56,11 @@ fn the_known_faults_are_still_open() {
     for (name, invariant) in [
         ("expired-heads", "an-event-comes-once"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
+        (
+            "reverted-leaver-counts-as-delivered",
+            "reported-deliveries-are-true",
+        ),
+        ("reverted-origin-stops-early", "leaving-waits-for-events"),
         ("three-copies-of-a-key", "a-key-has-one-winner"),
     ] {
         let file = format!("{TESTS}/known-faults/{name}.script");
