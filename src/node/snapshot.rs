@@ -77,7 +77,7 @@ impl Snapshot {
         self.node.readiness == Readiness::Ready && !self.node.returning
     }
 
-    /// What the node may claim about its cluster.
+    /// The node's cluster view, which tells whether its member list is complete.
     #[must_use]
     pub fn view(&self) -> ClusterView {
         match self.node.readiness {

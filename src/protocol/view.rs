@@ -270,7 +270,7 @@ impl Node {
         }
     }
 
-    /// What this node may claim about its cluster.
+    /// This node's cluster view, which tells whether its member table is complete.
     #[must_use]
     pub fn view(&self) -> ClusterView {
         self.subsystems.lifecycle.view()

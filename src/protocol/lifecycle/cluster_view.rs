@@ -6,7 +6,7 @@ use crate::protocol::events::UserEvents;
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{EventKind, Evidence};
 
-/// What a node may claim about its cluster.
+/// The completeness of a node's member table, which decides the queries that the node answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterView {
     /// The node is not a member: it has never joined, was refused, has lost its name or is leaving.

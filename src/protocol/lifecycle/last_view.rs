@@ -1,4 +1,4 @@
-//! What a run leaves to the next one about its cluster, besides the addresses of its peers.
+//! Membership state saved across restarts: whether peers were running, and which left or were forgotten.
 
 use super::Lifecycle;
 use crate::member::{NameHash, Status};

@@ -1,4 +1,4 @@
-//! What a restarted or lonely node claims about its cluster.
+//! Tests of the cluster view of restarted and isolated nodes.
 
 use rumord::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
