@@ -88,8 +88,10 @@ impl Snapshot {
         }
     }
 
-    /// Whether the node answers discovery requests.
-    pub(crate) fn is_serving(&self) -> bool {
+    /// Whether the node answers discovery requests. A node that is [alone](ClusterView::Alone) does,
+    /// although its member list may be incomplete and its ring empty.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
         matches!(self.view(), ClusterView::Alone | ClusterView::Whole)
     }
 

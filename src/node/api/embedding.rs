@@ -86,15 +86,17 @@ impl Node {
         Subscription::new(events, Arc::clone(&self.snapshot), self.changes(), cursor)
     }
 
-    /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete), or has found
-    /// itself [alone](crate::protocol::ClusterView::Alone) after a restart. A new node whose
+    /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
     /// name is taken or whose seeds are down keeps trying, so limit the wait with
     /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
+    ///
+    /// A restarted node also waits for a former peer. To carry on without one, wait for
+    /// [`Snapshot::is_serving`] instead.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_ready(&self) -> Result<Arc<Snapshot>, Stopped> {
-        self.wait_until(Snapshot::is_serving).await
+        self.wait_until(Snapshot::is_complete).await
     }
 
     /// Returns the first snapshot with at least `count` alive members, including this node. Others

@@ -213,6 +213,11 @@ async fn the_wait_for_unobtainable_metadata_ends_with_a_new_index() {
     timeout(MINUTE, ended).await.unwrap().unwrap();
     assert!(node.ring(&Selection::all()).is_empty());
     assert!(indexes.pop() > indexes.pop());
+    assert!(node.snapshot().is_serving());
+    assert!(timeout(MINUTE, node.wait_ready()).await.is_err());
+    network.heal();
+    timeout(MINUTE, node.wait_ready()).await.unwrap().unwrap();
+    assert!(!node.ring(&Selection::all()).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
