@@ -16,6 +16,10 @@ pub(in crate::node) trait Connection:
         Ok(())
     }
 
+    /// Limits the unsent data in the kernel, where that is supported. Writes then follow the peer's
+    /// progress closely, so that a slow link does not look like a stalled one.
+    fn limit_unsent(&self) {}
+
     fn set_keepalive(&self, _interval: Duration) -> io::Result<()> {
         Ok(())
     }
@@ -31,6 +35,12 @@ pub(in crate::node) trait Connection:
 impl Connection for TcpStream {
     fn set_nodelay(&self) -> io::Result<()> {
         TcpStream::set_nodelay(self, true)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn limit_unsent(&self) {
+        // Some sandboxes lack the option.
+        let _ = SockRef::from(self).set_tcp_notsent_lowat(16 * 1024);
     }
 
     fn set_keepalive(&self, interval: Duration) -> io::Result<()> {

@@ -149,6 +149,7 @@ async fn transfer(
     evicted: oneshot::Receiver<()>,
 ) -> io::Result<Option<watch::Incoming>> {
     socket.set_nodelay()?;
+    socket.limit_unsent();
     let (reply, mut answer) = oneshot::channel();
     if inputs
         .send(StreamInput::Opened { stream, reply })
