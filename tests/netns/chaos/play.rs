@@ -92,9 +92,8 @@ fn perform(stage: &Stage) -> Outcome {
             for (fault, id) in timeline.faults.iter().zip(0..) {
                 scope.spawn(move || stage.run_fault(id, fault));
             }
-            for command in &timeline.commands {
-                scope.spawn(move || stage.order(command));
-            }
+            // A command may depend on the previous one, however long that takes.
+            scope.spawn(|| timeline.commands.iter().for_each(|it| stage.order(it)));
             for check in &timeline.checks {
                 scope.spawn(move || stage.look(check));
             }
