@@ -61,20 +61,8 @@ async fn assemble(
     let restored = options.store.load();
     let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let bootstrap = if options.join.is_empty() && options.join_command.is_none() {
-        Bootstrap::Alone
-    } else {
-        Bootstrap::Join
-    };
     let recorder = RunRecorder::new(&options, address);
-    let mut core = core(
-        identity,
-        &options,
-        bootstrap,
-        (&restored, &recorder),
-        rng_seed,
-        &clock,
-    )?;
+    let mut core = core(identity, &options, &restored, &recorder, rng_seed, &clock)?;
     configure(&mut core, &options, clock.now());
     let encryption = encryption(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
@@ -218,11 +206,16 @@ fn encryption(options: &NodeConfig, bound: SocketAddr) -> Encryption {
 fn core(
     identity: Identity,
     options: &NodeConfig,
-    bootstrap: Bootstrap,
-    (restored, recorder): (&Restored, &RunRecorder),
+    restored: &Restored,
+    recorder: &RunRecorder,
     rng_seed: u64,
     clock: &Clock,
 ) -> Result<protocol::Node, StartError> {
+    let bootstrap = if options.join.is_empty() && options.join_command.is_none() {
+        Bootstrap::Alone
+    } else {
+        Bootstrap::Join
+    };
     let (ages, now) = (options.store.load_ages(), clock.now());
     let mut core = protocol::Node::new(identity, options.config.clone(), bootstrap, rng_seed, now)
         .map_err(|error| match error {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::{Context, Instance};
 use crate::member::NameHash;
+use crate::time::Instant;
 
 /// The longest grace period of an announced restart.
 const RESTART_GRACE_MAX: Duration = Duration::from_secs(60);
@@ -19,12 +20,9 @@ impl Context {
 
     /// Starts the grace period of `member`. Each process gets one, so replays cannot extend it.
     pub fn begin_restart_grace(&mut self, member: NameHash) {
-        if let Some(entry) = self.table.get(member) {
-            let instance = entry.record.standing.instance();
-            if self.restarts.get(&member).is_none_or(|it| it.0 != instance) {
-                let ends_at = self.now + self.restart_grace();
-                self.restarts.insert(member, (instance, ends_at));
-            }
+        if let (Some(instance), None) = (self.instance_of(member), self.grace_end(member)) {
+            let ends_at = self.now + self.restart_grace();
+            self.restarts.insert(member, (instance, ends_at));
         }
     }
 
@@ -35,26 +33,23 @@ impl Context {
 
     /// Whether `member` has neither returned nor answered since the end of its grace period.
     pub fn is_restart_overdue(&self, member: NameHash) -> bool {
-        self.restarts
-            .get(&member)
-            .is_some_and(|&(instance, ends_at)| {
-                let listed = self
-                    .table
-                    .get(member)
-                    .map(|it| it.record.standing.instance());
-                listed == Some(instance)
-                    && self.now >= ends_at
-                    && self.answered_at(member).is_none_or(|at| at < ends_at)
-            })
+        self.grace_end(member)
+            .is_some_and(|end| self.now >= end && self.answered_at(member) < Some(end))
     }
 
     /// Whether `member` is active and within its grace period.
     pub fn is_restarting(&self, member: NameHash) -> bool {
-        let Some(&(instance, ends_at)) = self.restarts.get(&member) else {
-            return false;
-        };
-        let standing = self.table.get(member).map(|entry| entry.record.standing);
-        self.now < ends_at
-            && standing.is_some_and(|it| it.instance() == instance && it.status.is_active())
+        self.grace_end(member).is_some_and(|end| self.now < end) && self.table.is_active(member)
+    }
+
+    /// The end of the grace period of the process that the table lists as `member`.
+    fn grace_end(&self, member: NameHash) -> Option<Instant> {
+        let &(instance, end) = self.restarts.get(&member)?;
+        (self.instance_of(member) == Some(instance)).then_some(end)
+    }
+
+    /// The process that the table lists as `member`.
+    pub fn instance_of(&self, member: NameHash) -> Option<Instance> {
+        Some(self.table.get(member)?.record.standing.instance())
     }
 }

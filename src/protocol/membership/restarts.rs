@@ -50,10 +50,7 @@ impl Membership {
 /// Whether `incoming` is a suspicion of a process that is restarting.
 pub(super) fn interrupts_restart(cx: &Context, incoming: &Record) -> bool {
     let (member, claim) = (incoming.name.hash(), incoming.standing);
-    let is_listed = || {
-        cx.table
-            .get(member)
-            .is_some_and(|it| it.record.standing.instance() == claim.instance())
-    };
-    claim.status == Status::Suspect && cx.is_restarting(member) && is_listed()
+    claim.status == Status::Suspect
+        && cx.is_restarting(member)
+        && cx.instance_of(member) == Some(claim.instance())
 }
