@@ -94,7 +94,7 @@ impl Subsystems {
             Timer::Join => lifecycle.try_seeds(cx),
             Timer::Leave => lifecycle.on_leave_round(cx, piggyback, prober),
             Timer::DeferredVerdicts => {
-                membership.on_deferred_timer(cx, &mut piggyback.gossip, prober)
+                membership.on_deferred_timer(cx, &mut piggyback.gossip, prober, punctuality)
             }
             Timer::Slot => prober.on_slot(cx, piggyback),
             Timer::Exchange => sync.on_timeout(cx, prober),

@@ -122,6 +122,13 @@ impl DeferredVerdicts {
         self.kept.len()
     }
 
+    /// Restarts all deadlines after a local stall, during which refutations may have been queued.
+    pub fn restart(&mut self, now: Instant) {
+        for kept in self.kept.values_mut() {
+            kept.until = now + self.patience;
+        }
+    }
+
     /// Takes the verdicts that were not refuted in time.
     pub fn take_unrefuted(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
         let ripe = |kept: &Deferred| kept.until <= now;

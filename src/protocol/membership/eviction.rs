@@ -218,8 +218,9 @@ impl Membership {
                     prober.ping(cx, piggyback, member, Purpose::Recovery);
                 }
             }
-            Step::Return => self.leave_quarantine(cx, &mut piggyback.gossip),
+            Step::Return => return self.leave_quarantine(cx, &mut piggyback.gossip),
         }
+        self.check_contact_in_quarantine(cx);
     }
 
     /// Counts an ack towards the recovery test.

@@ -38,6 +38,19 @@ impl Membership {
         if conditions.reachable > 0 || conditions.cluster <= 2 || !old {
             return;
         }
+        self.declare_unreachable(cx, member);
+    }
+
+    /// Isolates an evicted node that nobody answers. It has no suspicions that would show this.
+    pub(super) fn check_contact_in_quarantine(&mut self, cx: &mut Context) {
+        if cx.table.size() > 2 && cx.now.since(self.contact_at) >= 2 * cx.config.pause_tolerance {
+            for member in cx.table.active().to_vec() {
+                self.declare_unreachable(cx, member);
+            }
+        }
+    }
+
+    fn declare_unreachable(&mut self, cx: &mut Context, member: NameHash) {
         self.record_isolated_verdict(cx, member);
         cx.table.set_isolated_verdict(member, true);
         self.isolated = true;

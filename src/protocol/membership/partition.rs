@@ -3,7 +3,7 @@
 use super::Membership;
 use super::deferred::Deferred;
 use crate::member::{NameHash, Record, Standing, Status};
-use crate::protocol::context::{Context, Timer, restated};
+use crate::protocol::context::{Context, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
@@ -128,7 +128,11 @@ impl Membership {
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
+        punctuality: Punctuality,
     ) {
+        if punctuality == Punctuality::Late {
+            self.deferred.restart(cx.now);
+        }
         for (member, kept) in self.deferred.take_unrefuted(cx.now) {
             self.apply_unrefuted(cx, gossip, prober, member, &kept);
         }

@@ -128,7 +128,8 @@ impl Prober {
         piggyback: &mut Piggyback,
         member: NameHash,
     ) {
-        if cx.config.spreading != Spreading::Infection && self.paths.is_large_turn() {
+        if cx.config.spreading != Spreading::Infection && self.paths.take_large_turn(cx.now, member)
+        {
             self.ping(cx, piggyback, member, Purpose::Path { large: true });
         }
     }

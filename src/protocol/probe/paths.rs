@@ -123,7 +123,7 @@ struct Watched {
     heard: Option<Instant>,
     /// The end of the probing caused by the member's report about this node.
     wanted_until: Instant,
-    /// Whether the largest datagram is to be tried.
+    /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss may be void.
     large_wanted: bool,
     changed: Instant,
     /// The number of path probes sent to the member so far.
@@ -214,6 +214,7 @@ impl Paths {
                 self.loss += LOSS_WEIGHT * (1.0 - self.loss);
             }
         }
+        watched.large_wanted &= way != Way::LargeDatagrams;
         let small = (way == Way::LargeDatagrams).then_some(Way::Datagrams);
         for way in small.into_iter().chain([way]) {
             let run = &mut watched.runs[way as usize];
@@ -297,11 +298,16 @@ impl Paths {
         }
     }
 
-    /// Counts a TCP check and returns whether it should include an MTU probe.
-    pub fn is_large_turn(&mut self) -> bool {
-        let turn = self.turns;
-        self.turns = turn.wrapping_add(1);
-        turn.is_multiple_of(LARGE_TURNS)
+    /// Counts a TCP check of `member`, and returns whether it should include an MTU probe. That
+    /// probe is repeated unless it is answered.
+    pub fn take_large_turn(&mut self, now: Instant, member: NameHash) -> bool {
+        let is_turn = self.turns.is_multiple_of(LARGE_TURNS);
+        self.turns = self.turns.wrapping_add(1);
+        if is_turn && let Some(watched) = self.watch(member) {
+            (watched.changed, watched.large_wanted) = (now, true);
+            watched.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
+        }
+        is_turn
     }
 
     /// Drops healthy paths and those to members that are not `active`.
@@ -341,7 +347,6 @@ impl Paths {
         // A miss will bring the next probe forward.
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
-        watched.large_wanted &= way != Way::LargeDatagrams;
         watched.asked = watched.asked.wrapping_add(1);
         Some(PathProbe {
             member,
@@ -548,9 +553,25 @@ mod tests {
         let tried = (0..600).filter(|n| {
             let now = begin() + *n * SECOND;
             paths.want_large(now, member());
-            paths.take_due(now).is_some()
+            let probe = paths.take_due(now);
+            probe
+                .inspect(|it| paths.answered(now, member(), it.way, now))
+                .is_some()
         });
         assert_eq!(tried.count(), 4);
+    }
+
+    #[test]
+    fn an_mtu_probe_without_an_outcome_is_repeated() {
+        for is_answered in [false, true] {
+            let (mut paths, later) = (Paths::default(), begin() + PACE_BLOCKED);
+            assert!(paths.take_large_turn(begin(), member()));
+            if is_answered {
+                paths.answered(begin(), member(), Way::LargeDatagrams, begin());
+            }
+            paths.sweep(later, |_| true);
+            assert_eq!(paths.take_due(later).is_none(), is_answered);
+        }
     }
 
     #[test]

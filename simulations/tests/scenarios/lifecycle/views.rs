@@ -342,3 +342,20 @@ fn ephemeral_members_that_restart_during_a_partition_rejoin() {
         }
     }
 }
+
+#[test]
+fn an_evicted_node_is_alone_only_while_it_is_cut_off() {
+    let (mut world, nodes) = watching(1, 18);
+    let (id, loss) = (nodes[7], world.lose(nodes[7], 0.8));
+    let is_evicted = |world: &World| world.process(id).node.state().quarantine_ends.is_some();
+    assert!(world.run_until(seconds(20.0), is_evicted).is_some());
+    loss.into_iter().for_each(|it| world.lift(it));
+    assert_becomes(&mut world, id, Whole, 2.0);
+    assert_stays(&mut world, id, Whole, 20.0);
+    let cut = world.partition(&[id]);
+    assert_becomes(&mut world, id, Alone, 12.0);
+    assert_stays(&mut world, id, Alone, 100.0);
+    cut.into_iter().for_each(|it| world.lift(it));
+    assert_becomes(&mut world, id, Whole, 3.0);
+    assert!(world.run_until(seconds(40.0), World::all_alive).is_some());
+}

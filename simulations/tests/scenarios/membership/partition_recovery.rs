@@ -204,3 +204,37 @@ fn deferred_verdicts_are_all_resolved() {
         assert!(left_over.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
+
+#[test]
+fn a_pause_does_not_use_up_the_time_for_refutations() {
+    for seed in 1..=10 {
+        let mut world = World::new(Options::seeded(seed));
+        let nodes = world.start_cluster(8);
+        world.run_for(seconds(10.0));
+        let cut = cut(&mut world, &nodes, 4);
+        let healed = heal(&mut world, &cut);
+        let holder = |world: &World| {
+            world
+                .up()
+                .find(|it| it.node.state().held_verdicts > 0)
+                .map(|it| it.id)
+        };
+        world.run_until(seconds(5.0), |world| holder(world).is_some());
+        let holder = holder(&world).expect("a deferred verdict");
+        // The subjects pause too, as on a host that is short of processors.
+        let side = cut
+            .sides
+            .into_iter()
+            .find(|it| it.contains(&holder))
+            .unwrap();
+        for &id in side {
+            world.pause(id, seconds(if id == holder { 1.5 } else { 1.6 }));
+        }
+        world.run_for(seconds(10.0));
+        assert!(world.all_alive(), "seed {seed}");
+        for &id in side {
+            let deaths = world.news_of(id, EventKind::MemberDead, healed);
+            assert_eq!(deaths.count(), 0, "seed {seed}");
+        }
+    }
+}
