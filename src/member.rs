@@ -61,7 +61,7 @@ pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};
 pub use tag_tracker::{TagChange, TagTracker};
 pub use user_event::{
     Delivery, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EventError, EventKey, EventName,
-    EventRef, Precedence, Uid, UserEvent,
+    EventRef, KeyContest, Precedence, Uid, UserEvent,
 };
 
 /// Keyed 64-bit hash used for name hashes, fingerprints and the hash ring.

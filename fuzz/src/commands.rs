@@ -57,10 +57,12 @@ pub enum Opcode {
     SetTags,
     /// The number chooses the state of the peers, of which node 1 has left.
     RestoreView,
+    /// The number is the sequence number of an event of node 1.
+    RejectEvents,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 22] = [
+pub const OPCODES: [Opcode; 23] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -83,6 +85,7 @@ pub const OPCODES: [Opcode; 22] = [
     Opcode::AwaitCheckpoint,
     Opcode::SetTags,
     Opcode::RestoreView,
+    Opcode::RejectEvents,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -135,10 +138,12 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
         }
         Opcode::RestoreEventAges => {
             let age = Duration::from_secs(number.into());
-            execute(Command::RestoreEventAges(&[(
-                event(1, 1, Vec::new()).event_ref(),
-                age,
-            )]));
+            let event = event(1, 1, Vec::new()).event_ref();
+            execute(Command::RestoreEventAges(&[(event, age)]));
+        }
+        Opcode::RejectEvents => {
+            let event = event(1, number.into(), Vec::new()).event_ref();
+            execute(Command::RejectEvents(&[event]));
         }
         Opcode::RestoreHandover => {
             let mut upto = event(node, number.into(), Vec::new()).event_ref();

@@ -112,6 +112,33 @@ pub struct Precedence {
     pub generation: Generation,
 }
 
+/// The result of comparing a received event with the winner of its idempotency key. The simulator
+/// uses this, but it is not part of the stable API.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyContest {
+    /// The event has the winner's content.
+    Duplicate,
+    /// It has other content, and replaces the winner.
+    Wins,
+    /// It has other content, and is not delivered.
+    Loses,
+}
+
+impl KeyContest {
+    /// Judges `event`, and updates the `earliest` precedence under its key. Duplicates count too, or the
+    /// winner would depend on the order of arrival.
+    pub fn judge(earliest: &mut Precedence, event: &UserEvent, is_duplicate: bool) -> Self {
+        let before = *earliest;
+        *earliest = before.min(event.precedence());
+        match (is_duplicate, *earliest < before) {
+            (true, _) => KeyContest::Duplicate,
+            (false, true) => KeyContest::Wins,
+            (false, false) => KeyContest::Loses,
+        }
+    }
+}
+
 /// An event validation error. The event was not sent.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EventError {
@@ -215,12 +242,15 @@ impl UserEvent {
         self.content() == other.content()
     }
 
-    /// Whether this event replaces `held`, which has the same idempotency key. The simulator uses
-    /// this, but it is not part of the stable API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn overrules(&self, held: &UserEvent) -> bool {
-        !self.says_the_same(held) && self.precedence() < held.precedence()
+    /// Whether this event uses its key anew, although a node has `held` it for `age` by its wall clock.
+    /// Nodes forget a key at different times, because downtime does not count. Wall clocks can be wrong,
+    /// so the events' times need support: from `age`, or from an origin that has forgotten its own key.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn reuses_expired_key(&self, held: &Precedence, age: std::time::Duration) -> bool {
+        /// A key's retention, less an hour for the skew of clocks and the time in transit.
+        const REUSE_MS: u64 = 23 * 3600 * 1000;
+        self.unix_ms.saturating_sub(held.unix_ms) >= REUSE_MS
+            && (self.origin.hash() == held.origin || age.as_millis() >= u128::from(REUSE_MS))
     }
 
     /// The event's rank among events with the same idempotency key.

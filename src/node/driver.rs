@@ -124,6 +124,8 @@ pub(super) struct Driver {
     store: Arc<dyn Store>,
     probe_period: Duration,
     leave_timeout: Duration,
+    /// Whether a leave has begun. It waits only for earlier changes, so later ones are refused.
+    is_metadata_final: bool,
     /// The renumbering to persist with the generation that the core has just taken.
     renumbering: Option<Renumbering>,
     /// Ends the loop after the next flush.
@@ -151,6 +153,7 @@ impl Driver {
             probe_period: options.config.probe_period,
             leave_timeout: options.leave_timeout,
             renumbering: None,
+            is_metadata_final: false,
             stopped: None,
         }
     }
@@ -250,7 +253,7 @@ impl Driver {
             let notifications = self.core.call(now, Input::WallClock { since_epoch });
             self.route(notifications);
         }
-        self.events.maintain();
+        self.events.maintain(self.clock.now());
         self.save_run();
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
     }
@@ -407,7 +410,13 @@ impl Driver {
                 self.events.count_backlog(self.core.node());
                 drop(permits);
             }
-            Durable::Received(events) => self.execute(Input::Stored { events: &events }),
+            Durable::Received(events) => {
+                let rejected = self.events.take_rejected(self.core.node());
+                if !rejected.is_empty() {
+                    self.execute(Command::RejectEvents(&rejected));
+                }
+                self.execute(Input::Stored { events: &events });
+            }
         }
     }
 

@@ -10,6 +10,7 @@
 
 pub(super) mod backlog;
 pub(super) mod cursor;
+pub(super) mod expiry;
 pub(super) mod first_second;
 pub(super) mod health;
 pub(super) mod log;

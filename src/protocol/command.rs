@@ -117,11 +117,14 @@ pub enum Command<'a> {
     /// the ages of events, or a member whose clock stood still may skip events that it is owed.
     RestorePeerAges(&'a [(NodeName, Duration)]),
     /// Restores [`Node::last_handed_over`](super::Node::last_handed_over) of an earlier run. Without
-    /// it, a leave waits until a member has acknowledged that run's events again.
+    /// it, a leave waits until the members have acknowledged that run's events again.
     RestoreHandover(EventRef),
     /// Sets the number of accepted events that have yet to be passed to [`Input::Publish`]. A leave
     /// or restart waits for them.
     ExpectEvents(usize),
+    /// States that the store did not log these received events, because their idempotency keys belong
+    /// to others. Their origins are told so. Pass this before their [`Input::Stored`].
+    RejectEvents(&'a [EventRef]),
     /// Finds out whether every alive member has all that this node has now, or something newer, and
     /// then reports [`Notification::CheckpointReached`]. This works only while the table keeps
     /// changing; use [`Input::AwaitAgreement`] along with it.
@@ -197,7 +200,7 @@ pub enum Notification {
     EarlierEventsSkipped(NodeName),
     /// This node learned that it was forgotten, and has taken a new generation.
     ForgottenWhileRunning,
-    /// A leave or restart proceeds although no other member has acknowledged this many local events.
+    /// A leave or restart ends although this many local events lack the ack of an active member, or of any.
     EventsNotHandedOver(usize),
     /// Peers knew a later state of this node, as after a revert to a snapshot. It has taken a new
     /// generation, and publishes again the events whose numbers may have been used before.

@@ -100,6 +100,7 @@ impl Subsystems {
             Command::RestoreEventAges(ages) => self.piggyback.events.restore_ages(cx, ages),
             Command::RestorePeerAges(ages) => self.piggyback.events.restore_peer_ages(cx, ages),
             Command::RestoreHandover(upto) => self.piggyback.events.restore_handover(cx, upto),
+            Command::RejectEvents(events) => self.piggyback.events.reject_events(cx, events),
             Command::ExpectEvents(count) => self.piggyback.events.expect_events(count),
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);

@@ -25,6 +25,7 @@
 //! - A node delivers each event at most once, in the origin's (generation, sequence) order.
 //! - After joining, a node's head passes another member's event only by delivering it or by
 //!   reporting a gap (`gaps`), unless the event precedes the node's `first_start`.
+//! - Heads never expire. Only their number is limited.
 //! - A node acknowledges an event only when it is durable, and a gap only when the origin has
 //!   confirmed the gap report. An acknowledgement therefore also covers all earlier series.
 //!
@@ -56,8 +57,6 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 mod write_window;
-
-use std::collections::BTreeMap;
 
 use super::common::SyncTrigger;
 use super::config::Config;
@@ -130,8 +129,6 @@ pub struct UserEvents {
     sequencer: Sequencer,
     at_most_once: AtMostOnce,
     gaps: Gaps,
-    /// Origins that may have left the table, and when their heads may be dropped.
-    retired: BTreeMap<NameHash, Instant>,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
     is_alone: bool,
@@ -220,7 +217,6 @@ impl UserEvents {
         UserEvents {
             sequencer: Sequencer::new(),
             gaps: Gaps::default(),
-            retired: BTreeMap::new(),
             write_window: None,
             reads: SortedMap::new(),
             horizon: None,
@@ -284,13 +280,7 @@ impl UserEvents {
     /// Sets the event timer to the earliest deadline.
     pub fn arm_events(&self, cx: &mut Context) {
         let next = self.next_event_due(cx);
-        match next {
-            Some(at) if cx.timers.deadline(Timer::Events) != Some(at) => {
-                cx.timers.set(Timer::Events, cx.now, at.since(cx.now));
-            }
-            Some(_) => {}
-            None => cx.timers.cancel(Timer::Events),
-        }
+        cx.timers.arm(Timer::Events, cx.now, next);
     }
 
     fn next_event_due(&self, cx: &Context) -> Option<Instant> {
@@ -323,7 +313,8 @@ impl UserEvents {
 
     /// Expires old state and restarts abandoned fetches. Runs once per probe period.
     pub fn tidy_events(&mut self, cx: &mut Context) {
-        self.expire_retired(cx);
+        self.sequencer
+            .make_room(|origin| cx.table.get(origin).is_some());
         self.expire_origins(cx);
         self.report_stalls(cx);
         self.announced
@@ -356,9 +347,8 @@ impl UserEvents {
 
     /// Drops the state of a member that was removed from the table. Its at-least-once events are
     /// still delivered and served.
-    pub fn forget_events_of(&mut self, cx: &Context, member: NameHash) {
+    pub fn forget_events_of(&mut self, member: NameHash) {
         self.at_most_once.clear_pending(member);
-        self.retire(cx, member);
         self.pending_acks.drop_member(member);
         self.first_starts.forget(member);
         self.collections.retain(|series, _| series.origin != member);
@@ -405,6 +395,11 @@ impl UserEvents {
     /// Records that the node has joined: from now on it is owed every event.
     pub fn on_ready(&mut self) {
         self.has_joined = true;
+    }
+
+    /// Whether the node will start after the events of its seed.
+    pub fn is_new_member(&self) -> bool {
+        !self.has_joined
     }
 
     /// Records whether the node has found its cluster to be out of reach.

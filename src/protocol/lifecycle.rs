@@ -22,6 +22,7 @@ mod join;
 mod last_view;
 mod leave;
 mod peer_cache;
+mod refused_clock;
 mod rejoin;
 mod scale_down;
 mod search;
@@ -44,6 +45,7 @@ use generation::{Presence, Raises};
 use handover::Handover;
 use leave::Leaving;
 use peer_cache::PeerCache;
+use refused_clock::RefusedClock;
 use search::Search;
 use seeds::Seeds;
 
@@ -69,6 +71,8 @@ pub struct Lifecycle {
     peer_cache: PeerCache,
     /// Whether a member has admitted this node.
     admitted: bool,
+    /// Whether this node will start after the events of its seed, as of the last command.
+    is_new_member: bool,
     view: ClusterView,
     /// Whether the table lists the cluster, or did when the node began to leave.
     has_table: bool,
@@ -84,6 +88,7 @@ pub struct Lifecycle {
     presence: Presence,
     /// Whether the latest join was refused because the generation is ahead of the peer's clock.
     clock_ahead: bool,
+    refused_clock: RefusedClock,
     /// The metadata version that introduced the current address; 0 if it never changed.
     address_version: u32,
     /// Whether this node has received its own join request and not yet the answer.
@@ -94,6 +99,8 @@ pub struct Lifecycle {
     join_budget: TokenBucket,
     conflict: Conflict,
     handover: Option<Handover>,
+    /// The number of events that the handover has given up.
+    not_handed_over: usize,
     leaving: Option<Leaving>,
     removals: SortedMap<NameHash, Stage>,
 }
@@ -105,6 +112,7 @@ impl Lifecycle {
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),
             admitted: false,
+            is_new_member: cx.life == Life::Joining,
             view: match cx.life {
                 Life::Ready => ClusterView::Whole,
                 _ => ClusterView::Outsider,
@@ -118,6 +126,7 @@ impl Lifecycle {
             raises: Raises::default(),
             presence: Presence::default(),
             clock_ahead: false,
+            refused_clock: RefusedClock::default(),
             address_version: 0,
             self_join: false,
             discard_until: Instant::ORIGIN,
@@ -125,6 +134,7 @@ impl Lifecycle {
             join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
             conflict: Conflict::default(),
             handover: None,
+            not_handed_over: 0,
             leaving: None,
             removals: SortedMap::new(),
         }
@@ -141,10 +151,5 @@ impl Lifecycle {
     /// The reason to reject all incoming messages, if there is one.
     pub fn input_rejection(&self, cx: &Context) -> Option<Rejection> {
         (cx.now < self.discard_until).then_some(Rejection::Stale)
-    }
-
-    /// Whether joining fails because the local clock is ahead.
-    pub fn is_clock_ahead(&self, cx: &Context) -> bool {
-        cx.life == Life::Joining && self.clock_ahead
     }
 }

@@ -242,6 +242,7 @@ impl Node {
         let isolated = self.view() == ClusterView::Alone;
         NodeState {
             ready: (self.cx.life == Life::Ready || isolated)
+                && self.view() != ClusterView::Outsider
                 && !self.subsystems.lifecycle.is_handing_over(),
             returning: self.subsystems.lifecycle.is_returning(&self.cx),
             leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),

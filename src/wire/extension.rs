@@ -65,6 +65,9 @@ impl Extension {
     /// On a join request: the joiner already lists other active members.
     pub const HAS_PEERS: u16 = 22;
 
+    /// On a join request: the joiner starts after the seed's events, and wants all their heads.
+    pub const NEW_MEMBER: u16 = 30;
+
     /// On a push that precedes the table in a join reply: the sender is still looking for members
     /// of its earlier run.
     pub const PARTIAL_TABLE: u16 = 23;

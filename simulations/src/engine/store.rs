@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent};
+use rumord::member::{
+    Delivery, EventKey, EventRange, EventRef, Generation, KeyContest, NameHash, NodeName,
+    Precedence, UserEvent,
+};
 use rumord::protocol::{Event, Renumbering};
 use rumord::situation;
 
@@ -35,7 +38,11 @@ pub struct EventStore {
     newest: BTreeMap<(NameHash, Delivery), (Generation, u64)>,
     /// The ranges reported as lost.
     gaps: Vec<EventRange>,
-    /// Lost events that no member alive in this node's table had when it gave up.
+    /// The winner of each idempotency key, and the earliest precedence under that key.
+    pub(crate) winners: BTreeMap<EventKey, (Arc<UserEvent>, Precedence)>,
+    /// The events that were stored for peers but not delivered, because they lost their key.
+    pub(crate) rejected: BTreeSet<EventRef>,
+    /// Lost events that no member alive in this node's table retained when it gave up.
     pub(crate) unobtainable: BTreeSet<EventRef>,
     /// Whether the current process has attached this store to its core.
     attached: bool,
@@ -109,6 +116,15 @@ impl EventStore {
             (reference.origin, event.delivery),
             (event.generation, event.unix_ms),
         );
+        if let Some(key) = event.key {
+            let first = (Arc::clone(event), event.precedence());
+            let (winner, earliest) = self.winners.entry(key).or_insert(first);
+            match KeyContest::judge(earliest, event, winner.says_the_same(event)) {
+                KeyContest::Duplicate => {}
+                KeyContest::Wins => *winner = Arc::clone(event),
+                KeyContest::Loses => _ = self.rejected.insert(reference),
+            }
+        }
         self.at.insert(reference, self.events.len());
         self.events.push(Arc::clone(event));
         self.last.insert(sequence(&reference), reference.sequence);

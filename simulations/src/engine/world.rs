@@ -387,7 +387,7 @@ impl World {
         }
         self.arm(id);
         if !stored.is_empty() {
-            self.feed(id, Input::Stored { events: &stored });
+            self.confirm_stored(id, &stored);
         }
         for notification in notifications {
             if let Notification::ReadEvents { stream, ranges } = notification {

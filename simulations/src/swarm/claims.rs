@@ -106,7 +106,9 @@ fn check_delivery(world: &World, origin: &Process, batch: &Sent) -> Result<(), F
                 true
             }
             Some(_) => false,
-            None if member.store.has_lost(&event) => !state.delivered.contains(&member.name),
+            None if member.store.has_lost(&event) || member.store.rejected.contains(&event) => {
+                !state.delivered.contains(&member.name)
+            }
             None => member.store.has(&event) || !batch.is_owed_to(member),
         };
         // After a revert, two processes have the listed generation, and either may have answered.
@@ -126,21 +128,22 @@ fn check_delivery(world: &World, origin: &Process, batch: &Sent) -> Result<(), F
     Ok(())
 }
 
-/// Whether a run of `member` has reported the loss of `event`. A crash can undo the write of the gap.
+/// Whether a process of this name has reported `event` as missed. The report outlives a crash and a wipe.
 fn has_missed(world: &World, member: &Process, event: EventRef) -> bool {
-    let runs = world.processes().filter(|it| it.node_id == member.node_id);
-    runs.flat_map(|it| &it.events).any(|(_, it)| match *it {
-        Event::UserMissed { first, last } => {
-            let mut end = first;
-            end.sequence = last;
-            (first..=end).contains(&event)
-        }
-        _ => false,
-    })
+    let runs = || world.processes().filter(|it| it.name == member.name);
+    runs().any(|it| it.store.rejected.contains(&event))
+        || runs().flat_map(|it| &it.events).any(|(_, it)| match *it {
+            Event::UserMissed { first, last } => {
+                let mut end = first;
+                end.sequence = last;
+                (first..=end).contains(&event)
+            }
+            _ => false,
+        })
 }
 
-/// A leaver reports every event that one of its members is owed and no other process has stored. It
-/// gives events up only at the end of its timeout, never `early`.
+/// A leaver reports every event that an active member lacks, or that one of its members is owed and no
+/// other process has stored. It gives events up `early` only if a holder has left with it.
 fn check_handover(
     world: &World,
     leaver: &Process,
@@ -153,20 +156,43 @@ fn check_handover(
     situation::note_if("leaver-owes-its-events-to-nobody", || {
         !own.clone().all(|it| is_owed(&it))
     });
-    let is_stored = |event: EventRef| others().any(|it| it.store.has(&event));
-    let is_lost =
-        |&&it: &&EventRef| !world.identities(it).any(is_stored) && !world.has_expired(&it);
-    let lost = own
-        .filter(is_owed)
-        .flat_map(|it| &it.events)
-        .filter(is_lost)
-        .count();
+    let has = |member: &Process, event| world.identities(event).any(|it| member.store.has(&it));
+    let status = |member: &Process| leaver.node.status_of(&member.name);
+    let is_lost = |batch: &Sent, event| {
+        let is_settled = |it: &Process| {
+            has(it, event)
+                || !batch.is_owed_to(it)
+                || !batch.listed.contains(&it.node_id)
+                || world
+                    .identities(event)
+                    .any(|event| has_missed(world, it, event))
+        };
+        // An ack stays valid when its sender restarts.
+        let lacks = |member: &Process| {
+            lists(leaver, member)
+                && status(member).is_some_and(Status::is_active)
+                && !others().any(|it| {
+                    it.name == member.name
+                        && (has(it, event) || (lists(leaver, it) && is_settled(it)))
+                })
+        };
+        !world.has_expired(&event) && (!others().any(|it| has(it, event)) || others().any(lacks))
+    };
+    let count_lost = |batch: &Sent| {
+        batch
+            .events
+            .iter()
+            .filter(|&&it| is_lost(batch, it))
+            .count()
+    };
+    let lost: usize = own.filter(is_owed).map(count_lost).sum();
+    let has_company = others().any(|it| status(it) == Some(Status::Left));
     let (name, reported) = (&leaver.name, leaver.store.not_handed_over);
     if lost > reported {
         let detail = format!("{name} lost {lost} events and reported {reported}");
         return Err(failure(world, "leaving-hands-over-events", detail));
     }
-    if reported > 0 && !early.is_zero() && leaver.node.rival().is_none() {
+    if reported > 0 && !early.is_zero() && !has_company {
         let detail = format!("{name} gave up {reported} events {early:?} before its timeout");
         return Err(failure(world, "leaving-waits-for-events", detail));
     }

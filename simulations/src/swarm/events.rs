@@ -131,6 +131,8 @@ pub struct Sent {
     ready: BTreeSet<ProcessId>,
     /// The nodes that another member listed.
     known: BTreeSet<NodeId>,
+    /// The nodes that the sender listed.
+    pub listed: BTreeSet<NodeId>,
 }
 
 impl Sent {
@@ -150,6 +152,12 @@ impl Sent {
             sender,
             events,
             at: world.now(),
+            listed: world
+                .process(sender)
+                .node
+                .records()
+                .map(|it| it.standing.node_id)
+                .collect(),
             known: world
                 .processes()
                 .filter(is_known)
@@ -281,15 +289,15 @@ fn held_up(script: &Script, from: Duration, to: Duration) -> Duration {
     delays.sum()
 }
 
-/// Whether a gap may stand in for `event` although an alive member has it: it has expired, or its
-/// origin lost its data directory and went on to send events that can overtake it.
+/// Whether a gap may stand in for `event` although an alive member retains it: its origin
+/// lost its data directory and went on to send events that can overtake it.
 fn may_be_lost(world: &World, sent: &[Sent], sending: &Sent, event: &EventRef) -> bool {
     let overtakes = |other: &Sent| {
         let later = |it: &EventRef| it.origin == event.origin && it.generation > event.generation;
         other.events.first().is_some_and(later)
             && !world.process(other.sender).store.continues(sending.sender)
     };
-    world.has_expired(event) || sent.iter().any(overtakes)
+    sent.iter().any(overtakes)
 }
 
 fn all_have(

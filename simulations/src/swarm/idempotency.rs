@@ -2,27 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use rumord::member::{Delivery, EventKey, UserEvent};
+use rumord::member::{Delivery, EventKey};
 use rumord::situation;
 
 use super::events::Sent;
 use super::fault::Slot;
 use super::run::Run;
-use crate::engine::process::{Process, ProcessId};
+use crate::engine::process::ProcessId;
 use crate::engine::world::World;
-
-/// The event that a node's log shows for each key.
-fn winners(process: &Process) -> BTreeMap<EventKey, &UserEvent> {
-    let mut winners: BTreeMap<EventKey, &UserEvent> = BTreeMap::new();
-    for event in process.store.events() {
-        if let Some(key) = event.key
-            && winners.get(&key).is_none_or(|held| event.overrules(held))
-        {
-            winners.insert(key, event);
-        }
-    }
-    winners
-}
 
 impl Run<'_> {
     /// Publishes an event unless the node knows its key, as an agent does.
@@ -31,7 +18,7 @@ impl Run<'_> {
             return;
         };
         let key = EventKey([key; 16]);
-        if winners(self.world.process(id)).contains_key(&key) {
+        if self.world.process(id).store.winners.contains_key(&key) {
             return self.coverage.count("key", "known");
         }
         let events =
@@ -50,7 +37,7 @@ impl Run<'_> {
 pub fn check_winners(world: &World, core: &[ProcessId]) -> Result<(), String> {
     let mut first_with = BTreeMap::new();
     for process in core.iter().map(|&id| world.process(id)) {
-        for (key, winner) in winners(process) {
+        for (&key, (winner, _)) in &process.store.winners {
             let copies = process
                 .store
                 .events()

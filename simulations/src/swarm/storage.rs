@@ -12,9 +12,6 @@ use crate::engine::world::Restart;
 use crate::net::link::Link;
 use crate::rng::{Consumer, fork};
 
-/// Whether runs may meet the frequent faults in `simulations/tests/known-faults`. Each use names
-/// its script, and goes with the fix.
-const KNOWN_FAULTS: bool = false;
 /// The shortest retention that the settings allow.
 const RETENTION_MIN: Duration = Duration::from_secs(60);
 /// Bursts and long absences take long to simulate, so they occur only up to this cluster size.
@@ -53,6 +50,7 @@ pub(super) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<S
     workload.sometimes(0.2, Workload::short_retention);
     workload.sometimes(if_small(0.5), Workload::burst);
     workload.sometimes(if_small(0.3), Workload::long_absence);
+    workload.sometimes(0.25, Workload::simultaneous_leaves);
     workload.statements
 }
 
@@ -92,30 +90,34 @@ impl Workload {
         self.restart(at + Duration::from_secs(2), origin);
     }
 
+    /// Two origins leave together while they reach only each other.
+    fn simultaneous_leaves(&mut self) {
+        let (at, origins) = (self.time(), [self.node(), self.node()]);
+        let (cut, delay) = (10 * self.delay(10), 10 * self.delay(10));
+        self.add(at, Step::Fault(Fault::Partition(origins.into(), cut)));
+        for origin in origins {
+            self.publish(at, origin);
+            self.add(at + delay, Step::Fault(Fault::Leave(origin)));
+            self.restart(at + delay + Duration::from_secs(8), origin);
+        }
+    }
+
     /// Clients retry on other nodes, from before the first copy has spread to long after.
     fn retried_keys(&mut self) {
         for key in 1..=self.rng.random_range(1..=3) {
             let (first, window) = (self.time(), self.delay(15));
             let requests = self.rng.random_range(2..=4);
-            // three-copies-of-a-key.script
-            let bodies = if KNOWN_FAULTS || requests == 2 { 2 } else { 1 };
             for request in 0..requests {
                 let at = first + window * self.rng.random_range(0..10) / 10;
-                let step = Step::PublishOnce(self.node(), key, 1 + request % bodies);
+                let step = Step::PublishOnce(self.node(), key, 1 + request % 2);
                 self.add(at, step);
             }
         }
     }
 
     fn short_retention(&mut self) {
-        // expired-heads.script: heads last for twice the retention.
-        let floor = if KNOWN_FAULTS {
-            Duration::ZERO
-        } else {
-            self.ends / 2
-        };
         self.statements
-            .push(Statement::EventRetention(RETENTION_MIN.max(floor)));
+            .push(Statement::EventRetention(RETENTION_MIN));
     }
 
     /// More events or bytes than a write window holds, while one node's disk or link is stalled.

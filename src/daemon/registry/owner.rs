@@ -20,7 +20,7 @@ use crate::daemon::checks::{CheckSlots, Outcome};
 use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::descriptors;
 use crate::member::{CHECKS_MAX, ServiceChange, ServiceSet};
-use crate::node::{Described, Expected, RegisterError};
+use crate::node::{Described, Expected, RegisterError, Stopped};
 use crate::protocol::MetadataOutcome;
 
 pub(super) type Publication =
@@ -206,7 +206,10 @@ impl Owner {
             self.runners.update(&self.state);
             self.note_change(true);
         }
-        if changed && let Err(error) = self.publish_changes().await {
+        if changed
+            && let Err(error) = self.publish_changes().await
+            && error != Stopped.into()
+        {
             tracing::warn!(%error, "cannot publish the health of services");
         }
     }

@@ -246,7 +246,7 @@ impl Node {
         self.request(Driver::examine).await
     }
 
-    /// Stops accepting events, waits until another member has stored the accepted ones, announces
+    /// Stops accepting events, waits until all active members have stored the accepted ones, announces
     /// the leave to all alive members, and stops the node. The leave timeout limits the waits; see
     /// [`Backlog::not_handed_over`]. The sockets are closed when this returns. Concurrent calls get
     /// the same report.

@@ -12,6 +12,7 @@ use super::publisher::Publisher;
 use crate::member::{ChangedKey, EventRange, EventRef, NodeName, UserEvent};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
+use crate::node::events::expiry::Expiry;
 use crate::node::events::health::{HealthEvent, health_events};
 use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
@@ -21,6 +22,7 @@ use crate::node::options::NodeConfig;
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{Event, EventKind, EventStall, MemberEvent, Node, StreamId};
+use crate::time::Instant;
 
 /// The result of a store read for the peer on a stream; `None` if the read failed.
 pub(super) type EventsRead = (StreamId, Option<Vec<Arc<UserEvent>>>);
@@ -43,6 +45,7 @@ pub(in crate::node) struct EventPipeline {
     snapshot: Arc<ArcSwap<Snapshot>>,
     store: Arc<dyn Store>,
     log: EventLog,
+    expiry: Expiry,
     introductions: Introductions,
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
@@ -99,6 +102,7 @@ impl EventPipeline {
             snapshot: Arc::clone(publisher.slot()),
             store: Arc::clone(&options.store),
             log,
+            expiry: Expiry::default(),
             introductions: Introductions::default(),
             log_grown: false,
             logs_keys: false,
@@ -135,6 +139,22 @@ impl EventPipeline {
         self.reads.try_join_next()?.ok()
     }
 
+    /// Takes the received events that have lost their idempotency key.
+    pub(super) fn take_rejected(&self, core: &Node) -> Vec<EventRef> {
+        let rejected = self.store.take_rejected();
+        if let Some(first) = rejected.first() {
+            tracing::warn!(
+                events = rejected.len(),
+                origin = core
+                    .event_origin(first.origin)
+                    .as_ref()
+                    .map(NodeName::as_str),
+                "dropped events that reuse the idempotency keys of others; use a new key for each event"
+            );
+        }
+        rejected
+    }
+
     /// Starts a store read for the peer on `stream`.
     pub(super) fn read(&mut self, stream: StreamId, ranges: Vec<EventRange>) {
         let (reply, events) = oneshot::channel();
@@ -156,8 +176,10 @@ impl EventPipeline {
     }
 
     /// Expires old log entries and services, and has the marks reviewed. Call it periodically.
-    pub(super) fn maintain(&mut self) {
-        self.log.expire(self.log.time().wall());
+    pub(super) fn maintain(&mut self, now: Instant) {
+        if let Some(last) = self.expiry.advance(now, self.log.head()) {
+            self.log.evict_while(|it| it.id <= last);
+        }
         // No event announces the end of a dead member's retention.
         let snapshot = self.snapshot.load();
         if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {

@@ -23,7 +23,7 @@ impl Driver {
                     self.events.backlog().set_not_handed_over(events);
                     tracing::warn!(
                         events,
-                        "stopping although no remaining member has acknowledged this node's last \
+                        "stopping although not all members have acknowledged this node's last \
                          events; they may be lost unless it returns with its data directory"
                     );
                 }

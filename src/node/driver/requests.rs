@@ -40,6 +40,7 @@ impl Driver {
 
     pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
+        self.is_metadata_final = true;
         self.expect_last_events();
         let timeout = self.leave_timeout;
         self.execute(Input::Leave { timeout });
@@ -161,8 +162,9 @@ impl Driver {
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
-        // Peers might never get these tags, since the departure waits only for earlier ones.
-        if matches!(change, MetadataChange::Tags(_)) && self.core().state().leaving {
+        // An announced restart carries services and maintenance over to the next run, but not tags.
+        let loses_tags = matches!(change, MetadataChange::Tags(_)) && self.core().state().leaving;
+        if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());
         }
         let id = match change {
@@ -208,6 +210,9 @@ impl Driver {
         changes: &[ServiceChange],
         expected: &Expected,
     ) -> Result<Described, RegisterError> {
+        if self.is_metadata_final {
+            return Err(Stopped.into());
+        }
         let id = changes.first().and_then(ServiceChange::id);
         metadata::check(self.core(), id, expected)?;
         let mut outcome = Ok(MetadataOutcome::Unchanged);

@@ -62,8 +62,8 @@ impl Backlog {
         self.waiting().is_closed
     }
 
-    /// After a leave or restart, the number of this node's at-least-once events that no other member
-    /// had acknowledged in time. They may be lost unless the node returns with its store.
+    /// After a leave or restart, the number of this node's at-least-once events that an active member, or
+    /// every member, had not acknowledged in time. They may be lost unless the node returns with its store.
     #[must_use]
     pub fn not_handed_over(&self) -> usize {
         self.waiting().not_handed_over

@@ -45,7 +45,7 @@ pub enum Logged {
     Member(MemberEvent),
     /// An event that a client sent, through this node or another.
     User(Arc<UserEvent>),
-    /// Two different events share an idempotency key, and this node logged the losing one first.
+    /// Two different events share an idempotency key.
     Conflict(KeyConflict),
     /// At-least-once events that this node could not obtain and will never log.
     Gap(EventRange),
@@ -61,7 +61,7 @@ pub enum Logged {
 pub struct KeyConflict {
     /// The winning event.
     pub event: Arc<UserEvent>,
-    /// The log id of the losing event.
+    /// The log id of the losing event, or 0 if it arrived after the winner and was never logged.
     pub overruled: u64,
     /// The origin of the losing event.
     pub origin: NodeName,
@@ -69,6 +69,19 @@ pub struct KeyConflict {
     pub generation: Generation,
     /// The sequence number of the losing event.
     pub sequence: u64,
+}
+
+impl KeyConflict {
+    /// The conflict with `loser`, whose log id is `overruled`.
+    pub(crate) fn new(winner: Arc<UserEvent>, loser: &UserEvent, overruled: u64) -> Self {
+        KeyConflict {
+            event: winner,
+            overruled,
+            origin: loser.origin.clone(),
+            generation: loser.generation,
+            sequence: loser.sequence,
+        }
+    }
 }
 
 impl Logged {
@@ -315,12 +328,16 @@ impl EventLog {
 
     /// Evicts entries older than [`EVENT_AGE_MAX`].
     pub fn expire(&self, now: SystemTime) {
+        self.evict_while(|it| {
+            now.duration_since(it.time)
+                .is_ok_and(|age| age > EVENT_AGE_MAX)
+        });
+    }
+
+    /// Evicts the oldest entry for as long as it `has_expired`.
+    pub(crate) fn evict_while(&self, has_expired: impl Fn(&LogEntry) -> bool) {
         let mut ring = self.ring();
-        let old = |entry: &Arc<LogEntry>| {
-            let age = now.duration_since(entry.time);
-            age.is_ok_and(|age| age > EVENT_AGE_MAX)
-        };
-        while ring.entries.oldest().is_some_and(old) {
+        while ring.entries.oldest().is_some_and(|it| has_expired(it)) {
             ring.entries.drop_oldest();
         }
     }

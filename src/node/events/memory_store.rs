@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use super::backlog::Place;
 use super::log::{EVENTS_MAX, KeyConflict, Logged};
 use super::marks::Marks;
 use super::store::{AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Store};
-use crate::member::{Delivery, EventKey, Generation, UserEvent};
+use crate::member::{Delivery, EventKey, EventRef, Generation, KeyContest, Precedence, UserEvent};
 use crate::sorted::SortedMap;
 
 /// A store without persistence, for nodes whose generation comes from the clock. It orders and
@@ -23,10 +24,20 @@ struct Memory {
     /// The last sequence number assigned in this generation.
     sequences: SortedMap<Delivery, u64>,
     marks: Marks,
-    /// The winning event and its log id for each idempotency key.
-    keyed: BTreeMap<EventKey, (Arc<UserEvent>, u64)>,
+    keyed: BTreeMap<EventKey, Winner>,
+    rejected: Vec<EventRef>,
     /// Keys in eviction order, at most as many as the log has entries.
     ages: VecDeque<EventKey>,
+}
+
+/// The winning event for an idempotency key.
+#[derive(Debug)]
+struct Winner {
+    event: Arc<UserEvent>,
+    log_id: u64,
+    logged_at: SystemTime,
+    /// The precedence of the event or of an earlier duplicate.
+    earliest: Precedence,
 }
 
 impl MemoryStore {
@@ -43,6 +54,7 @@ impl Store for MemoryStore {
             sequences: SortedMap::new(),
             marks: Marks::default(),
             keyed: BTreeMap::new(),
+            rejected: Vec::new(),
             ages: VecDeque::new(),
         });
     }
@@ -77,6 +89,11 @@ impl Store for MemoryStore {
         }
     }
 
+    fn take_rejected(&self) -> Vec<EventRef> {
+        let take = |memory: &mut Memory| std::mem::take(&mut memory.rejected);
+        self.memory().as_mut().map(take).unwrap_or_default()
+    }
+
     fn persist_generation(&self, generation: Generation) -> io::Result<()> {
         if let Some(memory) = self
             .memory()
@@ -99,9 +116,9 @@ impl Memory {
         let unix_ms = self.kept.events.time().since_epoch().as_millis();
         let unix_ms = u64::try_from(unix_ms).unwrap_or(u64::MAX);
         let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
-        if let Some((held, id)) = event.key.and_then(|key| self.keyed.get(&key)) {
-            return match held.says_the_same(&event) {
-                true => Ok(Accepted::new(*id, held)),
+        if let Some(held) = event.key.and_then(|key| self.keyed.get(&key)) {
+            return match held.event.says_the_same(&event) {
+                true => Ok(Accepted::new(held.log_id, &held.event)),
                 false => Err(AcceptError::KeyReused),
             };
         }
@@ -120,19 +137,32 @@ impl Memory {
             return;
         }
         self.marks.advance(&event.event_ref());
-        let held = event.key.and_then(|key| self.keyed.get(&key)).cloned();
-        let id = match held {
-            None => self.log(Logged::User(Arc::clone(&event))),
-            Some((held, _)) if !event.overrules(&held) => return,
-            Some((held, id)) => self.log(Logged::Conflict(KeyConflict {
-                event: Arc::clone(&event),
-                overruled: id,
-                origin: held.origin.clone(),
-                generation: held.generation,
-                sequence: held.sequence,
-            })),
+        let now = self.kept.events.time().wall();
+        let winner = event
+            .key
+            .and_then(|key| self.keyed.get_mut(&key))
+            .filter(|it| {
+                !event.reuses_expired_key(
+                    &it.earliest,
+                    now.duration_since(it.logged_at).unwrap_or_default(),
+                )
+            });
+        let Some(winner) = winner else {
+            let id = self.log(Logged::User(Arc::clone(&event)));
+            return self.remember_key(&event, id);
         };
-        self.remember_key(&event, id);
+        let (held, id) = (Arc::clone(&winner.event), winner.log_id);
+        match KeyContest::judge(&mut winner.earliest, &event, held.says_the_same(&event)) {
+            KeyContest::Duplicate => {}
+            KeyContest::Wins => {
+                let conflict = KeyConflict::new(Arc::clone(&event), &held, id);
+                self.remember_key(&event, self.log(Logged::Conflict(conflict)));
+            }
+            KeyContest::Loses => {
+                self.log(Logged::Conflict(KeyConflict::new(held, &event, 0)));
+                self.rejected.push(event.event_ref());
+            }
+        }
     }
 
     /// Appends an entry. This store makes no reservations, so the id is assigned immediately.
@@ -145,8 +175,13 @@ impl Memory {
         let Some(key) = event.key else {
             return;
         };
-        let known = self.keyed.insert(key, (Arc::clone(event), id));
-        if known.is_some() {
+        let winner = Winner {
+            event: Arc::clone(event),
+            log_id: id,
+            logged_at: self.kept.events.time().wall(),
+            earliest: event.precedence(),
+        };
+        if self.keyed.insert(key, winner).is_some() {
             return;
         }
         self.ages.push_back(key);

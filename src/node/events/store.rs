@@ -50,6 +50,13 @@ pub trait Store: Send + Sync {
     /// them as [`Durable::Received`].
     fn receive(&self, arrivals: Vec<Arrival>);
 
+    /// Takes the received events that were not logged because their keys belong to different events, so
+    /// that their origins claim no delivery. Called before each [`Durable::Received`] takes effect.
+    /// Include the at-least-once ones in [`Store::load_gaps`] of later runs.
+    fn take_rejected(&self) -> Vec<EventRef> {
+        Vec::new()
+    }
+
     /// Logs a gap after all earlier arrivals, and advances the origin's mark past it in the same
     /// write. The default returns false: the node then appends the log entry itself and passes
     /// [`Arrival::Missed`] to [`Store::receive`].
@@ -80,7 +87,7 @@ pub trait Store: Send + Sync {
     fn record_first_start(&self) {}
 
     /// Returns the event last passed to [`Store::record_handover`]. Called once at start. Without it,
-    /// a leave waits until a member has acknowledged the events of earlier runs again.
+    /// a leave waits until the members have acknowledged the events of earlier runs again.
     fn load_handover(&self) -> Option<EventRef> {
         None
     }

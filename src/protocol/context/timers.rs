@@ -146,6 +146,19 @@ impl Timers {
         }
     }
 
+    /// Makes `timer` follow a deadline that is derived from state. Work that is due keeps its timer, or
+    /// a stream of other input would postpone it for ever.
+    #[inline]
+    pub fn arm(&mut self, timer: Timer, now: Instant, deadline: Option<Instant>) {
+        let Some(at) = deadline else {
+            return self.cancel(timer);
+        };
+        let is_armed = |armed: Instant| armed == at || armed.max(at) <= now;
+        if !self.deadline(timer).is_some_and(is_armed) {
+            self.set(timer, now, at.since(now));
+        }
+    }
+
     /// Removes `timer`, if set.
     #[inline]
     pub fn cancel(&mut self, timer: Timer) {

@@ -28,7 +28,7 @@ impl Subsystems {
             cx.reject(Rejection::WrongTarget);
             return probe::build_wrong_target(cx, ping, budget);
         }
-        self.lifecycle.note_contact(cx);
+        self.lifecycle.note_ping(cx);
         let quiet = cx.is_quiet();
         if self
             .lifecycle
@@ -158,6 +158,7 @@ impl Subsystems {
     fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         self.prober.count_losses(cx, member, asked_at);
         self.lifecycle.note_contact(cx);
+        self.watches.outgoing.on_alive(member, asked_at);
         self.lifecycle.on_alive(cx, member, asked_at);
         self.membership.on_alive(cx, &self.prober, member, asked_at);
     }

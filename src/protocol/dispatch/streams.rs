@@ -11,9 +11,7 @@ use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::{self, ReplySource};
 use crate::protocol::{lifecycle, metadata, probe};
 use crate::situation;
-use crate::wire::{
-    self, Carrier, DecodeError, Extension, Message, News, RecordUpdate, RefusalCode, Table,
-};
+use crate::wire::{self, Carrier, DecodeError, Extension, Message, News, RefusalCode, Table};
 
 impl Subsystems {
     /// Handles a frame on an incoming stream.
@@ -60,7 +58,7 @@ impl Subsystems {
                     &mut self.piggyback,
                     &mut self.prober,
                     stream,
-                    join.record,
+                    join,
                 ) {
                     self.admit(cx, stream, &joiner);
                 }
@@ -248,7 +246,8 @@ impl Subsystems {
         }
     }
 
-    fn admit(&mut self, cx: &mut Context, stream: StreamId, joiner: &RecordUpdate) {
+    fn admit(&mut self, cx: &mut Context, stream: StreamId, request: &wire::Join) {
+        let joiner = &request.record;
         let member = joiner.record.name.hash();
         if !lifecycle::check_generation(cx, stream, joiner) {
             return;
@@ -259,15 +258,16 @@ impl Subsystems {
         self.merge_record(cx, joiner, Source::Peer);
         membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
-        self.answer_table(cx, stream);
+        let mut marks = request.extensions.iter();
+        self.answer_table(cx, stream, marks.any(|it| it.tag == Extension::NEW_MEMBER));
         self.lifecycle.join_through_any(cx);
         // A seed that watches nobody yet could not tell the exits of its first peers from a firewall.
         self.watches.follow_table(cx);
     }
 
     /// Sends a joiner the event marks, the keyring and the table.
-    fn answer_table(&self, cx: &mut Context, stream: StreamId) {
-        let mut answer = self.piggyback.events.heads_for_joiner(cx);
+    fn answer_table(&self, cx: &mut Context, stream: StreamId, is_new: bool) {
+        let mut answer = self.piggyback.events.heads_for_joiner(cx, is_new);
         answer.extend(self.piggyback.keys.ring_for_joiner(cx));
         if let Some(mark) = self.lifecycle.table_mark(cx) {
             let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));

@@ -124,7 +124,7 @@ impl Subsystems {
         prober.report_load(cx);
         lifecycle.probe_cached_peers(cx, prober);
         for forgotten in cx.sweep_table() {
-            piggyback.events.forget_events_of(cx, forgotten);
+            piggyback.events.forget_events_of(forgotten);
         }
         cx.end_leases();
         self.locator.on_period(cx);

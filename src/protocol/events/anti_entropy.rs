@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::departed::is_listed;
+use super::fetch_queue::FetchKey;
 use super::receive::{accept_sender, may_exist};
 use super::revert::is_of_later_run;
 use super::sequencer::Horizon;
@@ -111,6 +112,17 @@ impl UserEvents {
         }
     }
 
+    /// Lets `member`, whose fetches fail, show whether it has the events. Returns `false` if the heads
+    /// do not fit into a datagram.
+    pub(super) fn ask_heads_over_udp(&mut self, cx: &mut Context, member: NameHash) -> bool {
+        let fits = fit_datagram(cx, &self.offered_heads(cx));
+        if fits && self.repair.begin() {
+            self.origins.comparing = None;
+            self.send_heads(cx, member);
+        }
+        fits
+    }
+
     /// Starts an exchange of heads with `member`.
     fn send_heads(&mut self, cx: &mut Context, member: NameHash) {
         let Some(to) = cx.address_of(member) else {
@@ -118,7 +130,7 @@ impl UserEvents {
         };
         cx.stats.events.add(EventCount::Compared, 1);
         let heads = self.offered_heads(cx);
-        let bytes: usize = heads.iter().map(wire::event_head_bytes).sum();
+        let fits = fit_datagram(cx, &heads);
         let message = Message::EventHeads(EventHeads {
             sender: cx.sender(),
             heads: heads.into(),
@@ -126,7 +138,7 @@ impl UserEvents {
         });
         self.comparing = Some((member, cx.now + COMPARE_TIMEOUT));
         // A reply over UDP may be cut short, and a departed origin is compared only once.
-        if bytes <= datagram_room(cx) && self.origins.comparing.is_none() {
+        if fits && self.origins.comparing.is_none() {
             return self.send_datagram(cx, to, &message);
         }
         let exchange = cx.new_exchange_id();
@@ -145,8 +157,7 @@ impl UserEvents {
     fn heads_of(&self, horizon: Horizon, selects: &dyn Fn(NameHash) -> bool) -> Vec<EventHead> {
         let within = |horizon| -> Vec<EventHead> {
             self.sequencer
-                .heads(horizon)
-                .filter(|head| selects(head.origin))
+                .heads(horizon, selects)
                 .take(EVENT_HEADS_MAX)
                 .collect()
         };
@@ -250,19 +261,24 @@ impl UserEvents {
         {
             let event = Series::of_head(head).event(head.upto);
             self.check_own_head(cx, &event);
-            wanted += usize::from(self.want(cx, &event, member, Duration::ZERO));
+            if self.want(cx, &event, member, Duration::ZERO) {
+                self.fetches.note_claim(&FetchKey::of(&event), member);
+                wanted += 1;
+            }
         }
         wanted
     }
 
-    /// The frames of heads that precede the table in a join reply.
-    pub fn heads_for_joiner(&self, cx: &Context) -> Vec<Message> {
+    /// The frames of heads that precede the table in a join reply. A member that `is_new` also gets
+    /// those of expired events, which it would otherwise miss when their origin returns.
+    pub fn heads_for_joiner(&self, cx: &Context, is_new: bool) -> Vec<Message> {
         let at_most_once = self.at_most_once.marks().map(|mark| EventHead::at(&mark));
         let heads: Vec<_> = self
             .sequencer
-            .heads(Horizon::Full)
+            .heads(Horizon::Full, |_| true)
             .chain(at_most_once)
-            .filter(|head| self.is_offered(cx, head.origin))
+            .filter(|head| is_new || self.is_offered(cx, head.origin))
+            .filter(|head| !cx.wall.is_ahead(cx.now, head.generation))
             .collect();
         let parts = heads.chunks(EVENT_HEADS_MAX);
         parts
@@ -294,19 +310,24 @@ impl UserEvents {
         self.has_joined = true;
         for head in heads {
             let series = Series::of_head(&head);
+            if head.origin == cx.local.hash {
+                // This node has published nothing, so even its own generation was another run's.
+                cx.wall.trust(cx.now, head.generation);
+                self.reverts.note_other_run(head.generation);
+            }
             if (may_exist(cx, series) || is_of_later_run(cx, series)) && head.upto < SEQUENCE_MAX {
                 let event = EventRef {
                     delivery: head.delivery,
                     ..series.event(head.upto)
                 };
                 self.start_after(cx, &event);
-                self.check_own_head(cx, &event);
-                if !is_listed(cx, head.origin) {
-                    self.keep_heads(cx, head.origin);
-                }
             }
         }
     }
+}
+
+fn fit_datagram(cx: &Context, heads: &[EventHead]) -> bool {
+    heads.iter().map(wire::event_head_bytes).sum::<usize>() <= datagram_room(cx)
 }
 
 fn head_hash(head: &EventHead) -> u64 {

@@ -117,14 +117,6 @@ impl AtMostOnce {
         self.release(|series, _| series.origin == origin);
     }
 
-    pub fn remove_origin(&mut self, origin: NameHash) {
-        self.windows.retain(|series, _| series.origin != origin);
-    }
-
-    pub fn knows_origin(&self, origin: NameHash) -> bool {
-        self.windows.range(Series::all_of(origin)).next().is_some()
-    }
-
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::departed::is_listed;
 use super::fetch_queue::{FetchKey, FetchOutcome};
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
@@ -39,9 +38,6 @@ impl UserEvents {
             return false;
         }
         if event.delivery == Delivery::AtLeastOnce {
-            if !is_listed(cx, series.origin) {
-                self.keep_heads(cx, series.origin);
-            }
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
@@ -176,6 +172,9 @@ impl UserEvents {
         member: NameHash,
         ages: &EventAges,
     ) {
+        for key in self.fetches.running(exchange) {
+            self.fetches.note_claim(&key, member);
+        }
         if self.check_reuse(cx, &ages.samples) {
             cx.close_exchange(exchange);
             return self.on_event_pull_failed(cx, exchange, member);
@@ -270,9 +269,7 @@ impl UserEvents {
         member: NameHash,
         outcome: FetchOutcome,
     ) {
-        // The quorum is one of alive members, and only the latest answer of each counts.
-        self.fetches
-            .retain_denials(key, |it| it != member && cx.table.is_active(it));
+        self.fetches.retain_peers(key, |it| cx.table.is_active(it));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
         if key.single.is_some() {
             return;
@@ -285,6 +282,11 @@ impl UserEvents {
                 self.stalls.note_progress(key.series.origin);
             }
             FetchOutcome::Denied(_) => {}
+        }
+        let is_awaited =
+            outcome == FetchOutcome::Failed && denials.is_some_and(|it| it.members > 0);
+        if is_awaited && !self.ask_heads_over_udp(cx, member) {
+            self.fetches.note_claim(key, member);
         }
         if let Some(upto) = denials.and_then(|it| self.lost_upto(cx, key.series, &it)) {
             self.skip(cx, key.series, upto);

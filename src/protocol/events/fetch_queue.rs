@@ -18,6 +18,8 @@ pub const ASKED_MAX: usize = 32;
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum denials recorded per entry.
 const DENIALS_MAX: usize = 64;
+/// Failed fetches, about one per round, after which a peer that claims nothing is not awaited.
+const SILENT_FETCHES: u32 = 4;
 /// Pause after a fruitless fetch.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -66,6 +68,16 @@ struct Wanted {
     tried_origin: bool,
     /// The peers that lack the next event, each with the first later one that it retains.
     denials: BTreeMap<NameHash, Option<u64>>,
+    /// The peers whose fetches fail while others deny.
+    failing: BTreeMap<NameHash, Failing>,
+}
+
+/// A peer's consecutive failed fetches.
+#[derive(Clone, Copy, Debug, Default)]
+struct Failing {
+    fetches: u32,
+    /// Whether it has meanwhile given a sign of having the events.
+    has_claimed: bool,
 }
 
 impl Wanted {
@@ -130,6 +142,7 @@ impl FetchQueue {
             certain: false,
             tried_origin: false,
             denials: BTreeMap::new(),
+            failing: BTreeMap::new(),
         });
         if upto > wanted.upto {
             wanted.upto = upto;
@@ -302,10 +315,13 @@ impl FetchQueue {
     ) -> Option<Denials> {
         let wanted = self.wanted.get_mut(key)?;
         wanted.running = None;
+        // Only a peer's latest answer counts.
+        wanted.denials.remove(&source);
         wanted.not_before = now + PAUSE;
         if matches!(outcome, FetchOutcome::Partial | FetchOutcome::Busy) {
             wanted.asked.retain(|&member| member != source);
         }
+        let mut failing = wanted.failing.remove(&source).unwrap_or_default();
         match outcome {
             FetchOutcome::Complete => {
                 self.wanted.remove(key);
@@ -321,7 +337,14 @@ impl FetchQueue {
                 wanted.sources.push_back(source);
                 return None;
             }
-            FetchOutcome::Failed => {}
+            // The fault may be this node's.
+            FetchOutcome::Failed if wanted.denials.is_empty() => wanted.failing.clear(),
+            FetchOutcome::Failed => {
+                failing.fetches = failing.fetches.saturating_add(1);
+                if wanted.failing.len() < DENIALS_MAX {
+                    wanted.failing.insert(source, failing);
+                }
+            }
             FetchOutcome::Denied(first) => {
                 if wanted.denials.len() < DENIALS_MAX || source == key.series.origin {
                     wanted.denials.insert(source, first);
@@ -336,11 +359,37 @@ impl FetchQueue {
         })
     }
 
-    /// Keeps only the denials of the peers that `counts` accepts.
-    pub fn retain_denials(&mut self, key: &FetchKey, counts: impl Fn(NameHash) -> bool) {
+    /// Keeps only the denials and failures of the peers that `counts` accepts.
+    pub fn retain_peers(&mut self, key: &FetchKey, counts: impl Fn(NameHash) -> bool) {
         if let Some(wanted) = self.wanted.get_mut(key) {
             wanted.denials.retain(|&member, _| counts(member));
+            wanted.failing.retain(|&member, _| counts(member));
         }
+    }
+
+    /// Records that `member` may have the wanted events, although its fetches fail.
+    pub fn note_claim(&mut self, key: &FetchKey, member: NameHash) {
+        if let Some(failing) = self
+            .wanted
+            .get_mut(key)
+            .and_then(|it| it.failing.get_mut(&member))
+        {
+            failing.has_claimed = true;
+        }
+    }
+
+    /// The number of failing peers that need not be awaited. They never outweigh those that deny.
+    pub fn count_silent(&self, key: &FetchKey, has_expired: bool) -> usize {
+        let is_silent =
+            |it: &&Failing| has_expired || (it.fetches >= SILENT_FETCHES && !it.has_claimed);
+        let count = |it: &Wanted| {
+            it.failing
+                .values()
+                .filter(is_silent)
+                .count()
+                .min(it.denials.len())
+        };
+        self.wanted.get(key).map_or(0, count)
     }
 
     /// Clears the denials after a skip, because those peers may have the remaining events.

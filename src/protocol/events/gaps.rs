@@ -8,18 +8,20 @@
 //! suffice if the origin has not restarted. They are lost 30 s after the first denial if an origin
 //! that has not restarted denies it, or else all alive members, up to 32 and including an alive
 //! origin. A fetch that times out is no denial: it is the holders whose replies are large and slow.
+//! Such a peer is awaited only while it claims the events and they have not expired.
 //! An event that was overtaken after its origin lost its data directory is lost once a member has
 //! answered a fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::fetch_queue::{ASKED_MAX, Denials};
+use super::ages::Moment;
+use super::fetch_queue::{ASKED_MAX, Denials, FetchKey};
 use super::receive::{accept_sender, may_exist};
 use super::sequencer::Horizon;
 use super::series::Series;
 use super::{UserEvents, has_ended, is_v1};
-use crate::member::{EventRange, EventRef, Generation, NameHash, NodeName};
+use crate::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::EventCount;
@@ -180,8 +182,16 @@ impl UserEvents {
         // may have lost them, so only the word of every member ends the search early.
         let certain = denials.by_origin
             && (denials.members >= active + dead || (running && denials.members >= DENIALS_MIN));
+        let cutoff = Moment::before(cx.now, cx.config.event_retention);
+        let expired = self
+            .sequencer
+            .ages(series)
+            .and_then(|it| it.last_before(cutoff));
+        let silent = self
+            .fetches
+            .count_silent(&FetchKey::of(&series.event(0)), expired >= Some(upto));
         // A timeout that was carried over says nothing about who holds these events.
-        let searched = denials.members >= ASKED_MAX.min(active).max(1)
+        let searched = denials.members + silent >= ASKED_MAX.min(active).max(1)
             || (running && elapsed(stall.searched_at, DENIED_TIMEOUT));
         let denied = searched && (denials.by_origin || !origin_is_up);
         situation::note_if("search-outlasts-its-timeout", || {
@@ -257,6 +267,20 @@ impl UserEvents {
         }
         self.deliver(cx, skipped.released);
         self.answer_ack_requests(cx);
+    }
+
+    /// Reports `events` to their origins as missed, before an ack can cover them.
+    pub fn reject_events(&mut self, cx: &mut Context, events: &[EventRef]) {
+        for event in events
+            .iter()
+            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+        {
+            self.gaps
+                .insert_local(Series::of(event).span(event.sequence, event.sequence));
+        }
+        for origin in BTreeSet::from_iter(events.iter().map(|it| it.origin)) {
+            self.send_gap_report(cx, origin);
+        }
     }
 
     /// Sends `origin` as many unconfirmed gaps as fit into one message.

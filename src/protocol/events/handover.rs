@@ -1,4 +1,7 @@
-//! Finds the local events that would be lost if this node stopped now.
+//! Finds the local events that could be lost if this node stopped now.
+//!
+//! Any one holder may be stopping too. An event is therefore handed over only once every active member
+//! that is owed it has stored it. If it is owed only to absent members, it needs one of those.
 
 use super::UserEvents;
 use super::series::{SEQUENCE_MAX, Series};
@@ -27,52 +30,70 @@ impl UserEvents {
             .filter(|it| it.origin == cx.local.hash && it.generation < cx.local.generation);
     }
 
-    /// The number of local events that are owed to a member, and that none has stored.
-    pub fn count_not_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> usize {
+    /// The number of local events that a `required` member lacks, or that no member has.
+    pub fn count_not_handed_over(
+        &self,
+        cx: &Context,
+        awaited: &[NodeName],
+        required: &dyn Fn(NameHash) -> bool,
+    ) -> usize {
         let members = recipients(cx, awaited);
         if members.is_empty() {
             return 0;
         }
-        self.unstored(cx, &members)
-            .count()
-            .saturating_add(self.expected)
+        let remaining = self.remaining(cx, &members, required);
+        remaining.count().saturating_add(self.expected)
     }
 
     /// The local event up to which nothing remains to be handed over.
     pub fn last_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> Option<EventRef> {
         let (generation, head) = self.pending_acks.newest()?;
-        Some(match self.unstored(cx, &recipients(cx, awaited)).next() {
+        let (members, is_active) = (recipients(cx, awaited), |it| cx.table.is_active(it));
+        Some(match self.remaining(cx, &members, &is_active).next() {
             Some(first) => Series::of(&first).event(first.sequence - 1),
             None => Series::new(cx.local.hash, generation).event(head),
         })
     }
 
-    /// The retained local events that one of `members` is owed and none has, oldest first.
-    fn unstored(&self, cx: &Context, members: &[NameHash]) -> impl Iterator<Item = EventRef> {
+    /// The retained local events that remain to be handed over to `members`, oldest first.
+    fn remaining(
+        &self,
+        cx: &Context,
+        members: &[NameHash],
+        required: &dyn Fn(NameHash) -> bool,
+    ) -> impl Iterator<Item = EventRef> {
         let generations = self.pending_acks.generations();
         generations
-            .flat_map(|generation| self.uncovered(cx, generation, members))
+            .flat_map(move |generation| self.uncovered(cx, generation, members, required))
             .flat_map(|span| self.cache.span(&span))
             .map(|event| event.event_ref())
             .filter(|&event| Some(event) > self.handed_over)
     }
 
     /// A member acknowledges the events from before it joined without having them, so each one
-    /// vouches only for a range. Returns the spans between and after those ranges.
+    /// vouches only for a range. Returns the spans between those ranges, and after the end of a
+    /// `required` member's.
     fn uncovered(
         &self,
         cx: &Context,
         generation: Generation,
         members: &[NameHash],
+        required: &dyn Fn(NameHash) -> bool,
     ) -> Vec<EventSpan> {
         let series = Series::new(cx.local.hash, generation);
-        let range_of = |&member: &NameHash| {
+        let (mut ranges, mut end) = (Vec::new(), SEQUENCE_MAX);
+        for &member in members {
             let after = self.last_before_meeting(series, member).unwrap_or(0);
             let acked = self.pending_acks.last_ack(generation, member);
             // Until it answers, a member may be older than this node knows.
-            (after.min(acked), acked)
-        };
-        let mut ranges: Vec<_> = members.iter().map(range_of).collect();
+            ranges.push((after.min(acked), acked));
+            if required(member) {
+                end = end.min(after.max(acked));
+            }
+        }
+        for (after, upto) in &mut ranges {
+            (*after, *upto) = (end.min(*after), end.min(*upto));
+        }
         ranges.push((SEQUENCE_MAX, SEQUENCE_MAX));
         ranges.sort_unstable();
         let (mut covered, mut spans) = (ranges[0].0, Vec::new());

@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use super::UserEvents;
 use super::pending_acks::GENERATIONS_MAX;
-use super::sequencer::SERIES_MAX;
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{Delivery, EventRange, EventRef, NameHash, UserEvent};
+use crate::member::{Delivery, EventRange, EventRef, UserEvent};
 use crate::protocol::context::Context;
 use crate::protocol::input::EventMark;
-use crate::situation;
 
 impl UserEvents {
     /// Restores the heads and the cache of an earlier run.
@@ -29,7 +27,6 @@ impl UserEvents {
                 continue;
             }
             self.restore_head(cx, upto);
-            self.retire(cx, upto.origin);
         }
         for event in events
             .iter()
@@ -80,34 +77,6 @@ impl UserEvents {
         } else if let Some(skipped) = self.sequencer.skip_to(series, sequence, cx.now) {
             self.deliver(cx, skipped.released);
         }
-    }
-
-    /// Calls [`Self::keep_heads`] if `origin` has any.
-    pub(super) fn retire(&mut self, cx: &Context, origin: NameHash) {
-        if self.sequencer.knows_origin(origin) || self.at_most_once.knows_origin(origin) {
-            self.keep_heads(cx, origin);
-        }
-    }
-
-    /// Keeps the heads of `origin` for as long as its events may be offered again, even if it is not
-    /// a member. That is twice the retention, because a restart renews the cache.
-    pub(super) fn keep_heads(&mut self, cx: &Context, origin: NameHash) {
-        // Without room here, the heads stay until they are evicted.
-        if self.retired.len() < SERIES_MAX || self.retired.contains_key(&origin) {
-            self.retired
-                .insert(origin, cx.now + 2 * cx.config.event_retention);
-        }
-    }
-
-    pub(super) fn expire_retired(&mut self, cx: &Context) {
-        self.retired.retain(|&origin, &mut until| {
-            if until <= cx.now && cx.table.get(origin).is_none() {
-                situation::note("heads-expire");
-                self.sequencer.remove_origin(origin);
-                self.at_most_once.remove_origin(origin);
-            }
-            until > cx.now
-        });
     }
 
     /// The high-water mark of every known series, to be restored in a later run.

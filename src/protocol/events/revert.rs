@@ -41,7 +41,7 @@ pub struct Reverts {
     /// The first event that may have reused a number, from detection until the next generation.
     first_reused: Option<EventRef>,
     /// The latest run of this name that is known only by its events.
-    later_run: Option<Generation>,
+    other_run: Option<Generation>,
     renumberings: Vec<Renumbering>,
 }
 
@@ -50,6 +50,11 @@ impl Reverts {
     pub fn resolve(&self, event: &EventRef) -> EventRef {
         let apply = |event, it: &Renumbering| it.apply(&event).unwrap_or(event);
         self.renumberings.iter().fold(*event, apply)
+    }
+
+    /// Records that another run of this name has published in `generation`.
+    pub fn note_other_run(&mut self, generation: Generation) {
+        self.other_run = self.other_run.max(Some(generation));
     }
 
     /// Whether events were withdrawn from `series`.
@@ -200,7 +205,7 @@ impl UserEvents {
     pub(super) fn check_own_head(&mut self, cx: &Context, event: &EventRef) {
         let series = Series::of(event);
         if is_of_later_run(cx, series) {
-            self.reverts.later_run = self.reverts.later_run.max(Some(series.generation));
+            self.reverts.note_other_run(series.generation);
         } else if is_local(cx, series)
             && event.delivery == Delivery::AtLeastOnce
             && event.sequence > self.sequencer.head(series)
@@ -223,9 +228,10 @@ impl UserEvents {
 
     /// The generation that this node must pass for the sake of its events, if any.
     pub fn generation_to_pass(&self, cx: &Context) -> Option<Generation> {
-        let is_later = |&it: &Generation| is_of_later_run(cx, Series::new(cx.local.hash, it));
-        let later = self.reverts.later_run.filter(is_later);
-        later.or(self.is_reverted().then_some(cx.local.generation))
+        let is_in_the_way =
+            |&it: &Generation| it >= cx.local.generation && !cx.wall.is_ahead(cx.now, it);
+        let other = self.reverts.other_run.filter(is_in_the_way);
+        other.or(self.is_reverted().then_some(cx.local.generation))
     }
 
     /// Whether this node must take a new generation, and reserve the one before it.

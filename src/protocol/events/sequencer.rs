@@ -249,20 +249,27 @@ impl Sequencer {
 
     fn track(&mut self, series: Series) -> &mut Progress {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
-            self.evict();
+            self.evict(|_| false);
         }
         self.series.entry(series).or_default()
     }
 
-    /// Evicts a batch of the oldest series, preferring those that have a started successor.
-    fn evict(&mut self) {
+    /// Evicts series shortly before the limit forces it, while those of members can be spared.
+    pub fn make_room(&mut self, is_member: impl Fn(NameHash) -> bool) {
+        if self.series.len() > SERIES_MAX - SERIES_MAX / 64 {
+            self.evict(is_member);
+        }
+    }
+
+    /// Evicts a batch of the oldest series. Each origin's newest goes later, and a member's newest last.
+    fn evict(&mut self, is_member: impl Fn(NameHash) -> bool) {
         let mut newest = BTreeMap::new();
         for (series, _) in self.series.iter().filter(|(_, it)| it.head > 0) {
             newest.insert(series.origin, series.generation);
         }
         let in_use = |series: &Series| newest.get(&series.origin) <= Some(&series.generation);
         let mut all: Vec<Series> = self.series.keys().copied().collect();
-        all.sort_by_cached_key(|series| (in_use(series), series.generation));
+        all.sort_by_cached_key(|it| (in_use(it).then(|| is_member(it.origin)), it.generation));
         for series in all.into_iter().take(SERIES_MAX / 16) {
             self.clear_pending(series.origin);
             self.series.remove(&series);
@@ -283,13 +290,6 @@ impl Sequencer {
                 self.buffered_bytes -= event.payload.len();
             }
         }
-    }
-
-    /// Drops all state of `origin`.
-    pub fn remove_origin(&mut self, origin: NameHash) {
-        self.clear_pending(origin);
-        self.series.retain(|series, _| series.origin != origin);
-        self.revision += 1;
     }
 
     /// Records that `series` is durable up to `upto`.
@@ -321,10 +321,6 @@ impl Sequencer {
         progress.is_some_and(|it| {
             event.sequence <= it.head || it.buffered.contains_key(&event.sequence)
         })
-    }
-
-    pub fn knows_origin(&self, origin: NameHash) -> bool {
-        self.series.range(Series::all_of(origin)).next().is_some()
     }
 
     /// The link of `series`: the last known event that its origin sent before it.
@@ -377,9 +373,16 @@ impl Sequencer {
         evicted || !horizon.includes(self.started_after(series))
     }
 
-    /// The heads of all started series within `horizon`.
-    pub fn heads(&self, horizon: Horizon) -> impl Iterator<Item = EventHead> {
-        let started = self.series.iter().filter(|(_, it)| it.head > 0);
+    /// The heads of the started series within `horizon`, of the origins that `selects` accepts.
+    pub fn heads(
+        &self,
+        horizon: Horizon,
+        selects: impl Fn(NameHash) -> bool,
+    ) -> impl Iterator<Item = EventHead> {
+        let started = self
+            .series
+            .iter()
+            .filter(move |(series, it)| it.head > 0 && selects(series.origin));
         started
             .filter(move |&(&series, _)| horizon.includes(self.started_after(series)))
             .map(|(series, it)| series.head(it.head))

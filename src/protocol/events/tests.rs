@@ -82,31 +82,17 @@ fn delivery_and_fetching_pause_while_the_store_is_behind() {
 }
 
 #[test]
-fn the_heads_of_a_forgotten_origin_last_twice_the_retention() {
+fn the_heads_of_a_forgotten_origin_outlast_every_retention() {
     let (mut state, mut listed) = receiver(WireRange::CURRENT);
     for sequence in [1, 2, 5] {
         state.accept(&mut listed, &event(9, sequence), member(1));
     }
-    let lifetime = 2 * listed.config.event_retention;
-    state.forget_events_of(&listed, member(1));
+    state.forget_events_of(member(1));
     assert_eq!(state.held_count(), 1, "its last event is still owed");
-    listed.now = listed.now + lifetime;
-    state.expire_retired(&listed);
-    assert!(state.has(&series(9).event(2)), "it is a member again");
-
     let mut cx = context(0, 1);
-    for _ in 0..2 {
-        state.forget_events_of(&cx, member(1));
-        cx.now = cx.now + (lifetime - Duration::from_secs(1));
-        state.expire_retired(&cx);
-        assert!(
-            state.has(&series(9).event(2)),
-            "forgetting renews the heads"
-        );
-    }
-    cx.now = cx.now + Duration::from_secs(1);
-    state.expire_retired(&cx);
-    assert!(state.sequencer.is_empty());
+    cx.now = cx.now + Duration::from_secs(365 * 24 * 3600);
+    state.tidy_events(&mut cx);
+    assert!(state.has(&series(9).event(2)));
 }
 
 #[test]

@@ -22,9 +22,7 @@ impl Disseminator {
         let window = self.pacer.next_push(cx);
         let budget = cx.now + self.push_budget.wait(cx.now);
         let at = due.max(window).max(budget);
-        if cx.timers.deadline(Timer::Push) != Some(at) {
-            cx.timers.set(Timer::Push, cx.now, at.since(cx.now));
-        }
+        cx.timers.arm(Timer::Push, cx.now, Some(at));
     }
 
     /// Pushes the updates that are due, as one datagram per round.

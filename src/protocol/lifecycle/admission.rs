@@ -14,7 +14,7 @@ use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::{Queue, Rejection};
 use crate::time::Instant;
-use crate::wire::{List, Message, RecordUpdate, RefusalCode, Sender, Superseded};
+use crate::wire::{Join, List, Message, RecordUpdate, RefusalCode, Sender, Superseded};
 
 /// The maximum number of joins waiting for a probe of their name's holder.
 pub const ADMISSIONS_MAX: usize = 64;
@@ -28,13 +28,13 @@ pub const JOINS_PER_SECOND: u32 = 20;
 /// A joiner that waits while the holder of its name is probed.
 #[derive(Clone, Debug)]
 pub(super) struct Admission {
-    record: RecordUpdate,
+    request: Join,
     /// The time at which a silent holder loses the name.
     until: Instant,
 }
 
 impl Lifecycle {
-    /// Screens a join request. Returns the record if admission can proceed at once; otherwise the
+    /// Screens a join request. Returns it if admission can proceed at once; otherwise the
     /// request has been answered or waits for a probe.
     #[must_use]
     pub fn on_join_request(
@@ -43,8 +43,9 @@ impl Lifecycle {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         stream: StreamId,
-        joiner: RecordUpdate,
-    ) -> Option<RecordUpdate> {
+        request: Join,
+    ) -> Option<Join> {
+        let joiner = &request.record;
         let member = joiner.record.name.hash();
         if let Err(reason) = cx.check_record(&joiner.record) {
             cx.reject(reason);
@@ -63,10 +64,10 @@ impl Lifecycle {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if self.must_redirect(cx) {
             redirect_joiner(cx, stream, member);
-        } else if is_contested(cx, member, &joiner) {
-            self.probe_holder(cx, piggyback, prober, stream, member, joiner);
+        } else if is_contested(cx, member, joiner) {
+            self.probe_holder(cx, piggyback, prober, stream, member, request);
         } else {
-            return Some(joiner);
+            return Some(request);
         }
         None
     }
@@ -85,8 +86,9 @@ impl Lifecycle {
         prober: &mut Prober,
         stream: StreamId,
         member: NameHash,
-        record: RecordUpdate,
+        request: Join,
     ) {
+        let record = &request.record;
         let claimed = record.record.standing.generation;
         let elsewhere = is_elsewhere(cx, &record.record);
         if !elsewhere && cx.target(member).map(|target| target.generation) == Some(claimed) {
@@ -107,7 +109,7 @@ impl Lifecycle {
             cx.config.pause_tolerance
         };
         let until = cx.now + patience;
-        self.admissions.insert(stream, Admission { record, until });
+        self.admissions.insert(stream, Admission { request, until });
         prober.ping_name_holder(cx, piggyback, stream, member);
         ping_holder(cx, piggyback, prober, stream, member);
     }
@@ -116,7 +118,7 @@ impl Lifecycle {
     pub fn on_holder_refused(&mut self, cx: &mut Context, stream: StreamId) {
         if let Some(admission) = self.admissions.get_mut(&stream) {
             admission.until = cx.now;
-            let member = admission.record.record.name.hash();
+            let member = admission.request.record.record.name.hash();
             let wait = probe::ack_timeout(cx, member);
             cx.timers.set(Timer::Admission(stream), cx.now, wait);
         }
@@ -134,8 +136,8 @@ impl Lifecycle {
         let Some(admission) = self.admissions.get(&stream) else {
             return false;
         };
-        let member = admission.record.record.name.hash();
-        if cx.now < admission.until && is_contested(cx, member, &admission.record) {
+        let member = admission.request.record.record.name.hash();
+        if cx.now < admission.until && is_contested(cx, member, &admission.request.record) {
             ping_holder(cx, piggyback, prober, stream, member);
             return false;
         }
@@ -146,7 +148,7 @@ impl Lifecycle {
     /// holder may have taken a new generation since it was probed.
     pub fn is_name_holder(&self, cx: &Context, stream: StreamId, sender: &Sender) -> bool {
         self.admissions.get(&stream).is_some_and(|admission| {
-            let joiner = &admission.record.record;
+            let joiner = &admission.request.record.record;
             joiner.name.hash() == sender.member
                 && cx.is_current(sender)
                 && cx.table.is_active(sender.member)
@@ -161,11 +163,11 @@ impl Lifecycle {
         }
     }
 
-    /// Ends a pending admission and returns the joiner's record.
-    pub fn take_admission(&mut self, cx: &mut Context, stream: StreamId) -> Option<RecordUpdate> {
+    /// Ends a pending admission and returns the joiner's request.
+    pub fn take_admission(&mut self, cx: &mut Context, stream: StreamId) -> Option<Join> {
         let admission = self.admissions.remove(&stream)?;
         cx.timers.cancel(Timer::Admission(stream));
-        Some(admission.record)
+        Some(admission.request)
     }
 
     /// Counts an admission against the rate limit and ends this node's own joining state.

@@ -33,6 +33,7 @@ impl Lifecycle {
             self.advance_search(cx, membership, events);
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
+        self.is_new_member = cx.life == Life::Joining && events.is_new_member();
         let view = self.decide_view(cx, membership);
         events.set_alone(view == ClusterView::Alone);
         let rule = match (std::mem::replace(&mut self.view, view), view) {
@@ -62,7 +63,7 @@ impl Lifecycle {
     /// [`Life::Joining`] meanwhile, so that a copy of its disk cannot outrank the original.
     pub(super) fn is_outsider(&self, cx: &Context) -> bool {
         match cx.life {
-            Life::Ready => false,
+            Life::Ready => self.is_clock_ahead(cx),
             Life::Joining => {
                 self.last_view.is_none()
                     || self.search.is_none()

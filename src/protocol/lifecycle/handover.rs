@@ -1,4 +1,4 @@
-//! Delays a leave or restart until another member has stored the local events.
+//! Delays a leave or restart until the other members have stored the local events.
 //!
 //! Members ignore the events of a node that has left, so the announcement must come last. A leave also
 //! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
@@ -11,6 +11,7 @@ use super::leave::{Departure, ROUND};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, Timer};
 use crate::protocol::events::UserEvents;
+use crate::situation;
 use crate::time::Instant;
 
 /// The time left for the announcement after a handover that used up the timeout.
@@ -21,8 +22,8 @@ const ANNOUNCEMENT_MIN: Duration = Duration::from_millis(300);
 pub(super) struct Handover {
     departure: Departure,
     timeout: Duration,
+    since: Instant,
     not_before: Instant,
-    until: Instant,
 }
 
 impl Lifecycle {
@@ -35,7 +36,7 @@ impl Lifecycle {
             departure,
             timeout,
             not_before: sent_at.map_or(cx.now, |at| at + head_start),
-            until: cx.now + timeout,
+            since: cx.now,
         });
         if departure == Departure::Leave {
             handover.departure = departure;
@@ -55,10 +56,20 @@ impl Lifecycle {
         events: &mut UserEvents,
     ) -> Option<(Departure, Duration)> {
         let handover = self.handover?;
-        let left = handover.until.since(cx.now);
-        let count = events.count_not_handed_over(cx, &self.awaited(cx));
-        let is_pending = count > 0 || events.is_broadcasting() || cx.now < handover.not_before;
-        if !self.is_outsider(cx) && !left.is_zero() && is_pending {
+        let left = (handover.since + handover.timeout).since(cx.now);
+        // A member that dies meanwhile may only be cut off.
+        let was_active = |member| {
+            cx.table.is_active(member)
+                || cx
+                    .table
+                    .get(member)
+                    .is_some_and(|it| it.since > handover.since)
+        };
+        let count = events.count_not_handed_over(cx, &self.awaited(cx), &was_active);
+        let is_spreading = events.is_broadcasting() || cx.now < handover.not_before;
+        let is_pending = count > 0 || (is_spreading && !self.is_outsider(cx));
+        if cx.life != Life::Leaving && !left.is_zero() && is_pending {
+            situation::note_if("outsider-hands-over", || self.is_outsider(cx));
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
                 events.hurry_retries(cx);
@@ -66,10 +77,17 @@ impl Lifecycle {
             return None;
         }
         self.handover = None;
-        if count > 0 && cx.life != Life::Leaving {
-            cx.notify(Notification::EventsNotHandedOver(count));
-        }
+        self.not_handed_over = self.not_handed_over.max(count);
         let at_least = handover.timeout.min(ANNOUNCEMENT_MIN);
         Some((handover.departure, left.max(at_least)))
+    }
+
+    /// Reports the events that remain after the announcement. Their only holders may have left with
+    /// this node.
+    pub(super) fn report_handover(&self, cx: &mut Context, events: &UserEvents) {
+        let count = events.count_not_handed_over(cx, &self.awaited(cx), &|_| false);
+        if let count @ 1.. = count.max(self.not_handed_over) {
+            cx.notify(Notification::EventsNotHandedOver(count));
+        }
     }
 }

@@ -72,7 +72,7 @@ impl Lifecycle {
                     self.seeds.settle(address, JoinState::Joined(contact));
                     report_join(cx, address, joined_outcome(cx));
                 }
-                None => send_join(cx, address, address),
+                None => self.send_join(cx, address, address),
             }
         }
         self.arm_join(cx);
@@ -122,9 +122,12 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through a random member, if the node needs a table. The seeds may be gone.
+    /// Joins through a random member, if the node needs a table or its clock is refused. The
+    /// seeds may be gone.
     pub fn join_through_any(&mut self, cx: &mut Context) {
-        if self.needs_table(cx)
+        if let Some(address) = self.refused_clock.refuser(cx) {
+            self.ask_member(cx, address);
+        } else if (self.needs_table(cx) || self.refused_clock.is_current(cx))
             && let Some(&member) = cx.table.active().choose(&mut cx.rngs.join)
             && let Some(address) = cx.address_of(member)
         {
@@ -163,11 +166,34 @@ impl Lifecycle {
         lost.map(|(address, _)| address)
     }
 
+    /// Sends a join request to `asked` on behalf of the seed `address`.
+    fn send_join(&self, cx: &mut Context, address: SocketAddr, asked: SocketAddr) {
+        let Some(own) = cx.table.get(cx.local.hash) else {
+            return;
+        };
+        let has_peers = !cx.table.active().is_empty();
+        let marks = [
+            has_peers.then_some(Extension::HAS_PEERS),
+            self.is_new_member.then_some(Extension::NEW_MEMBER),
+        ];
+        let join = wire::Join {
+            record: cx.record_update(own),
+            extensions: Vec::from_iter(marks.into_iter().flatten().map(Extension::mark)).into(),
+        };
+        let exchange = cx.new_exchange_id();
+        let purpose = Exchange::Join { address, asked };
+        cx.open_exchange(
+            exchange,
+            purpose,
+            asked,
+            &[Message::Join(join)],
+            TABLE_TIMEOUT,
+        );
+    }
+
     fn arm_join(&mut self, cx: &mut Context) {
-        match self.seeds.next_due(self.join_concurrency(cx)) {
-            Some(at) => cx.timers.set(Timer::Join, cx.now, at.since(cx.now)),
-            None => cx.timers.cancel(Timer::Join),
-        }
+        let due = self.seeds.next_due(self.join_concurrency(cx));
+        cx.timers.arm(Timer::Join, cx.now, due);
     }
 
     fn retry_join(&mut self, cx: &mut Context, address: SocketAddr) {
@@ -211,7 +237,7 @@ impl Lifecycle {
     pub fn on_join_failed(&mut self, cx: &mut Context, address: SocketAddr) {
         match self.seeds.next_redirect(address, cx.now) {
             Some(other) => {
-                send_join(cx, address, other);
+                self.send_join(cx, address, other);
                 self.arm_join(cx);
             }
             None => {
@@ -228,7 +254,7 @@ impl Lifecycle {
         let others = busy.others.iter().copied();
         let others = others.filter(|&other| Some(other) != own).collect();
         match self.seeds.redirect(address, others, cx.now) {
-            Some(other) => send_join(cx, address, other),
+            Some(other) => self.send_join(cx, address, other),
             None => self.on_join_refused(cx, address, RefusalReason::Unavailable),
         }
     }
@@ -315,6 +341,9 @@ impl Lifecycle {
         reason: RefusalReason,
     ) {
         self.clock_ahead = reason == RefusalReason::FutureGeneration;
+        if self.clock_ahead {
+            self.note_refused_clock(cx, address);
+        }
         self.seeds
             .note_refusal(address, reason != RefusalReason::Unavailable);
         report_join(cx, address, JoinOutcome::Refused(reason));
@@ -325,28 +354,6 @@ impl Lifecycle {
 /// Whether another member has sent `ping` to any run of this node's name.
 pub fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
     ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
-}
-
-/// Sends a join request to `asked` on behalf of the seed `address`.
-fn send_join(cx: &mut Context, address: SocketAddr, asked: SocketAddr) {
-    let Some(own) = cx.table.get(cx.local.hash) else {
-        return;
-    };
-    let has_peers = !cx.table.active().is_empty();
-    let mark = has_peers.then(|| Extension::mark(Extension::HAS_PEERS));
-    let join = wire::Join {
-        record: cx.record_update(own),
-        extensions: Vec::from_iter(mark).into(),
-    };
-    let exchange = cx.new_exchange_id();
-    let purpose = Exchange::Join { address, asked };
-    cx.open_exchange(
-        exchange,
-        purpose,
-        asked,
-        &[Message::Join(join)],
-        TABLE_TIMEOUT,
-    );
 }
 
 fn joined_outcome(cx: &Context) -> JoinOutcome {

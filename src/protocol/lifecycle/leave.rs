@@ -106,7 +106,7 @@ impl Lifecycle {
             .retain(|&member| cx.table.is_active(member));
         let waits = joining && !leaving.silent && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
-            self.complete_leave(cx);
+            self.complete_leave(cx, piggyback);
             return;
         }
         let round: Vec<NameHash> = leaving
@@ -156,13 +156,14 @@ impl Lifecycle {
         }
     }
 
-    fn complete_leave(&mut self, cx: &mut Context) {
+    fn complete_leave(&mut self, cx: &mut Context, piggyback: &Piggyback) {
         cx.timers.cancel(Timer::Leave);
         if let Some(leaving) = &mut self.leaving
             && !leaving.completed
         {
             leaving.completed = true;
             let (acknowledged, expected) = (leaving.acknowledged, leaving.expected.len());
+            self.report_handover(cx, &piggyback.events);
             cx.emit(Event::LeaveCompleted {
                 acknowledged,
                 expected,

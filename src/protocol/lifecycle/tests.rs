@@ -19,8 +19,11 @@ fn contested(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
         (Lifecycle::new(cx), Piggyback::new(cx), Prober::new(cx));
     let mut rival = identity(1);
     (rival.generation, rival.node_id) = (Generation(2), NodeId(99));
-    let record = rival.record().unwrap();
-    let admitted = lifecycle.on_join_request(cx, &mut piggyback, &mut prober, STREAM, record);
+    let request = wire::Join {
+        record: rival.record().unwrap(),
+        extensions: Default::default(),
+    };
+    let admitted = lifecycle.on_join_request(cx, &mut piggyback, &mut prober, STREAM, request);
     assert!(admitted.is_none());
     assert!(matches!(
         cx.take_messages()[..],

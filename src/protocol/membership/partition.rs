@@ -107,13 +107,8 @@ impl Membership {
 
     /// Sets the timer for deferred verdicts.
     pub fn arm_deferred(&self, cx: &mut Context) {
-        match self.deferred.next_at() {
-            Some(at) if cx.timers.deadline(Timer::DeferredVerdicts) == Some(at) => {}
-            Some(at) => cx
-                .timers
-                .set(Timer::DeferredVerdicts, cx.now, at.since(cx.now)),
-            None => cx.timers.cancel(Timer::DeferredVerdicts),
-        }
+        cx.timers
+            .arm(Timer::DeferredVerdicts, cx.now, self.deferred.next_at());
     }
 
     /// Stops treating members as partitioned once they have been back for a while.

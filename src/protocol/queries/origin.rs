@@ -228,13 +228,9 @@ impl Origin {
             !query.recipients.is_empty()
         });
         let deadlines = self.open.values().map(|query| query.deadline);
-        match deadlines
-            .chain(self.retries.first().map(|&(at, _)| at))
-            .min()
-        {
-            Some(at) => cx.timers.set(Timer::Queries, cx.now, at.since(cx.now)),
-            None => cx.timers.cancel(Timer::Queries),
-        }
+        let retry = self.retries.first().map(|&(at, _)| at);
+        cx.timers
+            .arm(Timer::Queries, cx.now, deadlines.chain(retry).min());
     }
 
     fn expire(&mut self, cx: &mut Context) {

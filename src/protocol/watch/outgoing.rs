@@ -38,8 +38,8 @@ pub enum WatchSignal {
 #[derive(Clone, Debug, Default)]
 pub struct OutgoingWatches {
     watches: Vec<Watch>,
-    /// The time at which the last established watch ended, if its member closed it.
-    closed_at: Option<Instant>,
+    /// The member of the last established watch that ended, if it closed it, and the time.
+    closed: Option<(NameHash, Instant)>,
 }
 
 /// The watched process. A restart or a new address needs a new watch.
@@ -109,8 +109,13 @@ impl OutgoingWatches {
 
     /// The time since which no watch is established, if the last one was closed as by an exit.
     pub fn all_closed_at(&self) -> Option<Instant> {
-        self.closed_at
-            .filter(|_| self.established().next().is_none())
+        let (_, at) = self.closed?;
+        self.established().next().is_none().then_some(at)
+    }
+
+    /// Handles proof that `member` was alive after `asked_at`, and so had not exited before.
+    pub fn on_alive(&mut self, member: NameHash, asked_at: Instant) {
+        self.closed.take_if(|it| it.0 == member && it.1 <= asked_at);
     }
 
     /// Whether `exchange` is the connection of a watch.
@@ -140,7 +145,7 @@ impl OutgoingWatches {
             return None;
         }
         connection.challenge = None;
-        self.closed_at = None;
+        self.closed = None;
         watch.rechecks = None;
         cx.timers.cancel(timer);
         let handshake = WatchHandshake {
@@ -175,7 +180,7 @@ impl OutgoingWatches {
         let watch = &mut self.watches[index];
         let connection = watch.connection.take()?;
         if connection.challenge.is_none() {
-            self.closed_at = (end == WatchEnd::Closed).then_some(cx.now);
+            self.closed = (end == WatchEnd::Closed).then_some((watch.member(), cx.now));
         }
         if !watch.subject.is_current(cx) {
             self.watches.remove(index).close(cx);

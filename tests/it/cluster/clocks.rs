@@ -89,3 +89,26 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
     std::fs::write(&offset, "+0\n").unwrap();
     all_alive(&[seed, joiner]);
 }
+
+#[test]
+fn a_seed_that_its_peers_refuse_accepts_no_events() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let dir = Dir::new();
+    for flags in [&[][..], &["--data-dir", &dir.path("data")]] {
+        let mut seed = Agent::start("seed", flags);
+        let peer = Agent::start("peer", &["--join", &seed.gossip]);
+        all_alive([&seed, &peer]);
+        seed.kill();
+        let seed = start_with_clock(
+            "FAKETIME=+3d",
+            "seed",
+            &[flags, &["--bind", &seed.gossip]].concat(),
+        );
+        wait_for_refusal(&seed);
+        let statuses =
+            [seed, peer].map(|it| it.post("/v1/events", r#"{"name":"a"}"#).unwrap().status);
+        assert_eq!(statuses, [503, 201]);
+    }
+}

@@ -1,10 +1,12 @@
 //! What the handle of a stopped node reports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rumord::node::{Observer, StopCause};
 use rumord::protocol::Event;
 use rumord::{Node, Readiness, Selection, TestNetwork};
+use tokio::time::timeout;
 
 use super::fixtures::{cluster, soon};
 
@@ -57,4 +59,36 @@ fn every_other_end_has_its_cause() {
     assert_stopped(&left, StopCause::Departed);
     assert_stopped(&stopped, StopCause::Requested);
     assert_stopped(&running, StopCause::RuntimeEnded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_after_an_event_takes_milliseconds() {
+    let [origin, _peers @ ..] = cluster(&TestNetwork::new(1), ["n1", "n2", "n3"]).await;
+    origin.send_event("deploy", "v1").await.unwrap();
+    timeout(Duration::from_millis(50), origin.leave())
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(origin.backlog().not_handed_over(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn services_can_change_during_an_announced_restart_but_not_during_a_leave() {
+    for leaves in [false, true] {
+        let network = TestNetwork::new(1);
+        let [node, _peer] = cluster(&network, ["n1", "n2"]).await;
+        network.partition(&["n1"], &["n2"]);
+        let departure = async {
+            match leaves {
+                true => node.leave().await,
+                false => node.announce_restart().await,
+            }
+        };
+        assert!(
+            timeout(Duration::from_millis(100), departure)
+                .await
+                .is_err()
+        );
+        assert_eq!(node.deregister_instance("web").await.is_err(), leaves);
+    }
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use rumord::member::EventRef;
-use rumord::protocol::{Event, Input};
+use rumord::protocol::{Command, Event, Input};
 
 use super::{Scheduled, World};
 use crate::engine::disk::Write;
@@ -81,6 +81,21 @@ impl World {
         stored
     }
 
+    /// Tells a core that `events` are durable, and which of them have lost their key.
+    pub(super) fn confirm_stored(&mut self, id: ProcessId, events: &[EventRef]) {
+        let store = &self.processes[id.0].store;
+        let rejected = Vec::from_iter(
+            events
+                .iter()
+                .copied()
+                .filter(|it| store.rejected.contains(it)),
+        );
+        if !rejected.is_empty() {
+            self.execute(id, Command::RejectEvents(&rejected));
+        }
+        self.feed(id, Input::Stored { events });
+    }
+
     pub(super) fn schedule_sync(&mut self, id: ProcessId) {
         let disk = &mut self.processes[id.0].disk;
         if let Some(at) = disk.next_sync().filter(|_| !disk.is_syncing) {
@@ -104,7 +119,7 @@ impl World {
                 format_args!("{} {last:?}", events.len()),
             );
             self.changes += 1;
-            self.feed(id, Input::Stored { events: &events });
+            self.confirm_stored(id, &events);
         }
     }
 }

@@ -113,6 +113,8 @@ impl World {
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
         self.execute(id, Command::RestoreEventAges(&ages));
+        let rejected = Vec::from_iter(self.processes[id.0].store.rejected.iter().copied());
+        self.execute(id, Command::RejectEvents(&rejected));
         if let Some(upto) = handed_over {
             self.execute(id, Command::RestoreHandover(upto));
         }
@@ -181,7 +183,10 @@ impl World {
         );
         let unobtainable: Vec<EventRef> = gap
             .map(|(&event, _)| event)
-            .filter(|event| !self.up().any(|peer| peer.store.has(event) && alive(peer)))
+            .filter(|event| {
+                self.has_expired(event)
+                    || !self.up().any(|peer| peer.store.has(event) && alive(peer))
+            })
             .collect();
         situation::note_if("gap-for-an-unobtainable-event", || !unobtainable.is_empty());
         situation::note_if("holder-has-lost-its-name", || {

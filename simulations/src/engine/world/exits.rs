@@ -226,7 +226,7 @@ impl World {
         let connection = self.exits.open[&stream].connection;
         // A forged FIN would not pass the firewall.
         if self.processes[connection.caller.0].condition == Condition::Running
-            && !self.is_rejected(connection.from, connection.to)
+            && !self.is_rejected(self.address(connection.caller), connection.to)
         {
             self.exits.refusing = refuse;
             self.receive_as_watcher(connection, Segment::Last(end));

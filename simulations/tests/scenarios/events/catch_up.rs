@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rumord::member::{Delivery, EventRef};
 use rumord::protocol::Config;
-use rumord_sim::world::NodeIdChoice;
-use rumord_sim::{Carried, Link, Options, ProcessId, Restart, World};
+use rumord_sim::world::{AddressChoice, GenerationChoice, NodeIdChoice};
+use rumord_sim::{Carried, Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{cluster, seconds};
 
@@ -166,4 +166,94 @@ fn an_event_that_died_with_its_origin_blocks_for_thirty_seconds() {
     world.crash(nodes[0]);
     assert!(wait_for(&mut world, nodes[1], &small, 45.0) >= seconds(29.0));
     assert_eq!(totals(&world, nodes[1]), (1, 1));
+}
+
+#[test]
+fn a_silent_peer_is_awaited_only_if_it_has_the_event() {
+    for (seed, is_holder) in (1..=10).zip([false, true].into_iter().cycle()) {
+        let (mut world, nodes) = cluster(seed, 5);
+        let (origin, silent, member) = (nodes[0], nodes[1], nodes[2]);
+        let rules = [2, 3, 4].map(|it| world.cut(nodes[it], silent, Carried::Streams));
+        for &id in &nodes[1 + usize::from(is_holder)..] {
+            world.cut(id, origin, Carried::Streams);
+        }
+        send(&mut world, origin, 1, 5000);
+        let small = send(&mut world, origin, 1, 50);
+        world.run_for(seconds(1.0));
+        assert_eq!(world.process(silent).store.has(&small), is_holder);
+        world.crash(origin);
+        if is_holder {
+            world.run_for(seconds(300.0));
+            rules.into_iter().for_each(|rule| world.lift(rule));
+        }
+        wait_for(&mut world, member, &small, 70.0);
+        assert_eq!(
+            totals(&world, member).1,
+            u64::from(!is_holder),
+            "seed {seed}"
+        );
+    }
+}
+
+/// A cluster with the shortest retentions.
+fn forgetful(count: usize) -> (World, Vec<ProcessId>) {
+    let config = Config {
+        event_retention: seconds(60.0),
+        dead_retention: seconds(60.0),
+        ..Config::lan()
+    };
+    let mut world = World::new(Options {
+        config,
+        ..Options::seeded(1)
+    });
+    let nodes = world.start_cluster(count);
+    world.run_for(seconds(5.0));
+    (world, nodes)
+}
+
+#[test]
+fn a_silent_peer_is_not_awaited_for_expired_events() {
+    let (mut world, nodes) = forgetful(4);
+    world.crash(nodes[3]);
+    send(&mut world, nodes[1], 2, 50);
+    world.run_for(seconds(1.0));
+    let origin = restart(&mut world, nodes[1], NodeIdChoice::Kept);
+    world.run_for(seconds(70.0));
+    world.deafen(nodes[2], Carried::Streams);
+    let back = world.restart(nodes[3], Restart::default());
+    let last = send(&mut world, origin, 1, 50);
+    wait_for(&mut world, back, &last, 45.0);
+    assert_eq!(totals(&world, back), (1, 2));
+}
+
+#[test]
+fn a_publisher_that_returns_after_every_retention_is_heard_at_once() {
+    // It keeps its data, or gets the same generation or an earlier one from its clock.
+    for behind in [None, Some(0), Some(1000)] {
+        let (mut world, nodes) = forgetful(3);
+        let mut generation = send(&mut world, nodes[1], 3, 50).generation;
+        world.run_for(seconds(1.0));
+        world.crash(nodes[1]);
+        world.run_for(seconds(600.0));
+        let newcomer = world.start(Start::named("new").joining([world.address(nodes[0])]));
+        world.crash(nodes[2]);
+        world.run_for(seconds(10.0));
+        generation.0 -= behind.unwrap_or(0);
+        let wiped = Restart {
+            generation: GenerationChoice::Exactly(generation),
+            node_id: NodeIdChoice::Fresh,
+            address: AddressChoice::Kept,
+        };
+        let way = behind.map_or(Restart::default(), |_| wiped);
+        let back = world.restart_through(nodes[1], way, vec![world.address(newcomer)]);
+        world
+            .run_until(seconds(1.0), |it| it.process(back).node.state().ready)
+            .unwrap();
+        let last = send(&mut world, back, 1, 50);
+        for (member, count) in [(nodes[0], 4), (newcomer, 1)] {
+            world.mute(member, Carried::Streams);
+            wait_for(&mut world, member, &last, 1.0);
+            assert_eq!(totals(&world, member), (count, 0), "{behind:?}");
+        }
+    }
 }

@@ -100,3 +100,59 @@ fn an_ack_outlasts_the_restart_of_its_sender() {
     world.leave(nodes[0], seconds(1.0));
     assert_eq!(finish_leave(&mut world, nodes[0], 2.0), 0);
 }
+
+#[test]
+fn origins_that_leave_together_deliver_or_report_their_events() {
+    // The members that stay return in time, die during the wait, or are dead already.
+    for (leave_after, outage, lost) in [(1.0, 1.0, 0), (4.0, 6.0, 5), (20.0, 6.0, 5)] {
+        for seed in 1..=10 {
+            let (mut world, nodes) = settled(seed, 5);
+            let (origins, rules) = (&nodes[..2], world.partition(&nodes[..2]));
+            for &origin in origins {
+                world.command(origin, Command::ExpectEvents(0));
+                world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]; 5]);
+            }
+            world.run_for(seconds(leave_after));
+            origins.iter().for_each(|&it| world.leave(it, seconds(5.0)));
+            world.run_for(seconds(outage));
+            rules.into_iter().for_each(|rule| world.lift(rule));
+            let reported: usize = origins
+                .iter()
+                .map(|&it| finish_leave(&mut world, it, 1.0))
+                .sum();
+            assert_eq!(reported, 2 * lost, "seed {seed}, {leave_after} s");
+            for &id in &nodes[2..] {
+                assert_eq!(world.process(id).store.events().len(), 10 - reported);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_leave_waits_neither_for_a_dead_member_nor_for_other_leavers() {
+    let (mut world, nodes) = settled(1, 5);
+    world.crash(nodes[4]);
+    world.run_for(seconds(15.0));
+    for &origin in &nodes[..3] {
+        world.command(origin, Command::ExpectEvents(0));
+        world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]]);
+        world.leave(origin, seconds(5.0));
+    }
+    for &origin in &nodes[..3] {
+        assert_eq!(finish_leave(&mut world, origin, 0.2), 0);
+    }
+}
+
+#[test]
+fn a_member_that_returns_during_the_announcement_causes_no_report() {
+    let (mut world, nodes) = settled(1, 4);
+    world.crash(nodes[3]);
+    world.run_for(seconds(15.0));
+    world.command(nodes[0], Command::ExpectEvents(0));
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    world.run_for(seconds(1.0));
+    world.pause(nodes[2], seconds(2.0));
+    world.announce_restart(nodes[0], seconds(5.0));
+    world.restart(nodes[3], Restart::default());
+    assert_eq!(finish_leave(&mut world, nodes[0], 3.0), 0);
+}

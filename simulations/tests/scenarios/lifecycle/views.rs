@@ -359,3 +359,12 @@ fn an_evicted_node_is_alone_only_while_it_is_cut_off() {
     assert_becomes(&mut world, id, Whole, 3.0);
     assert!(world.run_until(seconds(40.0), World::all_alive).is_some());
 }
+
+#[test]
+fn a_disproved_exit_does_not_vouch_for_the_refusals_of_a_firewall() {
+    let (mut world, nodes) = watching(1, 3);
+    nodes[1..].iter().for_each(|&id| world.forge_exit(id));
+    world.run_for(seconds(0.9));
+    world.reject(nodes[0]);
+    assert_becomes(&mut world, nodes[0], Alone, 15.0);
+}

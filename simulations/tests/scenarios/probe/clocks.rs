@@ -211,3 +211,55 @@ fn pings_that_were_queued_during_a_pause_cause_no_warning() {
     let mut events = world.process(nodes[1]).events.iter();
     assert!(!events.any(|(_, it)| matches!(it, Event::ClockSkew { .. })));
 }
+
+#[test]
+fn a_seed_is_not_ready_while_its_peers_refuse_its_clock() {
+    for (seed, way) in (1..=8).zip([BY_THE_CLOCK, Restart::default()].into_iter().cycle()) {
+        let (mut world, nodes) = settled(seed, 2 + seed as usize / 3);
+        if seed > 4 {
+            world.leave(nodes[0], seconds(1.0));
+            world.run_for(seconds(2.0));
+        }
+        world.step_wall_clock(nodes[0], 72 * HOUR);
+        world.crash(nodes[0]);
+        let ahead = world.restart_through(nodes[0], way, Vec::new());
+        let is_ready = |world: &World| world.process(ahead).node.state().ready;
+        world.run_for(seconds(8.0));
+        if seed % 4 < 2 {
+            world.start(rumord_sim::Start::named("new").joining([world.address(ahead)]));
+        }
+        // With the newcomer, the seed can outvote the clocks of its peers.
+        let is_wrong = |world: &World| is_ready(world) && !world.everyone_sees_life(ahead);
+        assert_eq!(
+            world.run_until(seconds(200.0), is_wrong),
+            None,
+            "seed {seed}"
+        );
+        // The peers go away, or the seed was right after all.
+        for &id in &nodes[1..] {
+            match seed % 3 {
+                0 => world.crash(id),
+                _ => world.step_wall_clock(id, 72 * HOUR),
+            }
+        }
+        assert!(
+            world.run_until(seconds(40.0), is_ready).is_some(),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn a_seed_stays_ready_if_only_a_stranger_refuses_its_clock() {
+    for count in [1, 3] {
+        let (mut world, nodes) = late_cluster(1, count);
+        let stranger = world.start(rumord_sim::Start::named("stranger"));
+        world.step_wall_clock(stranger, -YEAR);
+        world.crash(stranger);
+        let stranger = world.restart_through(stranger, BY_THE_CLOCK, Vec::new());
+        world.join(nodes[0], &[world.address(stranger)]);
+        world.run_for(seconds(20.0));
+        assert_eq!(world.status(stranger, nodes[0]), None);
+        assert!(world.process(nodes[0]).node.state().ready);
+    }
+}

@@ -50,18 +50,15 @@ fn a_script_that_misses_its_situation_fails() {
     assert!(check(calm).unwrap_err().contains("never arose"));
 }
 
-/// Once a fault is fixed, move its script to `regressions` and remove any use of `KNOWN_FAULTS`.
+/// Once a fault is fixed, move its script to `regressions`.
 #[test]
 fn the_known_faults_are_still_open() {
     for (name, invariant) in [
-        ("expired-heads", "an-event-comes-once"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
         (
             "reverted-leaver-counts-as-delivered",
             "reported-deliveries-are-true",
         ),
-        ("reverted-origin-stops-early", "leaving-waits-for-events"),
-        ("three-copies-of-a-key", "a-key-has-one-winner"),
     ] {
         let file = format!("{TESTS}/known-faults/{name}.script");
         let script: Script = fs::read_to_string(&file).unwrap().parse().unwrap();

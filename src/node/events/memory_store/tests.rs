@@ -91,7 +91,9 @@ fn reusing_a_key_for_another_event_is_refused() {
     assert_eq!(fed.accept(Some(1), "b"), Err(AcceptError::KeyReused));
     fed.store
         .receive(vec![Arrival::Event(foreign(1, Some(1), u64::MAX, "b"))]);
-    assert_eq!(fed.log.head(), first.id, "it came later, and counts less");
+    assert_eq!(fed.log.head(), first.id + 1, "the conflict");
+    assert_eq!(fed.store.take_rejected().len(), 1);
+    assert_eq!(fed.accept(Some(1), "a"), Ok(first));
 }
 
 #[test]

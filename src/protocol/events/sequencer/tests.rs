@@ -71,7 +71,11 @@ fn the_horizon_is_four_series_or_a_week() {
     for n in 1..=20 {
         it.skip_to(series(n * day), 1, NOW);
     }
-    let oldest = |horizon| it.heads(horizon).next().map(|head| head.generation.0 / day);
+    let oldest = |horizon| {
+        it.heads(horizon, |_| true)
+            .next()
+            .map(|head| head.generation.0 / day)
+    };
     assert_eq!(
         (oldest(Horizon::V1), oldest(Horizon::Full)),
         (Some(17), Some(12))
@@ -117,4 +121,15 @@ proptest::proptest! {
             assert_eq!(it.buffered(), arrived.len() - released.len());
         }
     }
+}
+
+#[test]
+fn departed_origins_do_not_displace_the_head_of_an_old_member() {
+    let mut sequencer = Sequencer::new();
+    let series = |n: u64| Series::new(NameHash::from_wire(n.to_be_bytes()), Generation(n));
+    for n in 1..=2 * SERIES_MAX as u64 {
+        sequencer.skip_to(series(n), 1, Instant::ORIGIN);
+        sequencer.make_room(|it| it == series(1).origin);
+    }
+    assert_eq!([1, 2].map(|n| sequencer.head(series(n))), [1, 0]);
 }

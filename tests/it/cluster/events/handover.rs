@@ -41,6 +41,26 @@ fn every_event_of_steady_publishers_outlives_a_stop() {
 }
 
 #[test]
+fn origins_that_stop_together_wait_for_the_member_that_stays() {
+    let [stayer, mut origins @ ..] = Cluster::new(&["--leave-timeout", "30s"])
+        .persistent()
+        .start::<3>();
+    stayer.signal(Signal::STOP);
+    // A datagram would wait in the socket, but these events must be fetched.
+    for origin in &origins {
+        publish(origin, &"x".repeat(5000));
+    }
+    for origin in &origins {
+        wait_for_payloads(origin, 2);
+        origin.signal(Signal::TERM);
+        origin.wait_for_status("/readyz", 503);
+    }
+    stayer.signal(Signal::CONT);
+    assert!(origins.iter_mut().all(|it| it.wait_for_end().success()));
+    assert_eq!(user_events(&stayer).len(), 2);
+}
+
+#[test]
 fn a_leave_that_times_out_counts_the_events_that_nobody_has() {
     let [origin, peer] = Cluster::new(&["--leave-timeout", "1s"]).start();
     let path = publish(&origin, "stored");

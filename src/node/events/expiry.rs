@@ -1,0 +1,39 @@
+//! Expires the entries of the in-memory log by the monotonic clock. Their own times are only for display.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::log::EVENT_AGE_MAX;
+use crate::time::Instant;
+
+/// The interval between checkpoints, by which an entry can outlive its limit.
+const INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The log's head at earlier times, oldest first.
+#[derive(Default)]
+pub(in crate::node) struct Expiry(VecDeque<(Instant, u64)>);
+
+impl Expiry {
+    /// Records the current `head`. Returns the last id that has expired, if that is new.
+    pub(in crate::node) fn advance(&mut self, now: Instant, head: u64) -> Option<u64> {
+        if self.0.back().is_none_or(|it| now.since(it.0) >= INTERVAL) {
+            self.0.push_back((now, head));
+        }
+        let expired = self.0.partition_point(|it| now.since(it.0) > EVENT_AGE_MAX);
+        self.0.drain(..expired).next_back().map(|it| it.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_expire_after_a_week_of_uptime() {
+        let mut expiry = Expiry::default();
+        for hour in 0..400_u32 {
+            let expired = expiry.advance(Instant::ORIGIN + hour * INTERVAL, hour.into());
+            assert_eq!(expired, u64::from(hour).checked_sub(7 * 24 + 1));
+        }
+    }
+}

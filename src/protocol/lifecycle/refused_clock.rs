@@ -1,0 +1,67 @@
+//! Notices that the cluster refuses this node, because its generation comes from a clock that is ahead.
+//!
+//! A joiner simply stays outside. A seed is ready without an admission, and would accept events that its
+//! peers drop. After a refusal it therefore keeps asking, and is an outsider until the refusals end.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Lifecycle;
+use crate::protocol::context::{Context, Life};
+use crate::time::Instant;
+
+/// The probe periods for which a refusal counts, and for which only its sender is asked.
+const VALID_PERIODS: u32 = 15;
+const REPEAT_PERIODS: u32 = 5;
+
+/// The evidence about this node's clock.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RefusedClock {
+    /// Whether a member has probed this process, and so has accepted its generation.
+    was_pinged: bool,
+    /// The sender and the time of the latest refusal that counted.
+    latest: Option<(SocketAddr, Instant)>,
+}
+
+impl RefusedClock {
+    fn within(&self, cx: &Context, periods: u32) -> Option<SocketAddr> {
+        let (address, at) = self.latest?;
+        let period = cx.config.probe_period.max(Duration::from_secs(1));
+        (cx.now.since(at) < periods * period).then_some(address)
+    }
+
+    pub(super) fn is_current(&self, cx: &Context) -> bool {
+        self.within(cx, VALID_PERIODS).is_some()
+    }
+
+    /// The peer to ask again, while it keeps refusing.
+    pub(super) fn refuser(&self, cx: &Context) -> Option<SocketAddr> {
+        self.within(cx, REPEAT_PERIODS)
+    }
+}
+
+impl Lifecycle {
+    /// Whether the cluster refuses this node because its clock is ahead.
+    pub fn is_clock_ahead(&self, cx: &Context) -> bool {
+        match cx.life {
+            Life::Joining => self.clock_ahead,
+            _ => self.refused_clock.is_current(cx),
+        }
+    }
+
+    /// Records a ping for this process.
+    pub fn note_ping(&mut self, cx: &Context) {
+        self.refused_clock.was_pinged = true;
+        self.note_contact(cx);
+    }
+
+    /// Records that `address` has refused the clock. If this node has no peers, or they have accepted
+    /// it before, the fault is the sender's.
+    pub(super) fn note_refused_clock(&mut self, cx: &Context, address: SocketAddr) {
+        let has_peers = self.search.is_some() || !cx.table.active().is_empty();
+        let is_unproven = has_peers && !self.admitted && !self.refused_clock.was_pinged;
+        if cx.life == Life::Ready && (is_unproven || self.refused_clock.is_current(cx)) {
+            self.refused_clock.latest = Some((address, cx.now));
+        }
+    }
+}
