@@ -20,7 +20,7 @@ pub(crate) struct LeaveResult {
     pub(crate) acknowledged: usize,
     /// Members that were alive.
     pub(crate) expected: usize,
-    /// The number of this node's events that no other member acknowledged in time, if there are any.
+    /// The number of this node's events that were not handed over in time, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) events_not_handed_over: Option<usize>,
 }

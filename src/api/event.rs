@@ -105,9 +105,10 @@ pub(crate) struct UserEvent {
     pub(crate) overruled: Option<Overruled>,
 }
 
-/// An event in this log that lost to another with the same idempotency key.
+/// An event that lost to another with the same idempotency key.
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct Overruled {
+    /// Its id in this log, or 0 if it arrived after the winner and was never logged.
     pub(crate) id: u64,
     pub(crate) origin: String,
     pub(crate) origin_generation: u64,

@@ -210,7 +210,10 @@ fn user_details(event: &Value) -> String {
     let delivery = text("delivery").unwrap_or("unknown");
     let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
     if let Some(id) = event["overruled"]["id"].as_u64() {
-        user_details.push_str(&format!(" overrules event {id}"));
+        user_details += &match id {
+            0 => " overrules a later event".to_owned(),
+            _ => format!(" overrules event {id}"),
+        };
     }
     match (text("payload"), text("payload_base64")) {
         (Some(""), _) | (None, None) => {}

@@ -17,6 +17,7 @@
 mod batch;
 mod call_rows;
 mod calls;
+mod clock;
 mod database;
 mod error;
 mod event_rows;
@@ -46,6 +47,7 @@ mod rows;
 mod stamps;
 #[cfg(feature = "daemon")]
 mod standalone;
+mod winner_rows;
 mod writer;
 
 use std::fs::File;
@@ -100,13 +102,15 @@ pub struct SqliteStore {
     generation: Generation,
     first_second: FirstSecond,
     restored: Mutex<Restored>,
+    /// The time at which each restored user event was stored.
+    stored_at: Vec<clock::Reading>,
     stamps: Mutex<Stamps>,
     /// The last local event that an earlier run handed over.
     handed_over: Option<EventRef>,
-    /// Gaps logged by earlier runs.
+    /// The gaps and the rejected events of earlier runs.
     gaps: Vec<EventRange>,
     /// The origins of the events of earlier runs, and when the last of each was stored.
-    origins: Vec<(NodeName, i64)>,
+    origins: Vec<(NodeName, clock::Reading)>,
     requests: Option<SyncSender<Request>>,
     writer: Option<JoinHandle<()>>,
     /// Whether dropping the store skips waiting for the writer thread.
@@ -148,15 +152,15 @@ impl SqliteStore {
             path: path.clone(),
             reason: error.to_string(),
         };
-        let (mut connection, restored) = match found {
+        let (mut connection, restored, stored_at) = match found {
             Some(found) => {
                 let stored = &found.identity.cluster;
                 let restored = check_cluster(found.restored, stored, cluster, &path)?;
-                (found.connection, restored)
+                (found.connection, restored, found.stored_at)
             }
             None => {
                 let connection = database::create(&path, &identity).map_err(failed)?;
-                (connection, Restored::default())
+                (connection, Restored::default(), Vec::new())
             }
         };
         rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
@@ -165,6 +169,7 @@ impl SqliteStore {
         let mut store =
             Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
         store.previous_generation = last.map(|last| Generation(last.generation));
+        store.stored_at = stored_at;
         store.has_crashed = has_crashed;
         Ok(store)
     }
@@ -198,7 +203,7 @@ impl SqliteStore {
         restored: Restored,
         lock: Option<File>,
     ) -> Result<Self, WriteError> {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::new(Shared::new(clock::Clock::resume(&connection)?));
         let (node_id, generation) = (identity.node_id, identity.generation);
         let first_second = match &medium {
             Medium::Memory => FirstSecond::of(Generation(generation)),
@@ -215,7 +220,11 @@ impl SqliteStore {
                 notes::Notes::read(&connection).unwrap_or_default();
         }
         *super::mutex::locked(&shared.last_run) = last_run_row::read(&connection)?;
-        let gaps = event_rows::read_gaps(&connection)?;
+        let gaps = [
+            winner_rows::read_rejected(&connection)?,
+            event_rows::read_gaps(&connection)?,
+        ]
+        .concat();
         let origins = event_rows::read_origins(&connection)?;
         let handed_over = handover_row::read(&connection)?;
         let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
@@ -232,6 +241,7 @@ impl SqliteStore {
             generation: Generation(generation),
             first_second,
             restored: Mutex::new(restored),
+            stored_at: Vec::new(),
             stamps,
             handed_over,
             gaps,
@@ -500,6 +510,10 @@ impl Store for SqliteStore {
         self.shared
             .queue_arrivals(arrivals.into_iter().map(Incoming::Arrival));
         self.wake_writer();
+    }
+
+    fn take_rejected(&self) -> Vec<EventRef> {
+        std::mem::take(&mut self.shared.progress().rejected)
     }
 
     fn receive_gap(&self, gap: &EventRange) -> bool {

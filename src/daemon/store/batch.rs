@@ -7,15 +7,17 @@ use std::time::{Duration, SystemTime};
 use rusqlite::Transaction;
 use tokio::sync::oneshot;
 
-use super::event_rows::{self, KeyRow};
+use super::event_rows;
 use super::journal::Journal;
 use super::key_rows;
 use super::keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Reply, Token, Verdict};
 use super::rows::millis;
+use super::winner_rows::{self, Winner};
 use crate::daemon::digest::{content, content_of};
 use crate::daemon::handlers::Target;
 use crate::member::{
-    Delivery, EventRange, EventRef, Generation, NameHash, NodeName, Uid, UserEvent,
+    Delivery, EventKey, EventRange, EventRef, Generation, KeyContest, NameHash, NodeName, Uid,
+    UserEvent,
 };
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,
@@ -111,6 +113,8 @@ pub(super) struct Work {
     pub(super) received: Vec<EventRef>,
     /// Events stored for peers but not logged, because their key was already logged.
     pub(super) copies: Vec<Arc<UserEvent>>,
+    /// Those of them that lost their key to a different event.
+    pub(super) rejected: Vec<EventRef>,
     pub(super) taken: Vec<Keyed>,
     pub(super) count: KeyCount,
     pub(super) last_token: u64,
@@ -210,29 +214,59 @@ impl<'a> Batch<'a> {
     }
 
     fn take_new(&mut self, event: Arc<UserEvent>) -> rusqlite::Result<()> {
-        let existing = match event.key {
-            Some(key) => event_rows::read_key(self.transaction, key)?,
-            None => None,
+        let held = event
+            .key
+            .map(|key| winner_rows::read(self.transaction, key));
+        let Some((key, mut held)) = event.key.zip(held.transpose()?.flatten()) else {
+            return self.append(Logged::User(event)).map(drop);
         };
-        let Some(existing) = existing else {
-            self.append(Logged::User(event))?;
-            return Ok(());
-        };
-        event_rows::write_user_event(self.transaction, &event, self.now, None)?;
+        let age = self.now.duration_since(held.logged_at).unwrap_or_default();
+        if event.reuses_expired_key(&held.earliest, age) {
+            self.release(key)?;
+            return self.append(Logged::User(event)).map(drop);
+        }
+        event_rows::write_user_event(self.transaction, &event, self.now, self.journal.now, None)?;
         self.work.copies.push(Arc::clone(&event));
-        if overrules(&event, &existing) {
-            if let Some(key) = event.key {
-                let freed = key_rows::release(self.transaction, key)?;
-                self.work.count.keys -= freed.keys;
-                self.work.count.bytes -= freed.bytes;
+        match KeyContest::judge(
+            &mut held.earliest,
+            &event,
+            content_of(&event) == held.content,
+        ) {
+            KeyContest::Duplicate => {
+                winner_rows::write_earliest(self.transaction, key, held.earliest)
             }
-            self.append(Logged::Conflict(KeyConflict {
-                event,
-                overruled: existing.log_id,
-                origin: existing.origin,
-                generation: existing.generation,
-                sequence: existing.sequence,
-            }))?;
+            KeyContest::Loses => self.reject(&event, &held),
+            KeyContest::Wins => {
+                self.release(key)?;
+                let conflict = KeyConflict {
+                    event,
+                    overruled: held.log_id,
+                    origin: held.origin,
+                    generation: held.generation,
+                    sequence: held.sequence,
+                };
+                self.append(Logged::Conflict(conflict)).map(drop)
+            }
+        }
+    }
+
+    /// Deletes the stored responses for `key`, which has passed to another event.
+    fn release(&mut self, key: EventKey) -> rusqlite::Result<()> {
+        let freed = key_rows::release(self.transaction, key)?;
+        self.work.count.keys -= freed.keys;
+        self.work.count.bytes -= freed.bytes;
+        Ok(())
+    }
+
+    /// Reports a received event whose key belongs to `winner`.
+    fn reject(&mut self, event: &UserEvent, winner: &Winner) -> rusqlite::Result<()> {
+        self.work.rejected.push(event.event_ref());
+        if event.delivery == Delivery::AtLeastOnce {
+            winner_rows::write_rejected(self.transaction, event)?;
+        }
+        // If the log's size limit has removed the winner, the node's warning remains.
+        if let Some(winner) = event_rows::read_logged(self.transaction, winner.log_id)? {
+            self.append(Logged::Conflict(KeyConflict::new(winner, event, 0)))?;
         }
         Ok(())
     }
@@ -273,7 +307,7 @@ impl<'a> Batch<'a> {
         let Some(key) = draft.key else {
             return Ok(None);
         };
-        let existing = event_rows::read_key(self.transaction, key)?;
+        let existing = winner_rows::read(self.transaction, key)?;
         Ok(
             existing.map(|existing| match same_content(draft, &existing) {
                 false => Existing::Other,
@@ -344,7 +378,7 @@ impl<'a> Batch<'a> {
     /// The outcome for a key that is in use. A different request is rejected whatever the state of
     /// the first one.
     fn known(&self, keyed: &Keyed) -> rusqlite::Result<Option<Outcome>> {
-        let Some(known) = key_rows::find(self.transaction, keyed, self.now)? else {
+        let Some(known) = key_rows::find(self.transaction, keyed, self.journal.now)? else {
             return Ok(None);
         };
         if known.fingerprint != keyed.fingerprint {
@@ -352,7 +386,7 @@ impl<'a> Batch<'a> {
         }
         Ok(match known.answer {
             Some(answer) => Some(Outcome::Replayed(answer)),
-            None if known.lease_ms <= millis(self.now) => None,
+            None if known.lease_end <= self.journal.now => None,
             None => Some(Outcome::Running),
         })
     }
@@ -369,7 +403,7 @@ impl<'a> Batch<'a> {
         }
         self.work.last_token += 1;
         let token = Token(self.work.last_token);
-        if !key_rows::take(self.transaction, keyed, token, self.now, lease)? {
+        if !key_rows::take(self.transaction, keyed, token, self.journal.now, lease)? {
             return Ok(Err(Outcome::Running));
         }
         let count = &mut self.work.count;
@@ -384,7 +418,7 @@ impl<'a> Batch<'a> {
     fn has_room(&mut self) -> rusqlite::Result<bool> {
         let fits = |count: &KeyCount| count.keys < KEYS_MAX && count.bytes < KEY_BYTES_MAX;
         if !fits(&self.work.count) && !std::mem::replace(&mut self.work.expired, true) {
-            key_rows::expire(self.transaction, self.now)?;
+            key_rows::expire(self.transaction, self.journal.now)?;
             self.work.count = key_rows::measure(self.transaction)?;
         }
         Ok(fits(&self.work.count))
@@ -434,13 +468,8 @@ impl Work {
 }
 
 /// Whether `draft` has the same content as the event stored under its key.
-fn same_content(draft: &Draft, existing: &KeyRow) -> bool {
+fn same_content(draft: &Draft, existing: &Winner) -> bool {
     existing.content == content(draft.delivery, &draft.name, &draft.payload)
-}
-
-/// Whether `event` differs from the event stored under its key and takes precedence.
-fn overrules(event: &UserEvent, existing: &KeyRow) -> bool {
-    content_of(event) != existing.content && event.precedence() < existing.precedence()
 }
 
 fn answer_bytes(keyed: &Keyed, answer: &Answer) -> u64 {

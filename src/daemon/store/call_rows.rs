@@ -60,6 +60,12 @@ pub(super) fn write(
     Ok(())
 }
 
+/// Makes pending deliveries due earlier, after the wall clock was set back.
+pub(super) fn bring_forward(transaction: &Transaction<'_>, by_ms: i64) -> rusqlite::Result<()> {
+    let sql = "update call set due_ms = due_ms - ?1 where parked = 0";
+    transaction.execute(sql, [by_ms]).map(drop)
+}
+
 /// Removes the deliveries for event `first` and later, which a failed commit may have left.
 pub(super) fn undo(transaction: &Transaction<'_>, first: u64) -> rusqlite::Result<()> {
     let first = first.cast_signed();

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, ErrorCode, OpenFlags};
+use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction};
 
 use super::call_rows;
+use super::clock::{self, Clock, Reading};
 use super::error::WriteError;
 use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
-use super::{StoreError, event_rows, stamps};
+use super::{StoreError, event_rows, stamps, winner_rows};
 use crate::daemon::files::{PRIVATE, rename_durably};
 use crate::node::Restored;
 
@@ -115,6 +116,8 @@ pub(super) struct Found {
     /// The identity of the previous run.
     pub(super) identity: Identity,
     pub(super) restored: Restored,
+    /// The time at which each of the restored user events was stored.
+    pub(super) stored_at: Vec<Reading>,
 }
 
 /// The result of inspecting the file header.
@@ -226,7 +229,8 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     }
     migrate(&mut connection)?;
     let (identity, next_event_id, seen) = rows::read_node(&connection)?;
-    let (events, user_events) = event_rows::read_log(&connection)?;
+    let (events, recent) = event_rows::read_log(&connection, Clock::resume(&connection)?.now())?;
+    let (user_events, stored_at) = recent.into_iter().unzip();
     let restored = Restored {
         members: rows::read_members(&connection, seen)?,
         events,
@@ -238,6 +242,7 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
         connection,
         identity,
         restored,
+        stored_at,
     })
 }
 
@@ -250,12 +255,20 @@ fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
         transaction.execute_batch(call_rows::TABLE)?;
         transaction.pragma_update(None, "user_version", SCHEMA)?;
     }
-    stamps::add_columns(&transaction)?;
+    add_columns(&transaction)?;
+    clock::reset_after_rollback(&transaction)?;
     transaction.commit()?;
     if found < SCHEMA {
         tracing::info!(from = found, to = SCHEMA, "migrated the database schema");
     }
     Ok(())
+}
+
+/// Adds what needs no new schema version, because earlier releases ignore it.
+fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
+    stamps::add_columns(transaction)?;
+    clock::add_columns(transaction)?;
+    winner_rows::add_columns(transaction)
 }
 
 /// Creates an empty database in memory.
@@ -272,7 +285,7 @@ fn fill(connection: &mut Connection, identity: &Identity) -> rusqlite::Result<()
     transaction.execute_batch(TABLES)?;
     transaction.execute_batch(TABLES_SINCE_2)?;
     transaction.execute_batch(call_rows::TABLE)?;
-    stamps::add_columns(&transaction)?;
+    add_columns(&transaction)?;
     transaction.pragma_update(None, "user_version", SCHEMA)?;
     rows::write_node(&transaction, identity)?;
     transaction.commit()

@@ -2,8 +2,8 @@
 //!
 //! The log is the union of `user_event` rows that have a `log_id` and of `event`, which holds all
 //! other entries as JSON. A `user_event` row without a `log_id` is a copy: its idempotency key was
-//! already logged, but peers still need it to complete the origin's sequence. `event_key` names the
-//! winning event for each key, and `event_mark` holds the high-water marks.
+//! already logged, but peers still need it to complete the origin's sequence. `event_mark` holds the
+//! high-water marks.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -12,69 +12,42 @@ use std::time::{Duration, SystemTime};
 use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
-use super::super::digest::{Sum, content_of};
+use super::clock::Reading;
 use super::routine_rows::{self, IS_ROUTINE};
 use super::rows::{millis, time};
 use super::stamps;
 use crate::daemon::json::EventJson;
 use crate::member::{
-    Delivery, EventKey, EventName, EventRange, EventRef, Generation, NameHash, NodeName,
-    Precedence, UserEvent,
+    Delivery, EventKey, EventName, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent,
 };
-use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks};
+use crate::node::{
+    EVENT_BYTES_MAX, EVENTS_MAX, KeyConflict, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks,
+};
 use crate::protocol::{EventMark, Renumbering};
 
-/// How long an event's idempotency key is remembered.
-const KEY_RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The age up to which events are loaded into the core's cache.
+const RECENT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum gaps loaded at start.
 const RESTORED_GAPS_MAX: i64 = 4096;
-/// Maximum event keys; the oldest are evicted.
-pub(super) const EVENT_KEYS_MAX: i64 = 131_072;
-
-/// The winning event for an idempotency key.
-pub(super) struct KeyRow {
-    pub(super) log_id: u64,
-    pub(super) origin: NodeName,
-    pub(super) generation: Generation,
-    pub(super) sequence: u64,
-    pub(super) content: Sum,
-    pub(super) unix_ms: u64,
-}
-
-impl KeyRow {
-    /// The event's rank among events with the same key.
-    pub(super) fn precedence(&self) -> Precedence {
-        Precedence {
-            unix_ms: self.unix_ms,
-            origin: self.origin.hash(),
-            generation: self.generation,
-        }
-    }
-}
 
 /// Appends an entry to the log.
-pub(super) fn log(transaction: &Transaction, entry: &LogEntry) -> rusqlite::Result<()> {
-    match &entry.what {
-        Logged::User(event) => {
-            write_user_event(transaction, event, entry.time, Some(entry.id))?;
-            write_key(transaction, event, entry)
-        }
-        Logged::Conflict(conflict) => {
-            write_body(transaction, entry)?;
-            write_key(transaction, &conflict.event, entry)
-        }
-        Logged::Member(_) | Logged::Update(_) | Logged::Gap(_) | Logged::Health(_) => {
-            write_body(transaction, entry)
-        }
+pub(super) fn log(
+    transaction: &Transaction,
+    entry: &LogEntry,
+    now: Reading,
+) -> rusqlite::Result<()> {
+    if let Logged::User(event) = &entry.what {
+        return write_user_event(transaction, event, entry.time, now, Some(entry.id));
     }
-}
-
-fn write_body(transaction: &Transaction, entry: &LogEntry) -> rusqlite::Result<()> {
-    let mut statement =
-        transaction.prepare_cached("insert or replace into event (id, body) values (?1, ?2)")?;
+    let mut statement = transaction
+        .prepare_cached("insert or replace into event (id, body, lag_ms) values (?1, ?2, ?3)")?;
     let body = serde_json::to_string(&EventJson::new(entry))
         .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
-    statement.execute(params![entry.id.cast_signed(), body])?;
+    statement.execute(params![
+        entry.id.cast_signed(),
+        body,
+        now.lag_behind(entry.time)
+    ])?;
     Ok(())
 }
 
@@ -83,12 +56,14 @@ pub(super) fn write_user_event(
     transaction: &Transaction,
     event: &UserEvent,
     kept: SystemTime,
+    now: Reading,
     log_id: Option<u64>,
 ) -> rusqlite::Result<()> {
     let mut statement = transaction.prepare_cached(
         "insert or replace into user_event
-         (origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id, stamp)
-         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+         (origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id, stamp,
+          lag_ms)
+         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)",
     )?;
     statement.execute(params![
         event.origin.as_str(),
@@ -102,62 +77,14 @@ pub(super) fn write_user_event(
         millis(kept),
         log_id.map(u64::cast_signed),
         stamps::now(),
+        now.lag_behind(kept),
     ])?;
     Ok(())
-}
-
-/// Records `event`, logged as `entry`, as the winner for its key.
-fn write_key(
-    transaction: &Transaction,
-    event: &UserEvent,
-    entry: &LogEntry,
-) -> rusqlite::Result<()> {
-    let Some(EventKey(key)) = event.key else {
-        return Ok(());
-    };
-    let mut statement = transaction.prepare_cached(
-        "insert or replace into event_key
-         (key, log_id, origin, generation, sequence, content, unix_ms, kept_ms)
-         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
-    )?;
-    statement.execute(params![
-        key,
-        entry.id.cast_signed(),
-        event.origin.as_str(),
-        event.generation.0.cast_signed(),
-        event.sequence.cast_signed(),
-        content_of(event),
-        event.unix_ms.cast_signed(),
-        millis(entry.time),
-    ])?;
-    Ok(())
-}
-
-/// Reads the winning event for `key`.
-pub(super) fn read_key(
-    transaction: &Transaction,
-    EventKey(key): EventKey,
-) -> rusqlite::Result<Option<KeyRow>> {
-    let mut statement = transaction.prepare_cached(
-        "select log_id, origin, generation, sequence, content, unix_ms from event_key
-         where key = ?1",
-    )?;
-    let row = statement.query_row([key], |row| {
-        Ok(KeyRow {
-            log_id: unsigned(row, 0)?,
-            origin: parsed(row, 1)?,
-            generation: Generation(unsigned(row, 2)?),
-            sequence: unsigned(row, 3)?,
-            content: row.get(4)?,
-            unix_ms: unsigned(row, 5)?,
-        })
-    });
-    row.optional()
 }
 
 /// Columns read by [`user_event`] and [`scan_log`].
 const COLUMNS: &str =
-    "origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id";
+    "origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id, lag_ms";
 
 /// Bounds the memory used by one read. The entry that crosses the byte limit is included.
 #[derive(Clone, Copy)]
@@ -182,13 +109,13 @@ pub(super) enum Order {
     NewestFirst,
 }
 
-/// Passes the log entries with the given ids, and their stored payload sizes, to `visit` until it
-/// returns false. Rows that this version cannot parse are skipped.
+/// Passes the log entries with the given ids to `visit`, with their payload sizes and the times at
+/// which they were stored, until it returns false. Rows that this version cannot parse are skipped.
 pub(super) fn scan_log(
     connection: &Connection,
     ids: RangeInclusive<u64>,
     order: Order,
-    visit: impl FnMut(LogEntry, usize) -> bool,
+    visit: impl FnMut(LogEntry, usize, Reading) -> bool,
 ) -> rusqlite::Result<()> {
     scan(connection, ids, 0, order, visit)
 }
@@ -199,7 +126,7 @@ fn scan(
     ids: RangeInclusive<u64>,
     routine_from: u64,
     order: Order,
-    mut visit: impl FnMut(LogEntry, usize) -> bool,
+    mut visit: impl FnMut(LogEntry, usize, Reading) -> bool,
 ) -> rusqlite::Result<()> {
     let order = match order {
         Order::OldestFirst => "asc",
@@ -209,22 +136,26 @@ fn scan(
     let mut statement = connection.prepare_cached(&format!(
         "select {COLUMNS}, null from user_event where log_id between ?1 and ?2
          union all
-         select null, null, null, null, null, null, null, null, null, id, body from event
+         select null, null, null, null, null, null, null, null, null, id, lag_ms, body from event
          where id between ?1 and ?2 and (id >= ?3 or not {IS_ROUTINE})
          order by 10 {order}"
     ))?;
     let mut rows = statement.query([*ids.start(), *ids.end(), routine_from].map(clamped))?;
     while let Some(row) = rows.next()? {
         let id = unsigned(row, 9)?;
-        let more = match row.get::<_, Option<String>>(10)? {
+        let more = match row.get::<_, Option<String>>(11)? {
             Some(body) => {
                 let entry = parse_body(&body).filter(|entry| entry.id == id);
-                entry.is_none_or(|entry| visit(entry, body.len()))
+                let lag = row.get(10)?;
+                entry.is_none_or(|entry| {
+                    let at = Reading(millis(entry.time).saturating_sub(lag));
+                    visit(entry, body.len(), at)
+                })
             }
             None => {
                 let (what, time) = (Logged::User(user_event(row)?.into()), time(row.get(8)?));
                 let bytes = what.payload_bytes();
-                visit(LogEntry { id, time, what }, bytes)
+                visit(LogEntry { id, time, what }, bytes, stored_at(row)?)
             }
         };
         if !more {
@@ -234,30 +165,64 @@ fn scan(
     Ok(())
 }
 
+fn stored_at(row: &Row) -> rusqlite::Result<Reading> {
+    Ok(Reading(row.get::<_, i64>(8)?.saturating_sub(row.get(10)?)))
+}
+
+/// Reads the user event in the log entry `id`.
+pub(super) fn read_logged(
+    connection: &Connection,
+    id: u64,
+) -> rusqlite::Result<Option<Arc<UserEvent>>> {
+    let mut found = None;
+    scan_log(connection, id..=id, Order::OldestFirst, |entry, _, _| {
+        if let Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) = entry.what {
+            found = Some(event);
+        }
+        false
+    })?;
+    Ok(found)
+}
+
+/// Whether any user event is recent. This also reads a database that has not been migrated.
+#[cfg(feature = "daemon")]
+pub(super) fn has_recent(connection: &Connection, seen: SystemTime) -> bool {
+    let (stored, now) = match super::clock::Clock::resume(connection) {
+        Ok(clock) => ("kept_ms - lag_ms", clock.now()),
+        Err(_) => ("kept_ms", Reading(millis(seen))),
+    };
+    let query = connection.prepare(&format!("select 1 from user_event where {stored} >= ?1"));
+    query.and_then(|mut it| it.exists([now.before(RECENT).0])) == Ok(true)
+}
+
 fn parse_body(body: &str) -> Option<LogEntry> {
     serde_json::from_str::<EventJson>(body).ok()?.into_entry()
 }
+
+/// User events, each with the time at which it was stored.
+type Recent = Vec<(Arc<UserEvent>, Reading)>;
 
 /// Reads as much of the end of the log as a node holds in memory, in id order, and the recent user
 /// events for the core's cache, in sequence order.
 pub(super) fn read_log(
     connection: &Connection,
-) -> rusqlite::Result<(Vec<LogEntry>, Vec<Arc<UserEvent>>)> {
+    now: Reading,
+) -> rusqlite::Result<(Vec<LogEntry>, Recent)> {
     let (mut entries, mut events) = (Vec::new(), Vec::new());
     let mut budget = Budget {
         entries: EVENTS_MAX,
         bytes: EVENT_BYTES_MAX,
     };
-    let cutoff = cutoff_ms(SystemTime::now(), KEY_RETENTION);
+    let cutoff = now.before(RECENT);
     let routine_from = routine_rows::start_of_newest(connection, EVENTS_MAX)?;
     scan(
         connection,
         0..=u64::MAX,
         routine_from,
         Order::NewestFirst,
-        |entry, _| {
-            if let (Logged::User(event), true) = (&entry.what, millis(entry.time) >= cutoff) {
-                events.push(Arc::clone(event));
+        |entry, _, at| {
+            if let (Logged::User(event), true) = (&entry.what, at >= cutoff) {
+                events.push((Arc::clone(event), at));
             }
             let more = entry.what.is_routine() || budget.spend(entry.what.payload_bytes());
             entries.push(entry);
@@ -266,17 +231,17 @@ pub(super) fn read_log(
     )?;
     entries.reverse();
     let mut statement = connection.prepare(&format!(
-        "select {COLUMNS} from user_event where log_id is null and kept_ms >= ?1
+        "select {COLUMNS} from user_event where log_id is null and kept_ms - lag_ms >= ?1
          order by kept_ms desc"
     ))?;
-    for copy in statement.query_map([cutoff], user_event)? {
-        let copy = copy?;
+    for copy in statement.query_map([cutoff.0], |row| Ok((user_event(row)?, stored_at(row)?)))? {
+        let (copy, at) = copy?;
         if !budget.spend(copy.payload.len()) {
             break;
         }
-        events.push(copy.into());
+        events.push((copy.into(), at));
     }
-    events.sort_by_cached_key(|event| (event.generation, event.event_ref()));
+    events.sort_by_cached_key(|(event, _)| (event.generation, event.event_ref()));
     Ok((entries, events))
 }
 
@@ -296,21 +261,22 @@ pub(super) fn read_gaps(connection: &Connection) -> rusqlite::Result<Vec<EventRa
 }
 
 /// Reads the origins of the at-least-once events, each with the time at which its last was stored.
-pub(super) fn read_origins(connection: &Connection) -> rusqlite::Result<Vec<(NodeName, i64)>> {
-    let query = "select origin, max(kept_ms) from user_event where delivery = 1 group by origin";
+pub(super) fn read_origins(connection: &Connection) -> rusqlite::Result<Vec<(NodeName, Reading)>> {
+    let query =
+        "select origin, max(kept_ms - lag_ms) from user_event where delivery = 1 group by origin";
     let mut statement = connection.prepare(query)?;
     let rows = statement.query_map([], |row| Ok((row.get::<_, String>(0)?, row.get(1)?)))?;
     let rows = rows.collect::<rusqlite::Result<Vec<_>>>()?;
-    let valid = |(name, stored): (String, i64)| Some((name.parse().ok()?, stored));
+    let valid = |(name, stored): (String, i64)| Some((name.parse().ok()?, Reading(stored)));
     Ok(rows.into_iter().filter_map(valid).collect())
 }
 
-/// Reads the events of `range` stored at or after `cutoff_ms`. The first one is returned even if
+/// Reads the events of `range` stored at or after `cutoff`. The first one is returned even if
 /// the budget is exhausted.
 pub(super) fn read_range(
     connection: &Connection,
     range: &EventRange,
-    cutoff_ms: i64,
+    cutoff: Reading,
     budget: &mut Budget,
 ) -> rusqlite::Result<Vec<Arc<UserEvent>>> {
     let mut statement = connection.prepare_cached(&format!(
@@ -332,9 +298,9 @@ pub(super) fn read_range(
     let (mut low, mut high) = (clamped(range.first), last.saturating_add(1));
     let mut probe = low;
     while low < high {
-        let stored = statement.query_row(from(probe), |row| row.get::<_, i64>(8));
+        let stored = statement.query_row(from(probe), stored_at);
         match stored.optional()? {
-            Some(stored) if stored < cutoff_ms => low = probe + 1,
+            Some(stored) if stored < cutoff => low = probe + 1,
             _ => high = probe,
         }
         probe = low.midpoint(high);
@@ -349,11 +315,6 @@ pub(super) fn read_range(
         }
     }
     Ok(events)
-}
-
-/// The timestamp before which a row is older than `age`.
-pub(super) fn cutoff_ms(now: SystemTime, age: Duration) -> i64 {
-    now.checked_sub(age).map_or(0, millis)
 }
 
 fn clamped(number: u64) -> i64 {
@@ -476,9 +437,8 @@ pub(super) fn undo(
     Ok(())
 }
 
-/// Deletes expired and excess keys, and the marks of the oldest generations beyond the limit.
-pub(super) fn sweep(transaction: &Transaction, now: SystemTime) -> rusqlite::Result<()> {
-    let oldest = cutoff_ms(now, KEY_RETENTION);
+/// Deletes the marks of the oldest generations beyond the limit.
+pub(super) fn sweep_marks(transaction: &Transaction) -> rusqlite::Result<()> {
     let marks: i64 =
         transaction.query_row("select count(*) from event_mark", [], |row| row.get(0))?;
     let excess = marks - Marks::CAPACITY as i64;
@@ -492,11 +452,6 @@ pub(super) fn sweep(transaction: &Transaction, now: SystemTime) -> rusqlite::Res
             [excess],
         )?;
     }
-    transaction.execute(
-        "delete from event_key where kept_ms < ?1 or key in
-         (select key from event_key order by kept_ms desc limit -1 offset ?2)",
-        params![oldest, EVENT_KEYS_MAX],
-    )?;
     Ok(())
 }
 

@@ -3,19 +3,18 @@
 //! Reads run on the writer thread between transactions. They therefore work for an in-memory
 //! database and survive a reconnect. Each read is bounded, so it delays commits only briefly.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rusqlite::Connection;
 use tokio::sync::oneshot;
 
 use super::SqliteStore;
+use super::clock::Reading;
 use super::event_rows::{self, Budget};
 use super::inbox::Request;
-use super::rows::millis;
 use crate::member::{EventRange, UserEvent};
-use crate::node::{Logged, Restored};
+use crate::node::Restored;
 
 /// The size of one reply to a peer.
 const FETCH_BUDGET: Budget = Budget {
@@ -58,21 +57,14 @@ impl SqliteStore {
     /// Keeps a restart from extending the retention of events that have already expired.
     pub(super) fn drop_expired(&self, restored: &mut Restored) {
         let cutoff = self.retention_cutoff();
-        let expired = restored
-            .events
-            .iter()
-            .filter_map(|entry| match &entry.what {
-                Logged::User(event) if millis(entry.time) < cutoff => Some(event.event_ref()),
-                _ => None,
-            });
-        let expired: BTreeSet<_> = expired.collect();
+        let mut stored_at = self.stored_at.iter();
         restored
             .user_events
-            .retain(|event| !expired.contains(&event.event_ref()));
+            .retain(|_| stored_at.next().is_none_or(|&at| at >= cutoff));
     }
 
-    pub(super) fn retention_cutoff(&self) -> i64 {
-        event_rows::cutoff_ms(SystemTime::now(), self.shared.retention().age)
+    pub(super) fn retention_cutoff(&self) -> Reading {
+        self.shared.clock.now().before(self.shared.retention().age)
     }
 
     /// Runs `read` on the writer thread. Any failure, including a full queue, drops `reply`.

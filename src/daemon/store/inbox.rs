@@ -10,11 +10,12 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use super::batch::{Incoming, Task, Waiting};
+use super::clock::Clock;
 use super::keyring_writer::KeyringWriter;
 use super::retention::Retention;
 use crate::daemon::handlers::{Subject, Target};
 use crate::daemon::telemetry::Metrics;
-use crate::member::{Delivery, Keyring};
+use crate::member::{Delivery, EventRef, Keyring};
 use crate::node::{Arrival, EventLog, Kept, Logged};
 use crate::protocol::Renumbering;
 
@@ -117,6 +118,8 @@ pub(super) struct Progress {
     pub(super) oldest: Option<u64>,
     /// Idempotency keys that are remembered.
     pub(super) keys: u64,
+    /// The received events that lost their key, until the node takes them.
+    pub(super) rejected: Vec<EventRef>,
     pub(super) failing_calls: Vec<FailingCalls>,
 }
 
@@ -139,6 +142,7 @@ impl Progress {
 /// State shared between the writer and its callers.
 #[derive(Default)]
 pub(super) struct Shared {
+    pub(super) clock: Clock,
     progress: Mutex<Progress>,
     arrivals: Mutex<VecDeque<Incoming>>,
     retention: Mutex<Retention>,
@@ -155,6 +159,13 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    pub(super) fn new(clock: Clock) -> Self {
+        Shared {
+            clock,
+            ..Shared::default()
+        }
+    }
+
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use rusqlite::Transaction;
 
+use super::clock::Reading;
 use super::inbox::Shared;
-use super::{call_rows, event_rows};
+use super::{call_rows, event_rows, winner_rows};
 use crate::daemon::handlers::{Payload, Subject, Target};
 use crate::member::Tags;
 use crate::node::{Kept, LogEntry, Logged, Snapshot};
@@ -19,6 +20,8 @@ pub(super) struct Journal<'a> {
     pub(super) transaction: &'a Transaction<'a>,
     /// The configured handlers and webhooks.
     pub(super) targets: &'a [Target],
+    /// The store's clock at the start of the transaction.
+    pub(super) now: Reading,
     /// The member table, used to look up tags.
     snapshot: Arc<Snapshot>,
     shared: &'a Shared,
@@ -39,6 +42,7 @@ impl<'a> Journal<'a> {
         Journal {
             transaction,
             targets,
+            now: shared.clock.now(),
             snapshot: kept.snapshot.load_full(),
             shared,
             told,
@@ -63,7 +67,8 @@ impl<'a> Journal<'a> {
     /// Writes one entry. Every entry passes through here, in log order.
     pub(super) fn log(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         if self.has_history || !entry.what.is_routine() {
-            event_rows::log(self.transaction, entry)?;
+            event_rows::log(self.transaction, entry, self.now)?;
+            winner_rows::write(self.transaction, entry, self.now)?;
         }
         if self.targets.is_empty() || entry.id <= self.told {
             return Ok(());

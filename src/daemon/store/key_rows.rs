@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use super::batch::KeyCount;
+use super::clock::Reading;
 use super::keys::{Answer, Keyed, Token};
 use super::rows::millis;
 use crate::member::EventKey;
@@ -22,8 +23,8 @@ const EXPIRE_MAX: i64 = 10_000;
 /// The row stored for a key.
 pub(super) struct Known {
     pub(super) fingerprint: [u8; 32],
-    /// When the lease expires, in Unix milliseconds.
-    pub(super) lease_ms: i64,
+    /// When the lease expires.
+    pub(super) lease_end: Reading,
     pub(super) answer: Option<Answer>,
 }
 
@@ -31,18 +32,18 @@ pub(super) struct Known {
 pub(super) fn find(
     transaction: &Transaction,
     keyed: &Keyed,
-    now: SystemTime,
+    now: Reading,
 ) -> rusqlite::Result<Option<Known>> {
     let mut statement = transaction.prepare_cached(
-        "select fingerprint, lease_ms, status, headers, body from idempotency
-         where scope = ?1 and key = ?2 and expires_ms > ?3",
+        "select fingerprint, lease_ms - lag_ms, status, headers, body from idempotency
+         where scope = ?1 and key = ?2 and expires_ms - lag_ms > ?3",
     )?;
-    let row = statement.query_row(params![keyed.scope, keyed.key, millis(now)], |row| {
+    let row = statement.query_row(params![keyed.scope, keyed.key, now.0], |row| {
         let status: Option<u16> = row.get(2)?;
         let headers: Option<String> = row.get(3)?;
         Ok(Known {
             fingerprint: row.get(0)?,
-            lease_ms: row.get(1)?,
+            lease_end: Reading(row.get(1)?),
             answer: match status {
                 Some(status) => Some(Answer {
                     status,
@@ -61,24 +62,25 @@ pub(super) fn take(
     transaction: &Transaction,
     keyed: &Keyed,
     owner: Token,
-    now: SystemTime,
+    now: Reading,
     lease: Duration,
 ) -> rusqlite::Result<bool> {
     let mut statement = transaction.prepare_cached(
         "insert into idempotency
-         (scope, key, fingerprint, owner, lease_ms, bytes, created_ms, expires_ms)
-         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
+         (scope, key, fingerprint, owner, lease_ms, bytes, created_ms, expires_ms, lag_ms)
+         values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
          on conflict (scope, key) do update set
          fingerprint = excluded.fingerprint, owner = excluded.owner,
          lease_ms = excluded.lease_ms, event_key = null, status = null, headers = null,
          body = null, bytes = excluded.bytes, created_ms = excluded.created_ms,
-         expires_ms = excluded.expires_ms
-         where idempotency.expires_ms <= excluded.created_ms
-         or (idempotency.status is null and idempotency.lease_ms <= excluded.created_ms
+         expires_ms = excluded.expires_ms, lag_ms = excluded.lag_ms
+         where idempotency.expires_ms - idempotency.lag_ms <= ?10
+         or (idempotency.status is null and idempotency.lease_ms - idempotency.lag_ms <= ?10
              and idempotency.fingerprint = excluded.fingerprint)
          returning 1",
     )?;
-    let now_ms = millis(now);
+    let wall = SystemTime::now();
+    let now_ms = millis(wall);
     let taken: Option<i64> = statement
         .query_row(
             params![
@@ -90,6 +92,8 @@ pub(super) fn take(
                 bytes(keyed, None) as i64,
                 now_ms,
                 now_ms.saturating_add(LIFETIME.as_millis() as i64),
+                now.lag_behind(wall),
+                now.0,
             ],
             |row| row.get(0),
         )
@@ -163,11 +167,11 @@ pub(super) fn undo(transaction: &Transaction, keyed: &Keyed) -> rusqlite::Result
 }
 
 /// Deletes one batch of expired rows.
-pub(super) fn expire(transaction: &Transaction, now: SystemTime) -> rusqlite::Result<usize> {
+pub(super) fn expire(transaction: &Transaction, now: Reading) -> rusqlite::Result<usize> {
     transaction.execute(
         "delete from idempotency where rowid in
-         (select rowid from idempotency where expires_ms <= ?1 limit ?2)",
-        params![millis(now), EXPIRE_MAX],
+         (select rowid from idempotency where expires_ms - lag_ms <= ?1 limit ?2)",
+        params![now.0, EXPIRE_MAX],
     )
 }
 

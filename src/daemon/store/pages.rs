@@ -134,7 +134,7 @@ impl SqliteStore {
                 connection,
                 first..=last,
                 Order::OldestFirst,
-                |entry, bytes| {
+                |entry, bytes, _| {
                     read_upto = (!budget.spend(bytes)).then_some(entry.id);
                     entries.push(Arc::new(entry));
                     read_upto.is_none()

@@ -4,13 +4,13 @@
 //! since its last run, and deletes from the oldest end in bounded batches. Routine entries do not
 //! count against the others: they get the space that those leave, or a small reserve.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, Row, TransactionBehavior};
 
+use super::clock::Reading;
 use super::event_rows::{self, Order};
 use super::routine_rows::{self, IS_ROUTINE};
-use super::rows::millis;
 use crate::node::{EVENT_AGE_MAX, EVENTS_MAX, EventLog};
 
 /// Default size limit with a data directory.
@@ -79,18 +79,18 @@ impl Pruner {
         connection: &mut Connection,
         retention: Retention,
         log: &EventLog,
-        now: SystemTime,
+        now: Reading,
     ) -> rusqlite::Result<()> {
         self.measure(connection)?;
         let keep_from = match retention.bytes {
             Some(limit) => {
-                let cutoff = event_rows::cutoff_ms(now, retention.age.max(EVENT_AGE_MAX));
-                self.first_to_keep(connection, limit, cutoff, log.oldest())?
+                let cutoff = now.before(retention.age.max(EVENT_AGE_MAX));
+                self.first_to_keep(connection, limit, cutoff, log)?
             }
             None => Some(log.oldest()),
         };
         if let Some(keep_from) = keep_from {
-            let copy_cutoff = event_rows::cutoff_ms(now, retention.age);
+            let copy_cutoff = now.before(retention.age);
             self.delete_before(connection, keep_from, copy_cutoff)?;
             // SQLite reuses rowids after the highest ones are deleted.
             self.measured = highest_rowids(connection)?;
@@ -155,7 +155,7 @@ impl Pruner {
         &mut self,
         connection: &mut Connection,
         id: u64,
-        copy_cutoff_ms: i64,
+        copy_cutoff: Reading,
     ) -> rusqlite::Result<()> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let entries =
@@ -169,9 +169,9 @@ impl Pruner {
                 id.cast_signed(),
             ),
             (
-                "delete from user_event where log_id is null and kept_ms < ?1
+                "delete from user_event where log_id is null and kept_ms - lag_ms < ?1
                  returning length(payload), false",
-                copy_cutoff_ms,
+                copy_cutoff.0,
             ),
         ] {
             let mut statement = transaction.prepare_cached(sql)?;
@@ -184,13 +184,14 @@ impl Pruner {
         transaction.commit()
     }
 
-    /// The id before which to delete, or `None` if the log is within its limits.
+    /// The id before which to delete, or `None` if the log is within its limits. Expired entries
+    /// also leave `log`, which does not know the ages of earlier runs.
     fn first_to_keep(
         &self,
         connection: &Connection,
         limit: u64,
-        cutoff_ms: i64,
-        oldest_in_memory: u64,
+        cutoff: Reading,
+        log: &EventLog,
     ) -> rusqlite::Result<Option<u64>> {
         let mut excess = bytes_to_delete(self.bytes, limit);
         let (mut keep_from, mut entries) = (None, 0);
@@ -198,9 +199,10 @@ impl Pruner {
             connection,
             0..=u64::MAX,
             Order::OldestFirst,
-            |entry, bytes| {
-                let expired = entry.id < oldest_in_memory && millis(entry.time) < cutoff_ms;
-                if excess == 0 && !expired {
+            |entry, bytes, stored_at| {
+                if stored_at < cutoff {
+                    log.evict_while(|it| it.id <= entry.id);
+                } else if excess == 0 {
                     return false;
                 }
                 if !entry.what.is_routine() {
@@ -241,9 +243,14 @@ fn bytes_to_delete(size: u64, limit: u64) -> u64 {
 /// The id of the oldest stored entry.
 pub(super) fn oldest_id(connection: &Connection) -> rusqlite::Result<Option<u64>> {
     let mut oldest = None;
-    event_rows::scan_log(connection, 0..=u64::MAX, Order::OldestFirst, |entry, _| {
-        oldest = Some(entry.id);
-        false
-    })?;
+    event_rows::scan_log(
+        connection,
+        0..=u64::MAX,
+        Order::OldestFirst,
+        |entry, _, _| {
+            oldest = Some(entry.id);
+            false
+        },
+    )?;
     Ok(oldest)
 }

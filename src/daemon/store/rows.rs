@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rusqlite::{Connection, Transaction, params};
 
+use super::clock::Clock;
 use crate::member::{Generation, NodeId, NodeName};
 use crate::node::Remembered;
 
@@ -32,8 +33,9 @@ pub(super) struct MemberRow {
 /// Inserts or updates the node's row.
 pub(super) fn write_node(transaction: &Transaction, identity: &Identity) -> rusqlite::Result<()> {
     transaction.execute(
-        "insert into node (only, cluster, node_id, generation, seen_ms) values (0, ?1, ?2, ?3, 0)
-         on conflict (only) do update set cluster = ?1, node_id = ?2, generation = ?3",
+        "insert into node (only, cluster, node_id, generation, clock_generation, seen_ms)
+         values (0, ?1, ?2, ?3, ?3, 0) on conflict (only) do update
+         set cluster = ?1, node_id = ?2, generation = ?3, clock_generation = ?3",
         params![
             identity.cluster,
             identity.node_id.cast_signed(),
@@ -67,12 +69,14 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     if stored != run.cluster {
         transaction.execute_batch(
             "delete from member; delete from event; delete from user_event; delete from event_key;
-             delete from event_mark; delete from idempotency; drop table if exists last_run;",
+             delete from event_mark; delete from idempotency; delete from rejected_event;
+             drop table if exists last_run;",
         )?;
     }
     // Release the keys of requests that were in progress when the last run ended.
     transaction.execute("delete from idempotency where status is null", [])?;
     write_node(&transaction, run)?;
+    Clock::resume(&transaction)?.save(&transaction)?;
     transaction.execute("update node set next_event_id = null", [])?;
     transaction.commit()
 }
@@ -80,12 +84,16 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
 /// Records the last write time and, at a clean shutdown, the next event id.
 pub(super) fn note_time(
     transaction: &Transaction,
-    seen: SystemTime,
+    clock: Clock,
     next_event_id: Option<u64>,
 ) -> rusqlite::Result<()> {
+    clock.save(transaction)?;
     transaction.execute(
         "update node set seen_ms = ?1, next_event_id = ?2",
-        params![millis(seen), next_event_id.map(u64::cast_signed)],
+        params![
+            millis(SystemTime::now()),
+            next_event_id.map(u64::cast_signed)
+        ],
     )?;
     Ok(())
 }
@@ -158,4 +166,15 @@ pub(super) fn has_table(connection: &Connection, name: &str) -> rusqlite::Result
     connection
         .prepare("select 1 from sqlite_schema where name = ?1")?
         .exists([name])
+}
+
+/// Whether `table` has a column that earlier releases lack.
+pub(super) fn has_column(
+    connection: &Connection,
+    table: &str,
+    name: &str,
+) -> rusqlite::Result<bool> {
+    connection
+        .prepare("select 1 from pragma_table_info(?1) where name = ?2")?
+        .exists([table, name])
 }

@@ -40,8 +40,7 @@ fn age(stamp: i64) -> Option<Duration> {
 
 /// Adds the columns and the table, unless they exist.
 pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
-    let query = "select count(*) from pragma_table_info('node') where name = 'first_start'";
-    if transaction.query_row(query, [], |row| row.get(0))? {
+    if rows::has_column(transaction, "node", "first_start")? {
         return Ok(());
     }
     transaction.execute_batch(

@@ -30,7 +30,7 @@ use super::keys::Outcome;
 use super::parking::Parking;
 use super::retention::{self, Pruner};
 use super::rows::{self, Identity};
-use super::stamps;
+use super::{call_rows, stamps, winner_rows};
 use crate::daemon::json::kind;
 use crate::member::{EventRef, Generation};
 use crate::node::{AcceptError, Durable, Kept, Marks, Reservation};
@@ -46,6 +46,8 @@ const TICK: Duration = Duration::from_secs(1);
 const FLUSH_PERIOD: Duration = Duration::from_secs(9);
 /// How often expired keys and deliveries are deleted.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
+/// Smaller changes of the wall clock are attributed to slewing.
+const STEP_MIN_MS: i64 = 1000;
 
 /// The location of the database.
 pub(super) enum Medium {
@@ -87,6 +89,8 @@ pub(super) struct Writer {
     retry_at: Instant,
     flush_at: Instant,
     sweep_at: Instant,
+    /// The lag of the store's clock behind the wall clock at the last sweep.
+    lag_ms: i64,
     /// A note is saved at once, but further ones wait until this time.
     notes_at: Instant,
 }
@@ -101,7 +105,9 @@ impl Writer {
     ) -> rusqlite::Result<Self> {
         let count = key_rows::measure(&connection)?;
         shared.progress().keys = count.keys;
+        let (.., seen) = rows::read_node(&connection)?;
         Ok(Writer {
+            lag_ms: shared.clock.now().lag_behind(seen),
             open_files: medium.open_files(),
             replacement_lock: None,
             medium,
@@ -311,6 +317,7 @@ impl Writer {
         reservation.fill(work.entries);
         let mut progress = self.shared.progress();
         progress.keys = self.count.keys;
+        progress.rejected.extend(work.rejected);
         drop(progress);
         if !work.own.is_empty() {
             kept.tell(Durable::Own(work.own));
@@ -446,7 +453,7 @@ impl Writer {
         };
         let retention = *self.shared.retention();
         self.pruner
-            .prune(connection, retention, &kept.events, SystemTime::now())?;
+            .prune(connection, retention, &kept.events, self.shared.clock.now())?;
         if retention.bytes.is_some() {
             let oldest = retention::oldest_id(connection)?.unwrap_or(self.written.event + 1);
             self.shared.progress().oldest = Some(oldest);
@@ -461,16 +468,23 @@ impl Writer {
         let Some(connection) = self.connection.as_mut().filter(|_| due) else {
             return Ok(());
         };
-        let now = SystemTime::now();
+        let now = self.shared.clock.now();
+        let lag_ms = now.lag_behind(SystemTime::now());
+        let set_back_ms = self.lag_ms.saturating_sub(lag_ms);
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        event_rows::sweep(&transaction, now)?;
+        if set_back_ms >= STEP_MIN_MS {
+            call_rows::bring_forward(&transaction, set_back_ms)?;
+            self.shared.wake_callers();
+        }
+        event_rows::sweep_marks(&transaction)?;
+        winner_rows::sweep(&transaction, now)?;
         key_rows::expire(&transaction, now)?;
         let count = key_rows::measure(&transaction)?;
         let calls = calls::sweep(&transaction, &self.shared.targets())?;
         let failing = calls::failing(&transaction)?;
         transaction.commit()?;
         self.shared.progress().failing_calls = failing;
-        self.count = count;
+        (self.count, self.lag_ms) = (count, lag_ms);
         self.shared.measured(calls);
         self.shared.progress().keys = count.keys;
         self.parking.sweep();

@@ -1,5 +1,6 @@
 //! User events in a cluster of agents: delivery, restarts and slow readers.
 
+mod expiry;
 mod handover;
 mod retention;
 mod turnover;

@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 use support::event_log::user_events;
-use support::{Agent, Answer, Dir, cpu, poll, three};
+use support::{Agent, Answer, Cluster, Dir, all_alive, cpu, poll, three};
 
 /// Keys that are sent to three nodes at once.
 const KEYS: usize = 100;
@@ -135,7 +135,48 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
             .filter(|event| event["kind"] == "conflict")
             .count()
     };
-    assert_eq!((conflicts(&first), conflicts(&second)), (0, 1));
+    poll("the winner's conflict", || {
+        (conflicts(&first) > 0).then_some(())
+    });
+    assert_eq!((conflicts(&first), conflicts(&second)), (1, 1));
+}
+
+#[test]
+fn a_key_that_is_reused_on_a_new_host_is_reported_and_not_delivered() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents = cluster.start_many(1);
+    for key in ["retried", "reused"] {
+        assert_eq!(agent_post(&agents[0], &body("5"), key).status, 201);
+    }
+    agents.push(cluster.launch(1, &["--join", &agents[0].gossip]));
+    all_alive(&agents);
+    let paths = [("retried", "5"), ("reused", "6")].map(|(key, payload)| {
+        let accepted: Value = agent_post(&agents[1], &body(payload), key).json();
+        format!("/v1/events/{}", accepted["id"])
+    });
+    let check = |agents: &[Agent]| {
+        let states = paths.each_ref().map(|path| {
+            let state = poll("the answer", || {
+                Some(agents[1].json(path)).filter(|it| it["owed"] == json!([]))
+            });
+            json!([state["complete"], state["missed"]])
+        });
+        assert_eq!(states, [json!([true, []]), json!([false, ["n1"]])]);
+        let log = agents[0].json("/v1/events?kind=conflict,gap");
+        let [conflict] = &log["events"].as_array().unwrap()[..] else {
+            panic!("{log}");
+        };
+        assert_eq!(conflict["payload"], "5");
+        assert_eq!(conflict["overruled"]["origin"], "n2");
+        assert_eq!(user_events(&agents[0]).len(), 2);
+    };
+    check(&agents);
+    for index in 0..2 {
+        agents[index].kill();
+        cluster.restart(&mut agents, index);
+        all_alive(&agents);
+    }
+    check(&agents);
 }
 
 /// Events from before the merge are not retried; the keyed ones arrive with later events.

@@ -44,6 +44,6 @@ impl Problem {
 }
 
 pub(crate) fn stopped(Stopped: Stopped) -> Problem {
-    let detail = "the node has stopped; start the agent again";
+    let detail = "the node is leaving or has stopped; start the agent again";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

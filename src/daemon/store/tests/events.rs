@@ -171,20 +171,24 @@ fn every_generation_of_an_origin_keeps_its_mark() {
 }
 
 #[test]
-fn a_duplicate_key_is_logged_only_as_a_winning_conflict() {
+fn every_other_body_under_a_key_is_logged_as_a_conflict() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let own = accepted(&fed, Some(1), "own").expect("accepted");
     let same = foreign(1, Some(1), 5, "own");
-    let late = foreign(2, Some(1), u64::from(u32::MAX) << 20, "late");
+    // This one precedes the logged event, but not its duplicate.
+    let late = foreign(2, Some(1), 6, "late");
     let early = foreign(3, Some(1), 4, "early");
     receive(&mut fed, vec![same, late]);
-    assert_eq!(fed.kept.events.head(), own.id, "neither is logged");
+    assert_eq!(fed.store.take_rejected().len(), 1);
     receive(&mut fed, vec![early]);
     let all = entries(&fed);
-    let Logged::Conflict(conflict) = &all[1].what else {
+    let (Logged::Conflict(rejection), Logged::Conflict(conflict)) = (&all[1].what, &all[2].what)
+    else {
         panic!("{all:?}");
     };
+    assert_eq!((rejection.overruled, rejection.sequence), (0, 2));
+    assert_eq!(rejection.event.payload, b"own");
     assert_eq!(conflict.overruled, own.id);
     assert_eq!((conflict.origin.as_str(), conflict.sequence), ("n1", 1));
     assert_eq!(conflict.event.payload, b"early");
@@ -192,12 +196,41 @@ fn a_duplicate_key_is_logged_only_as_a_winning_conflict() {
     let counts = accepted(&fed, Some(1), "early").expect("the one that counts");
     assert_eq!(
         (counts.id, counts.origin.as_str(), counts.sequence),
-        (own.id + 1, "n2", 3)
+        (own.id + 2, "n2", 3)
     );
     drop(fed);
-    let (_, restored) = Fed::open(&dir, "default", NOW);
-    assert_eq!(restored.events.len(), 2);
+    let (fed, restored) = Fed::open(&dir, "default", NOW);
+    assert_eq!(fed.store.load_gaps().len(), 1);
+    assert_eq!(restored.events.len(), 3);
     assert_eq!(restored.user_events.len(), 4, "all are kept for others");
+}
+
+#[test]
+fn a_key_that_its_publisher_has_forgotten_starts_a_new_event() {
+    let dir = TestDir::new();
+    let (mut fed, _) = Fed::open(&dir, "default", NOW);
+    let days_later = u64::from(u32::MAX) * 1000;
+    receive(
+        &mut fed,
+        vec![
+            foreign(1, Some(1), 5, "a"),
+            foreign(2, Some(1), days_later, "a"),
+        ],
+    );
+    assert_eq!(entries(&fed).len(), 2);
+
+    accepted(&fed, Some(2), "b").expect("accepted");
+    receive(&mut fed, vec![foreign(3, Some(2), days_later, "b")]);
+    assert_eq!(
+        entries(&fed).len(),
+        3,
+        "a retry on a host whose clock is ahead"
+    );
+    let downtime = "update event_key set kept_ms = kept_ms - 86400000, lag_ms = lag_ms - 86400000";
+    let file = Connection::open(dir.file()).expect("opened");
+    file.execute(downtime, []).expect("written");
+    receive(&mut fed, vec![foreign(4, Some(2), days_later, "b")]);
+    assert_eq!(entries(&fed).len(), 4);
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Retention limits, gap entries, and reads of entries that have left memory.
 
-use std::time::SystemTime;
-
 use super::events::{foreign, receive};
 use super::keeping::Fed;
 use super::*;
@@ -97,10 +95,11 @@ fn expired_events_are_not_served_and_are_deleted_after_a_week() {
         bytes: Some(u64::MAX),
         ..Retention::default()
     };
-    let later = SystemTime::now() + EVENT_AGE_MAX - Duration::from_secs(DAY);
-    fed.kept.events.expire(later + EVENT_AGE_MAX);
+    let wait = EVENT_AGE_MAX - Duration::from_secs(DAY);
+    let later = clock::Reading(fed.store.shared.clock.now().0 + wait.as_millis() as i64);
     let pruned = Pruner::default().prune(&mut other, retention, &fed.kept.events, later);
     pruned.expect("written");
+    assert_eq!(fed.kept.events.read(0, 50).entries.len(), 3);
     assert_eq!(fetch(&fed, 1, 50), [48, 49, 50]);
 }
 

@@ -1,6 +1,6 @@
 //! Idempotency keys: leases, expiry and limits.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use super::events::draft;
 use super::keeping::Fed;
@@ -190,6 +190,24 @@ async fn responses_expire_after_a_day() {
     );
 }
 
+#[tokio::test]
+async fn the_key_of_a_rolled_back_release_does_not_expire_by_the_stored_clock() {
+    for is_rolled_back in [false, true] {
+        let (dir, key) = (TestDir::new(), keyed("", "k", 1));
+        let (fed, _) = Fed::open(&dir, "default", NOW);
+        fed.store.post(post(key.clone(), "a")).await;
+        drop(fed);
+        let sql =
+            "update node set clock_ms = clock_ms + 2 * 86400000, generation = generation + ?1";
+        let file = Connection::open(dir.file()).expect("opened");
+        file.execute(sql, [is_rolled_back]).expect("written");
+        drop(file);
+        let (fed, _) = Fed::open(&dir, "default", NOW);
+        let retry = fed.store.post(post(key, "a")).await;
+        assert_eq!(matches!(retry, Outcome::Replayed(_)), is_rolled_back);
+    }
+}
+
 /// Backdates every key.
 fn age(dir: &TestDir, by: Duration) {
     let file = Connection::open(dir.file()).expect("opened");
@@ -210,9 +228,9 @@ async fn a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
     drop(store);
     let mut file = Connection::open(dir.file()).expect("opened");
     let transaction = file.transaction().expect("begun");
+    let now = clock::Clock::resume(&transaction).expect("read").now();
     for n in 1..KEYS_MAX {
         let key = keyed("", &format!("flood-{n}"), 1);
-        let now = SystemTime::now();
         let taken = key_rows::take(&transaction, &key, Token(0), now, PATIENT);
         assert!(taken.expect("written"));
         let done = key_rows::complete(&transaction, &key, Token(0), &answer("x"), None);

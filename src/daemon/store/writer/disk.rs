@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -173,7 +173,7 @@ impl Writer {
                 return Ok(());
             };
             let transaction = connection.transaction()?;
-            rows::note_time(&transaction, SystemTime::now(), next)?;
+            rows::note_time(&transaction, writer.shared.clock, next)?;
             Ok(transaction.commit()?)
         });
         if let (Ok(()), Some(connection)) = (outcome, self.connection.take()) {

@@ -1,7 +1,7 @@
 //! Saves the member list, which the next run uses to rejoin.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use super::super::rows::{self, MemberRow};
 use super::super::{last_run_row, stamps};
@@ -84,7 +84,7 @@ impl Writer {
         for name in held.keys().filter(|name| !members.contains_key(*name)) {
             rows::delete_member(&transaction, name)?;
         }
-        rows::note_time(&transaction, SystemTime::now(), None)?;
+        rows::note_time(&transaction, self.shared.clock, None)?;
         if members != held {
             stamps::stamp_members(&transaction)?;
         }

@@ -102,8 +102,8 @@ pub(crate) fn publish_doc() -> Operation {
                       cluster, principal and key, so sending the request to two nodes creates one \
                       event; each node returns 201 once. If two nodes concurrently accept \
                       different events with one key, the earlier one wins (by their clocks, then \
-                      by origin). A node that logged the other appends a conflict event, and \
-                      retries of the losing request get 422.",
+                      by origin). A node that sees both appends a conflict event, and \
+                      answers the losing request with 422.",
         )
         .body::<EventBody>()
         .json::<api::Published>(201, "The event was stored.")

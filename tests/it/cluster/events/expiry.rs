@@ -1,0 +1,91 @@
+//! Events and keys outlast steps of the wall clock, and heads outlast every retention.
+
+use std::time::Duration;
+use std::{fs, thread};
+
+use serde_json::json;
+use support::event_log::user_events;
+use support::{Agent, Cluster, Dir, Starting, all_alive, tools};
+
+use super::retention::{Member, publish, terminate, wait_for_payloads};
+
+/// Longer than the intervals of the agent's periodic expiry, which leaves no trace to wait for.
+const SWEEP_TIME: Duration = Duration::from_secs(12);
+
+fn post_thrice(agent: &Agent) -> [u16; 3] {
+    let body = json!({ "name": "deploy" }).to_string();
+    ["a", "b", "c"].map(|key| agent.post_once("/v1/events", &body, key).unwrap().status)
+}
+
+fn step_the_clock(before: &str, after: &str) {
+    let dir = Dir::new();
+    let (clock, data) = (dir.path("clock"), dir.path("n1"));
+    fs::write(&clock, before).unwrap();
+    let setting = format!("FAKETIME_TIMESTAMP_FILE={clock}");
+    let wrapper = [
+        &tools::with_fake_clock(&setting)[..],
+        &["FAKETIME_NO_CACHE=1"],
+    ]
+    .concat();
+    let start = |name, flags: &[&str]| Starting::spawn_by(&wrapper, name, flags).ready();
+    let mut origin = start("n1", &["--data-dir", &data]);
+    let address = origin.gossip.clone();
+    let flags = ["--data-dir", &dir.path("n2"), "--join", &address];
+    let mut member = start("n2", &flags);
+    all_alive([&origin, &member]);
+    terminate(&mut member);
+    assert_eq!(post_thrice(&origin), [201; 3]);
+
+    fs::write(&clock, after).unwrap();
+    thread::sleep(SWEEP_TIME);
+    assert_eq!(post_thrice(&origin), [200; 3]);
+    terminate(&mut origin);
+    origin = start("n1", &["--data-dir", &data, "--bind", &address]);
+    assert_eq!(post_thrice(&origin), [200; 3]);
+    member = start("n2", &flags);
+    wait_for_payloads(&member, 3);
+    for agent in [&mut origin, &mut member] {
+        assert_eq!(user_events(agent).len(), 3);
+        terminate(agent);
+    }
+}
+
+#[test]
+fn a_step_of_the_clock_expires_no_event_and_no_key() {
+    if tools::has("faketime", "faketime") {
+        thread::scope(|scope| {
+            for (before, after) in [
+                ("+0", "+25h"),
+                ("+0", "+30d"),
+                ("-10y", "+0"),
+                ("+0", "-30d"),
+            ] {
+                scope.spawn(move || step_the_clock(before, after));
+            }
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_a_publisher_returns_after_every_retention_without_a_gap() {
+    let retentions = ["--event-retention", "1m", "--dead-retention", "1m"];
+    let (cluster, dir) = (Cluster::new(&retentions).persistent(), Dir::new());
+    let [seed, mut dead] = cluster.start();
+    let join = ["--join", &seed.gossip];
+    let member = Member::new("publisher", &dir, &[&retentions[..], &join].concat());
+    let mut publisher = member.start();
+    publish(&publisher, "old");
+    terminate(&mut publisher);
+    thread::sleep(Duration::from_secs(250));
+    let newcomer = cluster.launch(2, &join);
+    newcomer.wait_for_status("/readyz", 200);
+    dead.kill();
+    publisher = member.start();
+    publish(&publisher, "new");
+    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
+    assert_eq!(wait_for_payloads(&newcomer, 1), ["new"]);
+    for agent in [seed, newcomer] {
+        assert_eq!(agent.json("/v1/events?kind=gap")["events"], json!([]));
+    }
+}
