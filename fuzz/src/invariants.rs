@@ -35,6 +35,8 @@ struct Before {
     message: Option<Message>,
     /// Whether the input failed to decode.
     undecodable: bool,
+    /// Whether a deadline had come. Any input then sends the broadcasts that are due.
+    is_due: bool,
     revision: u64,
     fingerprint: u64,
     rejected: u64,
@@ -183,6 +185,7 @@ impl Before {
         Before {
             given,
             undecodable: bytes.is_some_and(|it| wire::validate(tag(), it, carrier).is_err()),
+            is_due: node.next_deadline() <= now,
             message: message.flatten(),
             revision: node.revision(),
             fingerprint: node.fingerprint(),
@@ -204,21 +207,24 @@ impl Before {
                 rejected(node) > self.rejected,
                 "malformed input was not counted"
             );
-            let is_answer = |transmit: &Transmit| matches!(transmit, Transmit::Answer { .. });
+            let is_answer = |transmit: &&Transmit| matches!(transmit, Transmit::Answer { .. });
+            let is_broadcast = |it: &Transmit| {
+                matches!(it, Transmit::Datagram { payload, .. }
+                    if matches!(wire::decode(tag(), payload, Carrier::Datagram), Ok(Message::News(_))))
+            };
+            let caused = Vec::from_iter(
+                outbox
+                    .transmits
+                    .iter()
+                    .filter(|it| !(self.is_due && is_broadcast(it))),
+            );
             let few = match self.given {
-                InputKind::Request => outbox.transmits.len() <= 1,
+                InputKind::Request => caused.len() <= 1 && caused.iter().all(is_answer),
                 // A refusal from another cluster makes a join try the next address.
                 InputKind::Other => true,
-                _ => outbox.transmits.is_empty(),
+                _ => caused.is_empty(),
             };
-            assert!(few, "{:?}", outbox.transmits);
-            if matches!(self.given, InputKind::Request) {
-                assert!(
-                    outbox.transmits.iter().all(is_answer),
-                    "{:?}",
-                    outbox.transmits
-                );
-            }
+            assert!(few, "{caused:?}");
         }
         if let Some(Message::PingReq(_)) = &self.message {
             for to in pinged(outbox) {
