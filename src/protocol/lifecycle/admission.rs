@@ -173,6 +173,7 @@ impl Lifecycle {
     /// Counts an admission against the rate limit and ends this node's own joining state.
     pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
         self.join_budget.take(cx.now, 1);
+        self.refused_clock.seed_since.get_or_insert(cx.now);
         // Serving a join makes this node a member, unless the cluster rejects its generation as
         // being in the future.
         if !self.clock_ahead {

@@ -127,7 +127,7 @@ impl Lifecycle {
     pub fn join_through_any(&mut self, cx: &mut Context) {
         if let Some(address) = self.refused_clock.refuser(cx) {
             self.ask_member(cx, address);
-        } else if (self.needs_table(cx) || self.refused_clock.is_current(cx))
+        } else if (self.needs_table(cx) || self.doubts_clock(cx))
             && let Some(&member) = cx.table.active().choose(&mut cx.rngs.join)
             && let Some(address) = cx.address_of(member)
         {

@@ -13,12 +13,16 @@ use crate::time::Instant;
 /// The probe periods for which a refusal counts, and for which only its sender is asked.
 const VALID_PERIODS: u32 = 15;
 const REPEAT_PERIODS: u32 = 5;
+/// The probe periods within which a joiner that has accepted its seed probes it.
+const PROBED_PERIODS: u32 = 3;
 
 /// The evidence about this node's clock.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RefusedClock {
     /// Whether a member has probed this process, and so has accepted its generation.
     was_pinged: bool,
+    /// The time at which this node first admitted a joiner.
+    pub(super) seed_since: Option<Instant>,
     /// The sender and the time of the latest refusal that counted.
     latest: Option<(SocketAddr, Instant)>,
 }
@@ -30,7 +34,7 @@ impl RefusedClock {
         (cx.now.since(at) < periods * period).then_some(address)
     }
 
-    pub(super) fn is_current(&self, cx: &Context) -> bool {
+    fn is_current(&self, cx: &Context) -> bool {
         self.within(cx, VALID_PERIODS).is_some()
     }
 
@@ -49,6 +53,17 @@ impl Lifecycle {
         }
     }
 
+    /// Whether to ask a member for an admission, because only that reveals a refusal.
+    pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
+        let is_overdue = |at| cx.now.since(at) >= PROBED_PERIODS * cx.config.probe_period;
+        self.refused_clock.is_current(cx)
+            || (!self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue))
+    }
+
+    fn was_accepted(&self) -> bool {
+        self.admitted || self.refused_clock.was_pinged
+    }
+
     /// Records a ping for this process.
     pub fn note_ping(&mut self, cx: &Context) {
         self.refused_clock.was_pinged = true;
@@ -59,7 +74,7 @@ impl Lifecycle {
     /// it before, the fault is the sender's.
     pub(super) fn note_refused_clock(&mut self, cx: &Context, address: SocketAddr) {
         let has_peers = self.search.is_some() || !cx.table.active().is_empty();
-        let is_unproven = has_peers && !self.admitted && !self.refused_clock.was_pinged;
+        let is_unproven = has_peers && !self.was_accepted();
         if cx.life == Life::Ready && (is_unproven || self.refused_clock.is_current(cx)) {
             self.refused_clock.latest = Some((address, cx.now));
         }

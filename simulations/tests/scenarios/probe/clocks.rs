@@ -215,7 +215,7 @@ fn pings_that_were_queued_during_a_pause_cause_no_warning() {
 #[test]
 fn a_seed_is_not_ready_while_its_peers_refuse_its_clock() {
     for (seed, way) in (1..=8).zip([BY_THE_CLOCK, Restart::default()].into_iter().cycle()) {
-        let (mut world, nodes) = settled(seed, 2 + seed as usize / 3);
+        let (mut world, nodes) = settled(seed, 2 + seed as usize % 5 / 2);
         if seed > 4 {
             world.leave(nodes[0], seconds(1.0));
             world.run_for(seconds(2.0));
