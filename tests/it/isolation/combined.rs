@@ -50,11 +50,15 @@ fn slow_a_minute_of_all_loads_disturbs_nothing() {
         let (keys, data) = (key_file(&dir, "keys", &[&keygen()]), dir.path("data"));
         let limited = ["sh", "-c", r#"ulimit -S -n 1024 && exec "$@""#, "sh"];
         let flags = ["--key-file", &keys, "--data-dir", &data];
-        let agent = Starting::spawn_by(&limited, "n1", &flags).ready();
+        // The peers stand for other hosts, so they get a processor before the agent and its clients.
+        // Otherwise the load can delay their acks until they are rightly suspected.
+        let wrapper = [&cpu::BACKGROUND[..], &limited].concat();
+        let agent = Starting::spawn_by(&wrapper, "n1", &flags).ready();
         http::store_large_events(&agent);
         let flags = ["--key-file", &keys, "--join", &agent.gossip];
         let peers = ["n2", "n3"].map(|name| Agent::start(name, &flags));
         all_alive(peers.iter().chain([&agent]));
+        cpu::background();
 
         http::register_instances(&peers[0], &agent);
         http::register_amplifier(&peers[1], &agent);

@@ -177,7 +177,8 @@ pub(super) fn watch_with_filters(owner: &Agent, reader: &Agent) {
     }
     for (watcher, before) in watchers.into_iter().filter(|it| !it.0.is_blocked()) {
         if let Some((head, after)) = watcher.json() {
-            panic!("an unrelated watch ended: {head:?}\nbefore: {before}\nafter: {after}");
+            let log = reader.json("/v1/events?kind=member-suspect");
+            panic!("an unrelated watch ended: {head:?}\nbefore: {before}\nafter: {after}\n{log}");
         }
     }
 }

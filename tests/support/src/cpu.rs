@@ -10,6 +10,8 @@ use rustix::process::setpriority_process;
 use crate::watchdog;
 
 const BACKGROUND_NICENESS: i32 = 10;
+/// The command prefix that runs a program at the priority of [`background`].
+pub const BACKGROUND: [&str; 3] = ["nice", "-n", "10"];
 
 /// A counting semaphore that limits how many tests of a kind run at once.
 pub struct Slots {
