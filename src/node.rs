@@ -48,7 +48,7 @@ pub use error::{AddressError, Fault, StartError, StopCause, Stopped};
 #[cfg(feature = "daemon")]
 pub(crate) use events::cursor::base as index_base;
 pub use events::health::HealthEvent;
-pub use events::log::{EventLog, KeyConflict, LogEntry, Logged};
+pub use events::log::{EventLog, KeyConflict, LogEntry, Logged, RejectedEvent};
 pub use events::store::{AcceptError, Accepted, Draft};
 pub use events::update::MemberUpdate;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};

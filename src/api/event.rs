@@ -22,7 +22,7 @@ pub(crate) const HEALTH_KIND: &str = "service-health";
 
 /// An entry in the event log. Fields that do not apply to its kind are absent. A `conflict` with
 /// `member` is a name conflict; one with `overruled` is the winner of two events that used the same
-/// idempotency key.
+/// idempotency key, and one with `rejected` names a loser that arrived after its winner.
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct Event {
     /// The position in this node's log. Ids increase and are never reused, even after a restart.
@@ -105,17 +105,16 @@ pub(crate) struct UserEvent {
     pub(crate) overruled: Option<Overruled>,
 }
 
-/// An event that lost to another with the same idempotency key.
+/// An event in this log that lost to another with the same idempotency key.
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct Overruled {
-    /// Its id in this log, or 0 if it arrived after the winner and was never logged.
     pub(crate) id: u64,
     pub(crate) origin: String,
     pub(crate) origin_generation: u64,
     pub(crate) sequence: u64,
 }
 
-/// A range of at-least-once events that a node could not obtain.
+/// A range of at-least-once events that a node could not obtain, or one event that it `rejected`.
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct Gap {
     /// The member that sent the events.
@@ -126,6 +125,19 @@ pub(crate) struct Gap {
     pub(crate) first_sequence: u64,
     /// The last missing sequence number.
     pub(crate) last_sequence: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) rejected: Option<Rejected>,
+}
+
+/// An event that was not delivered, because its idempotency key belongs to a different event.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Rejected {
+    pub(crate) name: String,
+    #[schema(value_type = schema::Delivery)]
+    pub(crate) delivery: Cow<'static, str>,
+    /// The id of the winning event in this log.
+    pub(crate) winner_id: u64,
 }
 
 /// A change in the combined state of a service instance's checks.

@@ -186,6 +186,11 @@ pub(super) fn details(event: &Value) -> String {
         let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
         line.push_str(&escape(&lost));
     }
+    if let (Some(name), Some(origin)) = (event["rejected"]["name"].as_str(), text("origin")) {
+        let (number, winner) = (&event["first_sequence"], &event["rejected"]["winner_id"]);
+        let lost = format!(" {name} from {origin} #{number} lost its key to event {winner}");
+        line.push_str(&escape(&lost));
+    }
     if let Some(evidence) = event.get("evidence") {
         let rule = evidence["rule"].as_str().unwrap_or("unknown");
         line.push_str(&format!(" phi={} rule={}", evidence["phi"], escape(rule)));
@@ -210,10 +215,7 @@ fn user_details(event: &Value) -> String {
     let delivery = text("delivery").unwrap_or("unknown");
     let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
     if let Some(id) = event["overruled"]["id"].as_u64() {
-        user_details += &match id {
-            0 => " overrules a later event".to_owned(),
-            _ => format!(" overrules event {id}"),
-        };
+        user_details.push_str(&format!(" overrules event {id}"));
     }
     match (text("payload"), text("payload_base64")) {
         (Some(""), _) | (None, None) => {}
@@ -316,5 +318,15 @@ mod tests {
         );
         let overruled = event(json!({"payload": "a", "overruled": {"id": 17}}));
         assert_eq!(overruled, format!("{head} overrules event 17: a"));
+    }
+
+    #[test]
+    fn a_rejected_event_names_its_winner() {
+        let rejected = json!({"name": "deploy", "winner_id": 17});
+        let event = json!({"origin": "n2", "first_sequence": 4, "rejected": rejected});
+        assert_eq!(
+            details(&event),
+            " deploy from n2 #4 lost its key to event 17"
+        );
     }
 }

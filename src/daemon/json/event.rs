@@ -12,7 +12,7 @@ use crate::member::{
     ChangedKey, Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status,
     UserEvent,
 };
-use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged, MemberUpdate};
+use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged, MemberUpdate, RejectedEvent};
 use crate::protocol::{EventKind, MemberEvent};
 
 impl From<&EventRange> for api::Gap {
@@ -22,7 +22,39 @@ impl From<&EventRange> for api::Gap {
             origin_generation: gap.generation.0,
             first_sequence: gap.first,
             last_sequence: gap.last,
+            rejected: None,
         }
+    }
+}
+
+impl api::Gap {
+    /// A rejection has the fields of a gap, so that earlier releases can read it and deliver nothing.
+    fn rejecting(event: &RejectedEvent) -> Self {
+        api::Gap {
+            rejected: Some(api::Rejected {
+                name: event.name.to_string(),
+                delivery: event.delivery.as_str().into(),
+                winner_id: event.winner,
+            }),
+            ..(&event.range).into()
+        }
+    }
+
+    fn into_logged(self) -> Option<Logged> {
+        let range = EventRange::new(
+            self.origin.parse().ok()?,
+            Generation(self.origin_generation),
+            self.first_sequence..=self.last_sequence,
+        );
+        Some(match self.rejected {
+            None => Logged::Gap(range),
+            Some(rejected) => Logged::Rejected(RejectedEvent {
+                range,
+                name: EventName::new(&rejected.name).ok()?,
+                delivery: delivery(&rejected.delivery)?,
+                winner: rejected.winner_id,
+            }),
+        })
     }
 }
 
@@ -32,7 +64,7 @@ pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
         Logged::Member(event) => event.kind.as_str(),
         Logged::Update(update) => update.event.kind.as_str(),
         Logged::User(_) => USER_KIND,
-        Logged::Conflict(_) => CONFLICT_KIND,
+        Logged::Conflict(_) | Logged::Rejected(_) => CONFLICT_KIND,
         Logged::Gap(_) => GAP_KIND,
         Logged::Health(_) => HEALTH_KIND,
     }
@@ -58,6 +90,7 @@ impl api::Event {
                     api::EventFields::User(api::UserEvent::overruling(conflict).into())
                 }
                 Logged::Gap(gap) => api::EventFields::Gap(gap.into()),
+                Logged::Rejected(event) => api::EventFields::Gap(api::Gap::rejecting(event)),
                 Logged::Health(event) => api::EventFields::Health(Box::new(api::HealthEvent {
                     member: event.member.to_string(),
                     service: event.service.clone(),
@@ -100,11 +133,7 @@ impl api::Event {
                 health: event.health,
                 reason: event.reason,
             }),
-            api::EventFields::Gap(gap) => Logged::Gap(EventRange::new(
-                gap.origin.parse().ok()?,
-                Generation(gap.origin_generation),
-                gap.first_sequence..=gap.last_sequence,
-            )),
+            api::EventFields::Gap(gap) => gap.into_logged()?,
         };
         Some(LogEntry {
             id: self.id,
@@ -434,7 +463,11 @@ pub(in crate::daemon) mod tests {
             }),
             ..bytes.clone()
         };
-        for entry in [text, bytes, conflict] {
+        let rejected = LogEntry {
+            what: Logged::Rejected(RejectedEvent::new(event, 7)),
+            ..bytes.clone()
+        };
+        for entry in [text, bytes, conflict, rejected] {
             let json = serde_json::to_string(&api::Event::new(&entry)).expect("plain");
             let back: api::Event = serde_json::from_str(&json).expect("its own");
             assert_eq!(back.into_entry(), Some(entry), "{json}");

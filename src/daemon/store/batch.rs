@@ -21,6 +21,7 @@ use crate::member::{
 };
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,
+    RejectedEvent,
 };
 
 /// An item received from the cluster. Gaps share the queue so that they keep their place in the log.
@@ -264,11 +265,8 @@ impl<'a> Batch<'a> {
         if event.delivery == Delivery::AtLeastOnce {
             winner_rows::write_rejected(self.transaction, event)?;
         }
-        // If the log's size limit has removed the winner, the node's warning remains.
-        if let Some(winner) = event_rows::read_logged(self.transaction, winner.log_id)? {
-            self.append(Logged::Conflict(KeyConflict::new(winner, event, 0)))?;
-        }
-        Ok(())
+        let rejected = RejectedEvent::new(event, winner.log_id);
+        self.append(Logged::Rejected(rejected)).map(drop)
     }
 
     fn accept(

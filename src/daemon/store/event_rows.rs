@@ -20,9 +20,7 @@ use crate::daemon::json::EventJson;
 use crate::member::{
     Delivery, EventKey, EventName, EventRange, EventRef, Generation, NameHash, NodeName, UserEvent,
 };
-use crate::node::{
-    EVENT_BYTES_MAX, EVENTS_MAX, KeyConflict, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks,
-};
+use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks};
 use crate::protocol::{EventMark, Renumbering};
 
 /// The age up to which events are loaded into the core's cache.
@@ -167,21 +165,6 @@ fn scan(
 
 fn stored_at(row: &Row) -> rusqlite::Result<Reading> {
     Ok(Reading(row.get::<_, i64>(8)?.saturating_sub(row.get(10)?)))
-}
-
-/// Reads the user event in the log entry `id`.
-pub(super) fn read_logged(
-    connection: &Connection,
-    id: u64,
-) -> rusqlite::Result<Option<Arc<UserEvent>>> {
-    let mut found = None;
-    scan_log(connection, id..=id, Order::OldestFirst, |entry, _, _| {
-        if let Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) = entry.what {
-            found = Some(event);
-        }
-        false
-    })?;
-    Ok(found)
 }
 
 /// Whether any user event is recent. This also reads a database that has not been migrated.

@@ -53,7 +53,7 @@ pub(super) fn write(
 ) -> rusqlite::Result<()> {
     let event = match &entry.what {
         Logged::User(event) => event,
-        Logged::Conflict(conflict) if conflict.overruled > 0 => &conflict.event,
+        Logged::Conflict(conflict) => &conflict.event,
         _ => return Ok(()),
     };
     let Some(EventKey(key)) = event.key else {

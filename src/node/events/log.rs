@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::health::HealthEvent;
 use super::update::MemberUpdate;
-use crate::member::{EventRange, Generation, NodeName, UserEvent};
+use crate::member::{Delivery, EventName, EventRange, Generation, NodeName, UserEvent};
 use crate::node::clock::TimeSource;
 use crate::protocol::{EventKind, MemberEvent, Renumbering};
 use entries::Entries;
@@ -45,7 +45,7 @@ pub enum Logged {
     Member(MemberEvent),
     /// An event that a client sent, through this node or another.
     User(Arc<UserEvent>),
-    /// Two different events share an idempotency key.
+    /// Two different events share an idempotency key, and this node logged the losing one first.
     Conflict(KeyConflict),
     /// At-least-once events that this node could not obtain and will never log.
     Gap(EventRange),
@@ -54,6 +54,8 @@ pub enum Logged {
     /// A member's tags or services have changed. Only after
     /// [`log_changed_keys`](crate::node::Node::log_changed_keys) does this replace [`Self::Member`].
     Update(Box<MemberUpdate>),
+    /// Two different events share an idempotency key, and this node logged the winning one first.
+    Rejected(RejectedEvent),
 }
 
 /// Two different events that share an idempotency key.
@@ -61,7 +63,7 @@ pub enum Logged {
 pub struct KeyConflict {
     /// The winning event.
     pub event: Arc<UserEvent>,
-    /// The log id of the losing event, or 0 if it arrived after the winner and was never logged.
+    /// The log id of the losing event.
     pub overruled: u64,
     /// The origin of the losing event.
     pub origin: NodeName,
@@ -71,15 +73,30 @@ pub struct KeyConflict {
     pub sequence: u64,
 }
 
-impl KeyConflict {
-    /// The conflict with `loser`, whose log id is `overruled`.
-    pub(crate) fn new(winner: Arc<UserEvent>, loser: &UserEvent, overruled: u64) -> Self {
-        KeyConflict {
-            event: winner,
-            overruled,
-            origin: loser.origin.clone(),
-            generation: loser.generation,
-            sequence: loser.sequence,
+/// An event that this node will never log, because its idempotency key belongs to a different event.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct RejectedEvent {
+    /// The event's origin, generation and sequence number.
+    pub range: EventRange,
+    /// The event's name.
+    pub name: EventName,
+    /// The event's delivery mode, within which its sequence number counts.
+    pub delivery: Delivery,
+    /// The log id of the winning event.
+    pub winner: u64,
+}
+
+impl RejectedEvent {
+    /// Describes `event`, which lost to the log entry `winner`.
+    #[must_use]
+    pub fn new(event: &UserEvent, winner: u64) -> Self {
+        let sequences = event.sequence..=event.sequence;
+        RejectedEvent {
+            range: EventRange::new(event.origin.clone(), event.generation, sequences),
+            name: event.name.clone(),
+            delivery: event.delivery,
+            winner,
         }
     }
 }
@@ -92,7 +109,7 @@ impl Logged {
         match self {
             Logged::Member(event) => event.kind == EventKind::MemberUpdated,
             Logged::Health(_) | Logged::Update(_) => true,
-            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) => false,
+            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) | Logged::Rejected(_) => false,
         }
     }
 
@@ -105,7 +122,7 @@ impl Logged {
             Logged::User(event) => &event.origin,
             Logged::Conflict(conflict) => &conflict.event.origin,
             Logged::Health(event) => &event.member,
-            Logged::Gap(gap) => &gap.origin,
+            Logged::Gap(range) | Logged::Rejected(RejectedEvent { range, .. }) => &range.origin,
         }
     }
 
@@ -113,7 +130,11 @@ impl Logged {
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) | Logged::Update(_) => 0,
+            Logged::Member(_)
+            | Logged::Gap(_)
+            | Logged::Health(_)
+            | Logged::Update(_)
+            | Logged::Rejected(_) => 0,
             Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) => {
                 event.payload.len()
             }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use super::backlog::Place;
-use super::log::{EVENTS_MAX, KeyConflict, Logged};
+use super::log::{EVENTS_MAX, KeyConflict, Logged, RejectedEvent};
 use super::marks::Marks;
 use super::store::{AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Store};
 use crate::member::{Delivery, EventKey, EventRef, Generation, KeyContest, Precedence, UserEvent};
@@ -155,11 +155,17 @@ impl Memory {
         match KeyContest::judge(&mut winner.earliest, &event, held.says_the_same(&event)) {
             KeyContest::Duplicate => {}
             KeyContest::Wins => {
-                let conflict = KeyConflict::new(Arc::clone(&event), &held, id);
+                let conflict = KeyConflict {
+                    event: Arc::clone(&event),
+                    overruled: id,
+                    origin: held.origin.clone(),
+                    generation: held.generation,
+                    sequence: held.sequence,
+                };
                 self.remember_key(&event, self.log(Logged::Conflict(conflict)));
             }
             KeyContest::Loses => {
-                self.log(Logged::Conflict(KeyConflict::new(held, &event, 0)));
+                self.log(Logged::Rejected(RejectedEvent::new(&event, id)));
                 self.rejected.push(event.event_ref());
             }
         }

@@ -166,9 +166,12 @@ fn a_key_that_is_reused_on_a_new_host_is_reported_and_not_delivered() {
         let [conflict] = &log["events"].as_array().unwrap()[..] else {
             panic!("{log}");
         };
-        assert_eq!(conflict["payload"], "5");
-        assert_eq!(conflict["overruled"]["origin"], "n2");
-        assert_eq!(user_events(&agents[0]).len(), 2);
+        let delivered = user_events(&agents[0]);
+        assert_eq!(delivered.len(), 2);
+        assert_eq!([&conflict["kind"], &conflict["origin"]], ["conflict", "n2"]);
+        assert_eq!(conflict["rejected"]["winner_id"], delivered[1]["id"]);
+        // Consumers apply a conflict that has these fields.
+        assert!(conflict["overruled"].is_null() && conflict["payload"].is_null());
     };
     check(&agents);
     for index in 0..2 {

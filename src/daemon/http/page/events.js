@@ -98,6 +98,10 @@ function sentence(event) {
   if (event.uid) {
     return userSentence(event);
   }
+  if (event.rejected) {
+    return ["idempotency key ", el("b", {}, "conflict"), " rejected ",
+      el("b", {}, visible(event.rejected.name)), detail(`from ${visible(event.origin)}`)];
+  }
   if (event.kind === "gap") {
     return [`lost events ${event.first_sequence} to ${event.last_sequence}`,
       detail(`from ${visible(event.origin)}`)];

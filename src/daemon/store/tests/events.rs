@@ -183,12 +183,11 @@ fn every_other_body_under_a_key_is_logged_as_a_conflict() {
     assert_eq!(fed.store.take_rejected().len(), 1);
     receive(&mut fed, vec![early]);
     let all = entries(&fed);
-    let (Logged::Conflict(rejection), Logged::Conflict(conflict)) = (&all[1].what, &all[2].what)
+    let (Logged::Rejected(rejection), Logged::Conflict(conflict)) = (&all[1].what, &all[2].what)
     else {
         panic!("{all:?}");
     };
-    assert_eq!((rejection.overruled, rejection.sequence), (0, 2));
-    assert_eq!(rejection.event.payload, b"own");
+    assert_eq!((rejection.winner, rejection.range.first), (own.id, 2));
     assert_eq!(conflict.overruled, own.id);
     assert_eq!((conflict.origin.as_str(), conflict.sequence), ("n1", 1));
     assert_eq!(conflict.event.payload, b"early");

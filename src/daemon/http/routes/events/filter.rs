@@ -78,7 +78,7 @@ impl EventFilter {
             Logged::Health(event) => {
                 self.kinds.contains(&HEALTH_KIND) && event.service.eq_ignore_ascii_case(wanted)
             }
-            Logged::Member(_) | Logged::Update(_) => false,
+            Logged::Member(_) | Logged::Update(_) | Logged::Rejected(_) => false,
         };
         (self.kinds.is_empty() || self.kinds.contains(&kind(&entry.what)))
             && self.name.as_ref().is_none_or(named)

@@ -157,7 +157,7 @@ impl Service {
                 ids.is_some()
                     && (event.kind != EventKind::MemberUpdated || event.from != Some(event.to))
             }
-            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) => false,
+            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) | Logged::Rejected(_) => false,
         }
     }
 }
