@@ -57,7 +57,7 @@ impl Writer {
             (Some(_), FileState::Deleted) => self.restore_deleted(&path.clone())?,
             (Some(_), FileState::Replaced) => return Err(WriteError::Replaced),
             (None, _) if path.exists() => self.set_connection(database::connect(path)?),
-            (None, _) => self.reset_to(database::create(path, &self.identity)?),
+            (None, _) => self.start_afresh(&path.clone())?,
         }
         Ok(())
     }
@@ -91,7 +91,9 @@ impl Writer {
 
     /// Switches to an empty database, to be refilled from memory. Idempotency keys and pending
     /// deliveries are lost.
-    fn reset_to(&mut self, connection: Connection) {
+    fn start_afresh(&mut self, path: &Path) -> Result<(), WriteError> {
+        let connection = database::create(path, &self.identity)?;
+        self.shared.clock.save(&connection)?;
         self.set_connection(connection);
         self.written = Written::default();
         self.count = KeyCount::default();
@@ -100,6 +102,7 @@ impl Writer {
         {
             crate::daemon::mutex::locked(&self.shared.notes).saved = 0;
         }
+        Ok(())
     }
 
     fn failed(&mut self, error: &WriteError, reason: &str) {
@@ -151,11 +154,8 @@ impl Writer {
             ),
             Err(error) => tracing::error!(%error, "cannot move the damaged database away"),
         }
-        match database::create(path, &self.identity) {
-            Ok(connection) => {
-                self.reset_to(connection);
-                self.retry_at = Instant::now();
-            }
+        match self.start_afresh(&path.clone()) {
+            Ok(()) => self.retry_at = Instant::now(),
             Err(error) => tracing::error!(%error, "cannot create the database"),
         }
     }
