@@ -154,8 +154,16 @@ impl SqliteStore {
         };
         let (mut connection, restored, stored_at) = match found {
             Some(found) => {
-                let stored = &found.identity.cluster;
-                let restored = check_cluster(found.restored, stored, cluster, &path)?;
+                let (stored, mut restored) = (&found.identity.cluster, found.restored);
+                check_cluster(stored, cluster, &path, || {
+                    !restored.members.is_empty() || !restored.user_events.is_empty()
+                })?;
+                if stored != cluster {
+                    restored = Restored {
+                        next_event_id: restored.next_event_id,
+                        ..Restored::default()
+                    };
+                }
                 (found.connection, restored, found.stored_at)
             }
             None => {
@@ -564,28 +572,22 @@ fn ended() -> Outcome {
     Outcome::Failed("the writer thread has stopped".into())
 }
 
-/// Checks that the restored state belongs to `cluster`. The cluster name may change only if no
-/// members or user events would be lost; the next log id is then all that is kept.
+/// Checks that the state belongs to `cluster`. The cluster name may change only if no members or user
+/// events would be lost.
 fn check_cluster(
-    restored: Restored,
     stored: &str,
     cluster: &str,
     path: &Path,
-) -> Result<Restored, StoreError> {
-    if stored == cluster {
-        return Ok(restored);
-    }
-    if !restored.members.is_empty() || !restored.user_events.is_empty() {
+    has_members_or_events: impl FnOnce() -> bool,
+) -> Result<(), StoreError> {
+    if stored != cluster && has_members_or_events() {
         return Err(StoreError::Cluster {
             path: path.into(),
             stored: stored.into(),
             cluster: cluster.into(),
         });
     }
-    Ok(Restored {
-        next_event_id: restored.next_event_id,
-        ..Restored::default()
-    })
+    Ok(())
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::database::{self, APPLICATION_ID, check_schema};
 use super::files::with_suffix;
 use super::generation::next_generation;
 use super::lock::LOCK_FILE;
-use super::{SqliteStore, StoreError, event_rows, rows};
+use super::{SqliteStore, StoreError, check_cluster, event_rows, rows};
 
 impl SqliteStore {
     /// Fails if this process could not write to `dir`. Its lock must be free, unless `is_own`.
@@ -68,17 +68,10 @@ impl SqliteStore {
         let Ok((identity, _, seen)) = rows::read_node(&connection) else {
             return Ok(());
         };
-        let has_members = || rows::read_members(&connection, seen).is_ok_and(|it| !it.is_empty());
-        if identity.cluster != cluster
-            && (has_members() || event_rows::has_recent(&connection, seen))
-        {
-            let (stored, cluster) = (identity.cluster, cluster.into());
-            return Err(StoreError::Cluster {
-                path,
-                stored,
-                cluster,
-            });
-        }
+        check_cluster(&identity.cluster, cluster, &path, || {
+            rows::read_members(&connection, seen).is_ok_and(|it| !it.is_empty())
+                || event_rows::has_recent(&connection, seen)
+        })?;
         next_generation(identity.generation, now_unix_seconds, &path).map(drop)
     }
 }

@@ -108,28 +108,29 @@ impl UserEvents {
         };
         if self.repair.compared(cx.now, comparison) {
             self.origins.comparing = departed;
-            self.send_heads(cx, member);
+            let heads = self.offered_heads(cx);
+            self.send_heads(cx, member, heads);
         }
     }
 
     /// Lets `member`, whose fetches fail, show whether it has the events. Returns `false` if the heads
     /// do not fit into a datagram.
     pub(super) fn ask_heads_over_udp(&mut self, cx: &mut Context, member: NameHash) -> bool {
-        let fits = fit_datagram(cx, &self.offered_heads(cx));
+        let heads = self.offered_heads(cx);
+        let fits = fit_datagram(cx, &heads);
         if fits && self.repair.begin() {
             self.origins.comparing = None;
-            self.send_heads(cx, member);
+            self.send_heads(cx, member, heads);
         }
         fits
     }
 
     /// Starts an exchange of heads with `member`.
-    fn send_heads(&mut self, cx: &mut Context, member: NameHash) {
+    fn send_heads(&mut self, cx: &mut Context, member: NameHash, heads: Vec<EventHead>) {
         let Some(to) = cx.address_of(member) else {
             return self.repair.ended(cx.now, 0);
         };
         cx.stats.events.add(EventCount::Compared, 1);
-        let heads = self.offered_heads(cx);
         let fits = fit_datagram(cx, &heads);
         let message = Message::EventHeads(EventHeads {
             sender: cx.sender(),

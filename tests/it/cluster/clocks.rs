@@ -74,19 +74,11 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
     if !tools::has("faketime", "faketime") {
         return;
     }
-    let dir = Dir::new();
-    let offset = dir.path("offset");
-    std::fs::write(&offset, "-3d\n").unwrap();
-    let setting = format!("FAKETIME_TIMESTAMP_FILE={offset}");
-    let wrapper = [
-        &tools::with_fake_clock(&setting)[..],
-        &["FAKETIME_CACHE_DURATION=1"],
-    ]
-    .concat();
-    let seed = Starting::spawn_by(&wrapper, "seed", &[]).ready();
+    let clock = tools::AdjustableClock::new("-3d");
+    let seed = Starting::spawn_by(&clock.wrapper(), "seed", &[]).ready();
     let joiner = Agent::start("joiner", &["--join", &seed.gossip]);
     wait_for_refusal(&joiner);
-    std::fs::write(&offset, "+0\n").unwrap();
+    clock.set("+0");
     all_alive(&[seed, joiner]);
 }
 

@@ -87,6 +87,36 @@ pub fn with_fake_clock(setting: &str) -> [&str; 4] {
     ]
 }
 
+/// A wall clock whose offset can be changed while programs use it.
+pub struct AdjustableClock {
+    dir: crate::Dir,
+    setting: String,
+}
+
+impl AdjustableClock {
+    /// Creates a clock with an offset such as `+2h`.
+    pub fn new(offset: &str) -> Self {
+        let dir = crate::Dir::new();
+        let setting = format!("FAKETIME_TIMESTAMP_FILE={}", dir.write("offset", offset));
+        AdjustableClock { dir, setting }
+    }
+
+    /// Replaces the offset atomically.
+    pub fn set(&self, offset: &str) {
+        std::fs::rename(self.dir.write("next", offset), self.dir.path("offset"))
+            .expect("set the clock");
+    }
+
+    /// The command prefix that runs a program with this clock.
+    pub fn wrapper(&self) -> Vec<&str> {
+        [
+            &with_fake_clock(&self.setting)[..],
+            &["FAKETIME_NO_CACHE=1"],
+        ]
+        .concat()
+    }
+}
+
 /// Runs `program` to completion with `input` on stdin.
 pub fn run(program: &str, arguments: &[&str], input: &str) -> Output {
     command(program)

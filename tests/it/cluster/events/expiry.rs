@@ -1,7 +1,7 @@
 //! Events and keys outlast steps of the wall clock, and heads outlast every retention.
 
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use serde_json::json;
 use support::event_log::user_events;
@@ -19,14 +19,8 @@ fn post_thrice(agent: &Agent) -> [u16; 3] {
 
 fn step_the_clock(before: &str, after: &str) {
     let dir = Dir::new();
-    let (clock, data) = (dir.path("clock"), dir.path("n1"));
-    fs::write(&clock, before).unwrap();
-    let setting = format!("FAKETIME_TIMESTAMP_FILE={clock}");
-    let wrapper = [
-        &tools::with_fake_clock(&setting)[..],
-        &["FAKETIME_NO_CACHE=1"],
-    ]
-    .concat();
+    let (clock, data) = (tools::AdjustableClock::new(before), dir.path("n1"));
+    let wrapper = clock.wrapper();
     let start = |name, flags: &[&str]| Starting::spawn_by(&wrapper, name, flags).ready();
     let mut origin = start("n1", &["--data-dir", &data]);
     let address = origin.gossip.clone();
@@ -36,7 +30,7 @@ fn step_the_clock(before: &str, after: &str) {
     terminate(&mut member);
     assert_eq!(post_thrice(&origin), [201; 3]);
 
-    fs::write(&clock, after).unwrap();
+    clock.set(after);
     thread::sleep(SWEEP_TIME);
     assert_eq!(post_thrice(&origin), [200; 3]);
     terminate(&mut origin);

@@ -1,6 +1,5 @@
 //! Events of origins that have gone, and members that come later.
 
-use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
 
@@ -144,21 +143,15 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
     for (offset, restarts) in [("+2h", false), ("+2h", true), ("+3s", true), ("-2h", true)] {
         let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
         publish_old(&origin);
-        let (clock, data) = (dir.path("clock"), dir.path("n2"));
-        fs::write(&clock, offset).unwrap();
-        let setting = format!("FAKETIME_TIMESTAMP_FILE={clock}");
-        let wrapper = [
-            &tools::with_fake_clock(&setting)[..],
-            &["FAKETIME_NO_CACHE=1"],
-        ]
-        .concat();
+        let (clock, data) = (tools::AdjustableClock::new(offset), dir.path("n2"));
+        let wrapper = clock.wrapper();
         let start = || Starting::spawn_by(&wrapper, "n2", &["--data-dir", &data]).ready();
         let mut member = start();
         // This acquaintance ends the time in which every start counts as the first.
         let mut other = Agent::start("n3", &["--join", &member.gossip]);
         all_alive([&member, &other]);
         publish(&origin, "missed");
-        fs::write(&clock, "+0").unwrap();
+        clock.set("+0");
         terminate(&mut other);
         if restarts {
             terminate(&mut member);
