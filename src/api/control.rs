@@ -20,9 +20,12 @@ pub(crate) struct LeaveResult {
     pub(crate) acknowledged: usize,
     /// Members that were alive.
     pub(crate) expected: usize,
-    /// The number of this node's events that were not handed over in time, if there are any.
+    /// The number of this node's events that no other member acknowledged in time, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) events_not_handed_over: Option<usize>,
+    /// The number of this node's events that only some active members acknowledged in time, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) events_partly_handed_over: Option<usize>,
 }
 
 /// The progress of removing a member.

@@ -34,19 +34,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .send(Request::post("/v1/leave", &json!({}), LEAVE_WAIT))?
         .done()?;
     drop(progress);
-    let LeaveResult {
-        acknowledged,
-        expected,
-        events_not_handed_over,
-    } = read(&answer.body)?;
+    let result: LeaveResult = read(&answer.body)?;
+    let (acknowledged, expected) = (result.acknowledged, result.expected);
     show(arguments.format, &answer.body, |_| {
         format!("left the cluster; acknowledged by {acknowledged} of {expected} members\n")
     })?;
-    if let Some(events) = events_not_handed_over {
-        let message = format!(
-            "{events} of this node's events were not handed over within \
-             leave_timeout; they may be lost unless it returns with its data directory"
-        );
+    if let Some(message) = handover_warning(&result) {
         return Err(Failure::new(EXIT_FAILED, message));
     }
     if acknowledged < expected {
@@ -58,4 +51,24 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::new(EXIT_FAILED, message));
     }
     Ok(())
+}
+
+/// Describes the events that remained at the end of a leave or restart.
+pub(super) fn handover_warning(result: &LeaveResult) -> Option<String> {
+    let at_none = result.events_not_handed_over.map(|events| {
+        format!(
+            "{events} of this node's events were not handed over within leave_timeout; they may \
+             be lost unless it returns with its data directory"
+        )
+    });
+    let at_some = result.events_partly_handed_over.map(|events| {
+        format!(
+            "{events} of this node's events reached only some members within leave_timeout; keep \
+             those running until the others have caught up"
+        )
+    });
+    at_none
+        .into_iter()
+        .chain(at_some)
+        .reduce(|first, second| format!("{first}. Another {second}"))
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::api::read;
 use super::client::{Client, Request, Target};
+use super::leave::handover_warning;
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
@@ -48,18 +49,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::new(EXIT_FAILED, message));
     }
     let answer = answer.done()?;
-    let LeaveResult {
-        acknowledged,
-        expected,
-        events_not_handed_over,
-    } = read(&answer.body)?;
+    let result: LeaveResult = read(&answer.body)?;
+    let (acknowledged, expected) = (result.acknowledged, result.expected);
     progress.set_message("waiting for the agent to return");
     await_return(&client, before.generation, arguments.timeout)?;
     drop(progress);
     show(arguments.format, &answer.body, |_| {
-        let warning = events_not_handed_over.map_or_else(String::new, |events| {
-            format!("{events} events were not handed over; only a data directory preserves them\n")
-        });
+        let warning = handover_warning(&result).map_or_else(String::new, |it| it + "\n");
         format!("restarted; acknowledged by {acknowledged} of {expected} members\n{warning}")
     })
 }

@@ -200,7 +200,7 @@ pub enum Notification {
     EarlierEventsSkipped(NodeName),
     /// This node learned that it was forgotten, and has taken a new generation.
     ForgottenWhileRunning,
-    /// A leave or restart ends although this many local events lack the ack of an active member, or of any.
+    /// A leave or restart ends although no other member has acknowledged this many local events.
     EventsNotHandedOver(usize),
     /// Peers knew a later state of this node, as after a revert to a snapshot. It has taken a new
     /// generation, and publishes again the events whose numbers may have been used before.
@@ -209,6 +209,8 @@ pub enum Notification {
     CheckpointReached(u64),
     /// This member has announced that it will restart. It may be reported more than once.
     RestartAnnounced(NodeName),
+    /// A leave or restart ends although only some active members have acknowledged this many local events.
+    EventsPartlyHandedOver(usize),
 }
 
 /// New identities for the last at-least-once events of a local generation.

@@ -86,8 +86,6 @@ pub struct Lifecycle {
     ask_at: Instant,
     raises: Raises,
     presence: Presence,
-    /// Whether the latest join was refused because the generation is ahead of the peer's clock.
-    clock_ahead: bool,
     refused_clock: RefusedClock,
     /// The metadata version that introduced the current address; 0 if it never changed.
     address_version: u32,
@@ -100,7 +98,7 @@ pub struct Lifecycle {
     conflict: Conflict,
     handover: Option<Handover>,
     /// The number of events that the handover has given up.
-    not_handed_over: usize,
+    events_given_up: usize,
     leaving: Option<Leaving>,
     removals: SortedMap<NameHash, Stage>,
 }
@@ -125,7 +123,6 @@ impl Lifecycle {
             ask_at: Instant::ORIGIN,
             raises: Raises::default(),
             presence: Presence::default(),
-            clock_ahead: false,
             refused_clock: RefusedClock::default(),
             address_version: 0,
             self_join: false,
@@ -134,7 +131,7 @@ impl Lifecycle {
             join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
             conflict: Conflict::default(),
             handover: None,
-            not_handed_over: 0,
+            events_given_up: 0,
             leaving: None,
             removals: SortedMap::new(),
         }

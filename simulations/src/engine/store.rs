@@ -54,8 +54,9 @@ pub struct EventStore {
     pub(crate) hidden_time: Duration,
     /// The latest time at which each event may have been stored, in milliseconds.
     pub(crate) stored_ms: BTreeMap<EventRef, u64>,
-    /// The local events that the last departure reported as not handed over.
+    /// The local events that the last departure reported as not handed over, and as partly so.
     pub(crate) not_handed_over: usize,
+    pub(crate) partly_handed_over: usize,
     /// The member's name, once it has published.
     local: Option<NameHash>,
     /// The processes that wrote it.
@@ -69,6 +70,7 @@ impl EventStore {
         store.lineage.push(process);
         store.attached = false;
         store.not_handed_over = 0;
+        store.partly_handed_over = 0;
         store
     }
 

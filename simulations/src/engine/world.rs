@@ -364,6 +364,9 @@ impl World {
             match notification {
                 Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
                 Notification::Reverted(renumbering) => self.renumber(id, renumbering),
+                &Notification::EventsPartlyHandedOver(count) => {
+                    self.processes[id.0].store.partly_handed_over = count;
+                }
                 &Notification::EventsNotHandedOver(count) => {
                     self.processes[id.0].store.not_handed_over = count;
                 }

@@ -186,8 +186,17 @@ fn check_handover(
             .count()
     };
     let lost: usize = own.filter(is_owed).map(count_lost).sum();
-    let has_company = others().any(|it| status(it) == Some(Status::Left));
-    let (name, reported) = (&leaver.name, leaver.store.not_handed_over);
+    let of_any_run = sent
+        .iter()
+        .filter(|it| world.process(it.sender).name == leaver.name);
+    let has_company = others()
+        .filter(|it| status(it) == Some(Status::Left))
+        .any(|peer| {
+            let mut events = of_any_run.clone().flat_map(|it| &it.events);
+            events.any(|&it| has(peer, it) || has_missed(world, peer, it))
+        });
+    let (name, store) = (&leaver.name, &leaver.store);
+    let reported = store.not_handed_over + store.partly_handed_over;
     if lost > reported {
         let detail = format!("{name} lost {lost} events and reported {reported}");
         return Err(failure(world, "leaving-hands-over-events", detail));

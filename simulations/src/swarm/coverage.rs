@@ -113,6 +113,7 @@ impl Coverage {
             Notification::Reverted(_) => self.count("event", "reverted"),
             Notification::EarlierEventsSkipped(_) => self.count("event", "skipped-by-age"),
             Notification::EventsNotHandedOver(_) => self.count("event", "not-handed-over"),
+            Notification::EventsPartlyHandedOver(_) => self.count("event", "partly-handed-over"),
             Notification::MetadataPatched => self.count("metadata", "patched"),
             Notification::MetadataFetched => self.count("metadata", "fetched"),
             Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
@@ -154,6 +155,7 @@ impl Coverage {
             "reverted",
             "skipped-by-age",
             "not-handed-over",
+            "partly-handed-over",
         ];
         listed.extend(events.map(|word| ("event", word)));
         listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));

@@ -248,8 +248,8 @@ impl Node {
 
     /// Stops accepting events, waits until all active members have stored the accepted ones, announces
     /// the leave to all alive members, and stops the node. The leave timeout limits the waits; see
-    /// [`Backlog::not_handed_over`]. The sockets are closed when this returns. Concurrent calls get
-    /// the same report.
+    /// [`Backlog::not_handed_over`] and [`Backlog::partly_handed_over`]. The sockets are closed when this
+    /// returns. Concurrent calls get the same report.
     ///
     /// # Errors
     /// [`Stopped`] when the node had stopped already.

@@ -23,8 +23,16 @@ impl Driver {
                     self.events.backlog().set_not_handed_over(events);
                     tracing::warn!(
                         events,
-                        "stopping although not all members have acknowledged this node's last \
+                        "stopping although no remaining member has acknowledged this node's last \
                          events; they may be lost unless it returns with its data directory"
+                    );
+                }
+                Notification::EventsPartlyHandedOver(events) => {
+                    self.events.backlog().set_partly_handed_over(events);
+                    tracing::warn!(
+                        events,
+                        "stopping although not all members have acknowledged this node's last \
+                         events; they may be lost if the members that have them stop too"
                     );
                 }
                 Notification::Reverted(renumbering) => {

@@ -22,6 +22,7 @@ struct Waiting {
     core: EventBacklog,
     is_closed: bool,
     not_handed_over: usize,
+    partly_handed_over: usize,
 }
 
 /// An event's slot in the backlog, released on drop.
@@ -62,11 +63,22 @@ impl Backlog {
         self.waiting().is_closed
     }
 
-    /// After a leave or restart, the number of this node's at-least-once events that an active member, or
-    /// every member, had not acknowledged in time. They may be lost unless the node returns with its store.
+    /// After a leave or restart, the number of this node's at-least-once events that no other member
+    /// had acknowledged in time. They may be lost unless the node returns with its store.
     #[must_use]
     pub fn not_handed_over(&self) -> usize {
         self.waiting().not_handed_over
+    }
+
+    /// After a leave or restart, the number of this node's at-least-once events that only some of the
+    /// active members had acknowledged in time. They may be lost if those members stop too.
+    #[must_use]
+    pub fn partly_handed_over(&self) -> usize {
+        self.waiting().partly_handed_over
+    }
+
+    pub(in crate::node) fn set_partly_handed_over(&self, count: usize) {
+        self.waiting().partly_handed_over = count;
     }
 
     pub(in crate::node) fn set_not_handed_over(&self, count: usize) {

@@ -176,7 +176,7 @@ impl Lifecycle {
         self.refused_clock.seed_since.get_or_insert(cx.now);
         // Serving a join makes this node a member, unless the cluster rejects its generation as
         // being in the future.
-        if !self.clock_ahead {
+        if !self.refused_clock.at_latest_join {
             become_ready(cx, events);
         }
     }

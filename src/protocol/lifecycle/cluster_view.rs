@@ -67,7 +67,7 @@ impl Lifecycle {
             Life::Joining => {
                 self.last_view.is_none()
                     || self.search.is_none()
-                    || self.clock_ahead
+                    || self.refused_clock.at_latest_join
                     || self.seeds.all_refuse()
                     || self.rival(cx).is_some_and(|it| it.prevails)
             }

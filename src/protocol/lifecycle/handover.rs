@@ -77,7 +77,7 @@ impl Lifecycle {
             return None;
         }
         self.handover = None;
-        self.not_handed_over = self.not_handed_over.max(count);
+        self.events_given_up = self.events_given_up.max(count);
         let at_least = handover.timeout.min(ANNOUNCEMENT_MIN);
         Some((handover.departure, left.max(at_least)))
     }
@@ -86,8 +86,11 @@ impl Lifecycle {
     /// this node.
     pub(super) fn report_handover(&self, cx: &mut Context, events: &UserEvents) {
         let count = events.count_not_handed_over(cx, &self.awaited(cx), &|_| false);
-        if let count @ 1.. = count.max(self.not_handed_over) {
+        if count > 0 {
             cx.notify(Notification::EventsNotHandedOver(count));
+        }
+        if let others @ 1.. = self.events_given_up.saturating_sub(count) {
+            cx.notify(Notification::EventsPartlyHandedOver(others));
         }
     }
 }

@@ -218,7 +218,7 @@ impl Lifecycle {
         let is_first = self
             .seeds
             .on_admitted(address, contact, cx.now, &mut cx.rngs.join);
-        self.clock_ahead = false;
+        self.refused_clock.at_latest_join = false;
         self.admitted = true;
         self.end_conflict(cx);
         become_ready(cx, &mut piggyback.events);
@@ -340,8 +340,8 @@ impl Lifecycle {
         address: SocketAddr,
         reason: RefusalReason,
     ) {
-        self.clock_ahead = reason == RefusalReason::FutureGeneration;
-        if self.clock_ahead {
+        self.refused_clock.at_latest_join = reason == RefusalReason::FutureGeneration;
+        if self.refused_clock.at_latest_join {
             self.note_refused_clock(cx, address);
         }
         self.seeds

@@ -19,6 +19,8 @@ const PROBED_PERIODS: u32 = 3;
 /// The evidence about this node's clock.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RefusedClock {
+    /// Whether the latest join was refused for the clock.
+    pub(super) at_latest_join: bool,
     /// Whether a member has probed this process, and so has accepted its generation.
     was_pinged: bool,
     /// The time at which this node first admitted a joiner.
@@ -48,7 +50,7 @@ impl Lifecycle {
     /// Whether the cluster refuses this node because its clock is ahead.
     pub fn is_clock_ahead(&self, cx: &Context) -> bool {
         match cx.life {
-            Life::Joining => self.clock_ahead,
+            Life::Joining => self.refused_clock.at_latest_join,
             _ => self.refused_clock.is_current(cx),
         }
     }

@@ -13,7 +13,9 @@ fn finish_leave(world: &mut World, origin: ProcessId, bound: f64) -> usize {
     assert!(world.run_until(seconds(bound), has_left).is_some());
     world.crash(origin);
     let reported = world.take_notifications().into_iter().map(|it| match it.1 {
-        Notification::EventsNotHandedOver(count) => count,
+        Notification::EventsNotHandedOver(count) | Notification::EventsPartlyHandedOver(count) => {
+            count
+        }
         _ => 0,
     });
     reported.sum()

@@ -170,10 +170,12 @@ pub(crate) fn restart_doc() -> Operation {
 }
 
 fn announced(app: &App, report: LeaveReport) -> Response {
+    let backlog = app.node.backlog();
     let answer = api::LeaveResult {
         acknowledged: report.acknowledged,
         expected: report.expected,
-        events_not_handed_over: Some(app.node.backlog().not_handed_over()).filter(|&it| it > 0),
+        events_not_handed_over: Some(backlog.not_handed_over()).filter(|&it| it > 0),
+        events_partly_handed_over: Some(backlog.partly_handed_over()).filter(|&it| it > 0),
     };
     (StatusCode::ACCEPTED, Json(answer)).into_response()
 }

@@ -79,6 +79,23 @@ fn a_leave_that_times_out_counts_the_events_that_nobody_has() {
 }
 
 #[test]
+fn events_that_some_members_have_are_counted_separately() {
+    let [origin, holder, absent] = Cluster::new(&["--leave-timeout", "1s"]).start();
+    absent.signal(Signal::STOP);
+    let path = publish(&origin, "stored once");
+    poll("the ack", || {
+        (origin.json(&path)["owed"] == serde_json::json!(["n3"])).then_some(())
+    });
+    holder.signal(Signal::STOP);
+    for payload in ["lost", "lost too"] {
+        publish(&origin, payload);
+    }
+    let result = origin.post("/v1/leave", "{}").unwrap().json();
+    assert_eq!(result["events_not_handed_over"], 2, "{result}");
+    assert_eq!(result["events_partly_handed_over"], 1, "{result}");
+}
+
+#[test]
 fn a_later_run_reports_exactly_the_events_that_are_still_not_handed_over() {
     let cluster = Cluster::new(&["--leave-timeout", "200ms"]).persistent();
     let mut agents: [Agent; 2] = cluster.start();
