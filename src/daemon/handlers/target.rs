@@ -93,6 +93,8 @@ impl<'a> Subject<'a> {
                 Logged::User(event) => event.name.as_str(),
                 Logged::Conflict(conflict) => conflict.event.name.as_str(),
                 Logged::Health(event) => &event.service,
+                // Handlers of a name expect a payload, or a conflict over a member's name.
+                Logged::Rejected(_) => "",
                 _ => what.member().as_str(),
             },
             tags: None,
