@@ -95,7 +95,11 @@ fn write<'a>(
 ) -> Result<(), Problem> {
     let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
     output.meter.spend(steps)?;
-    output.json(&api::Table::new(snapshot, members, cache))
+    // The members are the last field, and are converted one at a time to save memory.
+    let head = serde_json::to_string(&api::Table::without_members(snapshot))?;
+    output.text(head.trim_end_matches("[]}"))?;
+    output.list(members.map(|member| Ok(api::Member::cached(member, Some(cache)))))?;
+    output.text("}")
 }
 
 pub(crate) fn list_doc() -> Operation {

@@ -196,30 +196,40 @@ impl Selection {
     fn write(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
         self.check(view)?;
         let table = ServiceTable::of(view);
-        let mut selected = Vec::new();
+        let matching = |name| table.instances(name).filter(|one| self.matches(one));
+        let of_service = |name| -> Vec<_> {
+            if self.passing {
+                return routable(matching(name))
+                    .into_iter()
+                    .map(|one| (one, true))
+                    .collect();
+            }
+            let key = |one: &Instance<'_>| (one.host.member.name.hash(), one.indexed.position);
+            let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
+            matching(name)
+                .map(|one| (one, chosen.contains(&key(&one))))
+                .collect()
+        };
+        // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
+        let mut names = Vec::new();
         for name in table.names().filter(|it| self.filter.matches_service(it)) {
             for one in table.instances(name) {
                 let comparisons = self.instance_tags.len() * one.service().tags().count();
                 output.meter.spend(self.filter.steps() + 2 * comparisons)?;
             }
-            let matching = || table.instances(name).filter(|one| self.matches(one));
-            if self.passing {
-                let chosen = routable(matching());
-                if chosen.is_empty() && matching().any(|one| one.is_hidden_by_isolation()) {
-                    return Err(isolated());
-                }
-                selected.extend(chosen.into_iter().map(|one| (one, true)));
-            } else {
-                let key = |one: &Instance<'_>| (one.host.member.name.hash(), one.indexed.position);
-                let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
-                selected.extend(matching().map(|one| (one, chosen.contains(&key(&one)))));
+            if !of_service(name).is_empty() {
+                names.push(name);
+            } else if self.passing && matching(name).any(|one| one.is_hidden_by_isolation()) {
+                return Err(isolated());
             }
         }
-        if self.passing && selected.is_empty() && !table.may_deny() {
+        if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
         }
-        selected.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
-        let selected = selected.into_iter();
+        let selected = names
+            .into_iter()
+            .flat_map(of_service)
+            .filter(|(one, _)| !self.failing || one.health() != Health::Passing);
         output.list(selected.map(|(one, routable)| Ok(api::ServiceInstance::new(one, routable))))
     }
 }

@@ -2,15 +2,11 @@
 
 use crate::api;
 use crate::member::Status;
-use crate::node::{MemberView, ServiceCache, Snapshot};
+use crate::node::Snapshot;
 
 impl<'a> api::Table<'a> {
-    /// The members in `kept`, with the counts of the whole table.
-    pub(crate) fn new(
-        snapshot: &'a Snapshot,
-        kept: impl Iterator<Item = &'a MemberView>,
-        cache: &ServiceCache,
-    ) -> Self {
+    /// The table without its members.
+    pub(crate) fn without_members(snapshot: &'a Snapshot) -> Self {
         api::Table {
             cluster: snapshot.cluster.as_str().into(),
             local: snapshot.local.as_str().into(),
@@ -18,9 +14,7 @@ impl<'a> api::Table<'a> {
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
             incomplete: !snapshot.is_complete(),
-            members: kept
-                .map(|member| api::Member::cached(member, Some(cache)))
-                .collect(),
+            members: Vec::new(),
         }
     }
 }
