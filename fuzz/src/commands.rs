@@ -59,10 +59,12 @@ pub enum Opcode {
     RestoreView,
     /// The number is the sequence number of an event of node 1.
     RejectEvents,
+    /// The text is the key, and from the number on also the value. A larger number removes the tag.
+    SetTag,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 23] = [
+pub const OPCODES: [Opcode; 24] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -86,6 +88,7 @@ pub const OPCODES: [Opcode; 23] = [
     Opcode::SetTags,
     Opcode::RestoreView,
     Opcode::RejectEvents,
+    Opcode::SetTag,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -163,6 +166,7 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
             let change = &MetadataChange::Tags(tags.collect());
             execute(Input::Describe { change }.into());
         }
+        Opcode::SetTag => execute(Command::SetTag(&text, text.get(number.into()..))),
         Opcode::RestoreView => restore_view(number, execute),
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {

@@ -218,10 +218,16 @@ impl Metadata {
     fn check_keyed_limits(&self) -> Result<(), MetadataError> {
         let (mut tags, mut bytes, mut attributes) = (0, 0, 0);
         for (key, value) in &self.tags {
-            match super::tags::unescape_entry(key, value) {
-                Some((key, value)) => (tags, bytes) = (tags + 1, bytes + key.len() + value.len()),
-                None => attributes += value.len(),
+            match Attribute::is_reserved(key) {
+                true => attributes += value.len(),
+                false => (tags, bytes) = (tags + 1, bytes + key.len() + value.len()),
             }
+        }
+        // Escaping does not count, but undoing it takes a hash of every key.
+        if bytes > TAG_BYTES_MAX {
+            bytes = super::tags::unescape(&self.tags)
+                .map(|(key, value)| key.len() + value.len())
+                .sum();
         }
         check_count(tags, TAGS_MAX)?;
         check_count(self.service_entries(), METADATA_ENTRIES_TOTAL_MAX)?;
@@ -305,8 +311,17 @@ fn check_keys(tags: &Tags) -> Result<(), MetadataError> {
 
 /// Whether wire version 1 allows `key` in a tag.
 pub(crate) fn is_wire_key(key: &str) -> bool {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
-    (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(allowed)
+    // Comparisons would be mispredicted throughout the hashes of escaped keys.
+    static ALLOWED: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0_u8);
+        while byte.is_ascii() {
+            table[byte as usize] =
+                byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
+            byte += 1;
+        }
+        table
+    };
+    (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|it| ALLOWED[usize::from(it)])
 }
 
 pub(super) fn tags_bytes<'a>(tags: impl IntoIterator<Item = (&'a String, &'a String)>) -> usize {

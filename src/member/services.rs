@@ -245,7 +245,10 @@ impl Metadata {
         self.tags
             .insert(definitions.into(), encoding::definitions(set));
         self.tags.insert(states.into(), encoding::states(set, 0));
-        let spare = self.spare_bytes(compression);
+        // A summary is shorter than the definitions.
+        let wanted =
+            set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX + self.tags[definitions].len();
+        let spare = self.spare_bytes(compression, wanted);
         let with_outputs = encoding::states(set, spare);
         let budget = SummaryBudget {
             bytes: (spare + self.tags[states].len()).saturating_sub(with_outputs.len()),
@@ -279,23 +282,32 @@ impl Metadata {
         let states = self.attribute(Attribute::Health).unwrap_or_default();
         within("health checks", states.matches('|').count(), CHECKS_MAX)?;
         Ok(check_size(
-            self.attribute_bytes(compression),
+            self.attribute_bytes(compression, 0),
             METADATA_BYTES_MAX,
         )?)
     }
 
-    /// The size of the attributes in a record.
-    fn attribute_bytes(&self, compression: &mut Compression) -> usize {
+    /// The size of the attributes in a record. If an upper bound leaves the `wanted` bytes free, that
+    /// is returned instead, which saves compressing every unreleased version.
+    fn attribute_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
         let all = tags_bytes(self.tags.iter().filter(|it| Attribute::is_reserved(it.0)));
-        let definitions = self.attribute(Attribute::Services);
-        definitions.map_or(all, |text| all - text.len() + compression.of(text).len())
+        let Some(text) = self.attribute(Attribute::Services) else {
+            return all;
+        };
+        let others = all - text.len();
+        match others + Compression::size_bound(text) {
+            bound if bound + wanted <= METADATA_BYTES_MAX => bound,
+            _ => others + compression.of(text).len(),
+        }
     }
 
     /// The space that the attributes and the tags leave in a record, less a reserve for a maintenance
-    /// reason. A part that does not fit is sent separately and takes none.
-    fn spare_bytes(&self, compression: &mut Compression) -> usize {
+    /// reason. A part that does not fit is sent separately and takes none. A result above `wanted` may
+    /// be too low.
+    fn spare_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
         let tags = tags_bytes(self.tags.iter().filter(|it| !Attribute::is_reserved(it.0)));
-        let parts = [self.attribute_bytes(compression), tags].into_iter();
+        let wanted = wanted + tags + LEASE_REASON_BYTES_MAX;
+        let parts = [self.attribute_bytes(compression, wanted), tags].into_iter();
         let room = parts.fold(METADATA_BYTES_MAX, |room, part| {
             room.checked_sub(part).unwrap_or(room)
         });

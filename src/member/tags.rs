@@ -98,4 +98,21 @@ impl Metadata {
     pub fn tag(&self, key: &str) -> Option<&str> {
         get(&self.tags, key)
     }
+
+    /// A copy in which the tag `key` has `value`, unless that changes nothing. Attributes stay as they are.
+    pub(crate) fn with_tag(&self, key: &str, value: Option<&str>) -> Option<Metadata> {
+        if Attribute::is_reserved(key) || self.tag(key) == value {
+            return None;
+        }
+        let (key, value) = match needs_escaping(key) {
+            true => (escaped_key(key), value.map(|it| join_tag(key, it))),
+            false => (key.to_owned(), value.map(str::to_owned)),
+        };
+        let mut copy = self.clone();
+        match value {
+            Some(value) => copy.tags.insert(key, value),
+            None => copy.tags.remove(&key),
+        };
+        Some(copy)
+    }
 }

@@ -143,6 +143,9 @@ pub enum Command<'a> {
         /// range may be cut off after its first retained event.
         events: Option<&'a [Arc<UserEvent>]>,
     },
+    /// Sets one tag of the local member, or removes it. The result is reported as
+    /// [`Event::MetadataSet`](super::Event::MetadataSet).
+    SetTag(&'a str, Option<&'a str>),
 }
 
 impl<'a> From<Input<'a>> for Command<'a> {

@@ -130,6 +130,9 @@ impl Subsystems {
             Command::SetAttribute(attribute, value) => {
                 metadata::set_attribute(cx, &mut self.piggyback.gossip, attribute, value);
             }
+            Command::SetTag(key, value) => {
+                metadata::set_tag(cx, &mut self.piggyback.gossip, key, value);
+            }
             Command::SetAddress(address) => {
                 let outcome = self
                     .lifecycle
@@ -137,6 +140,15 @@ impl Subsystems {
                 cx.notify(Notification::AddressSet(outcome));
             }
         }
+        self.finish_command(cx);
+        debug_assert!(
+            !is_deadline || cx.next_deadline() > now,
+            "the deadline did not advance"
+        );
+    }
+
+    /// Does the work that any command can make due.
+    fn finish_command(&mut self, cx: &mut Context) {
         self.lifecycle
             .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
         if let Some((departure, timeout)) =
@@ -147,10 +159,6 @@ impl Subsystems {
         self.review(cx);
         self.piggyback.gossip.run_broadcasts(cx);
         self.arm_timers(cx);
-        debug_assert!(
-            !is_deadline || cx.next_deadline() > now,
-            "the deadline did not advance"
-        );
     }
 
     /// Whether this node is a connected member of the cluster.

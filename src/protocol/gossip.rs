@@ -63,7 +63,7 @@ impl Disseminator {
             queue: UpdateQueue::new(cx.config.spreading),
             push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst),
             pacer: Pacer::default(),
-            coalescer: Coalescer::new(cx.now),
+            coalescer: Coalescer::new(),
             tree: Tree::new(cx),
             heartbeat_cursor: NameHash::MIN,
             holders: HolderSet::default(),
@@ -76,7 +76,7 @@ impl Disseminator {
     /// Drops all queued updates.
     pub fn reset(&mut self, cx: &mut Context) {
         cx.released = None;
-        self.coalescer = Coalescer::new(cx.now);
+        self.coalescer = Coalescer::new();
         self.tree = Tree::new(cx);
         self.queue = UpdateQueue::new(cx.config.spreading);
     }

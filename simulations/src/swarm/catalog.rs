@@ -92,7 +92,11 @@ impl Catalog {
         change: MetadataChange,
     ) -> Result<(), String> {
         let earlier = world.process(id).events.len();
-        world.describe(id, &change);
+        let member = self.members.get(&id);
+        match member.and_then(|it| as_single_edit(&it.tags, &change)) {
+            Some(command) => world.command(id, command),
+            None => world.describe(id, &change),
+        }
         let result =
             world.process(id).events[earlier..]
                 .iter()
@@ -205,6 +209,19 @@ impl Member {
 
 fn key(metadata: &Metadata) -> (NodeId, Generation, u32) {
     (metadata.node_id, metadata.generation, metadata.version)
+}
+
+/// The command that has the effect of `change`, if that concerns only one of the `old` tags.
+fn as_single_edit<'a>(old: &'a Tags, change: &'a MetadataChange) -> Option<Command<'a>> {
+    let MetadataChange::Tags(new) = change else {
+        return None;
+    };
+    let mut keys = old
+        .keys()
+        .chain(new.keys())
+        .filter(|&key| old.get(key) != new.get(key));
+    let key = keys.next().filter(|&first| keys.all(|it| it == first))?;
+    Some(Command::SetTag(key, new.get(key).map(String::as_str)))
 }
 
 /// Changes or removes one tag, after adding many if there are few.

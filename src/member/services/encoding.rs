@@ -14,7 +14,7 @@ use crate::member::{
 /// The first character of the definitions. Their compressed form never contains it.
 pub(super) const MARK: char = '=';
 /// Maximum gossiped output of one check.
-const OUTPUT_BYTES_MAX: usize = 200;
+pub(super) const OUTPUT_BYTES_MAX: usize = 200;
 /// Maximum checks of all kinds.
 const ALL_CHECKS_MAX: usize = CHECKS_MAX + INSTANCES_MAX;
 

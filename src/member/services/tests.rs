@@ -193,3 +193,44 @@ proptest! {
         prop_assert_eq!(metadata.service_set().instances, [ServiceInstance::new("web", 1)]);
     }
 }
+
+#[test]
+fn definitions_are_compressed_only_near_a_limit() {
+    for (count, is_near) in [(40, false), (400, true)] {
+        let instance = |port| {
+            web(port)
+                .with_tag(noise(port, 8))
+                .with_health(Health::Critical, noise(port, 20))
+        };
+        let set = ServiceSet::new((1..=count).map(instance).collect(), Vec::new());
+        let (mut metadata, mut compression) = (encode([]).unwrap(), Compression::default());
+        metadata.set_services(&set, &mut compression).unwrap();
+        metadata.check_service_limits(&mut compression).unwrap();
+        assert_eq!(compression.is_empty(), !is_near);
+        let output = metadata.service_set().instances[0].checks[0].output.len();
+        assert_eq!(output < encoding::OUTPUT_BYTES_MAX, is_near);
+    }
+}
+
+proptest! {
+    #[test]
+    fn compression_keeps_within_its_bound(tags in prop::collection::vec(".{0,400}", 0..40)) {
+        let set = ServiceSet::new(vec![ServiceInstance { tags, ..web(1) }], Vec::new());
+        let text = encoding::definitions(&set);
+        prop_assert!(Compression::default().of(&text).len() <= Compression::size_bound(&text));
+    }
+
+    #[test]
+    fn setting_one_tag_equals_replacing_all(
+        edits in prop::collection::vec(("[a:= ]{0,2}|_rumord\\.health", prop::option::of("[b=]{0,2}")), 0..20),
+    ) {
+        let mut metadata = encode([web(1)]).unwrap();
+        for (key, value) in edits {
+            let edited = metadata.with_tag(&key, value.as_deref());
+            let mut tags = metadata.user_tags();
+            tags.remove(&key);
+            tags.extend(value.map(|value| (key, value)));
+            prop_assert_eq!(edited, metadata.replace_tags(&tags).then(|| metadata.clone()));
+        }
+    }
+}

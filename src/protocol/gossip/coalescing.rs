@@ -22,6 +22,9 @@ const RELEASE_BURST: u32 = 3;
 const LULL_PER_MEMBER: Duration = Duration::from_millis(5);
 const LULL_MIN: Duration = Duration::from_millis(200);
 const LULL_MAX: Duration = Duration::from_millis(500);
+/// The second registration of a burst waits only this long for a third, because most bursts are
+/// short. Each further one waits twice as long, up to that pause.
+const FIRST_WAIT: Duration = Duration::from_millis(40);
 /// The maximum delay of a registration during a burst, as a multiple of that pause.
 const DELAY_MAX_LULLS: u32 = 10;
 /// A patch includes the earlier ones from within this time, since it may overtake them.
@@ -44,8 +47,8 @@ pub struct Coalescer {
     budget: TokenBucket,
     /// The latest time to release the withheld changes, if there are any.
     deadline: Option<Instant>,
-    /// The time at which the current burst of registrations ends.
-    lull_at: Instant,
+    /// The time of the latest registration, and how long it waits for another.
+    registered: Option<(Instant, Duration)>,
     /// The patch that leads to the released version.
     last_patch: Option<Arc<Patch>>,
     /// The times of the releases within [`CHAIN_WINDOW`] of the latest.
@@ -53,18 +56,19 @@ pub struct Coalescer {
 }
 
 impl Coalescer {
-    pub fn new(now: Instant) -> Self {
+    pub fn new() -> Self {
         Coalescer {
             budget: TokenBucket::new(RELEASE_RATE, RELEASE_BURST),
             deadline: None,
-            lull_at: now,
+            registered: None,
             last_patch: None,
             released_at: Vec::new(),
         }
     }
 
     pub fn next_release(&self, cx: &Context) -> Option<Instant> {
-        let due = self.deadline?.min(self.lull_at);
+        let waited = self.registered.map_or(cx.now, |(at, wait)| at + wait);
+        let due = self.deadline?.min(waited);
         Some(due.max(cx.now + self.budget.wait(cx.now)))
     }
 
@@ -72,8 +76,15 @@ impl Coalescer {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         let lull = (LULL_PER_MEMBER * members).clamp(LULL_MIN, LULL_MAX);
         let mut deadline = now;
-        if pace == Pace::Batched && std::mem::replace(&mut self.lull_at, now + lull) > now {
-            deadline = now + DELAY_MAX_LULLS * lull;
+        if pace == Pace::Batched {
+            let mut wait = Duration::ZERO;
+            if let Some((at, last)) = self.registered
+                && now.since(at) < lull
+            {
+                wait = (2 * last).clamp(FIRST_WAIT, lull);
+                deadline = now + DELAY_MAX_LULLS * lull;
+            }
+            self.registered = Some((now, wait));
         }
         self.deadline = Some(self.deadline.map_or(deadline, |it| it.min(deadline)));
     }

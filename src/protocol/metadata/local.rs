@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Capability, Metadata, MetadataError, NodeName, Record, Service, ServiceChange,
-    ServiceError, ServiceSet,
+    Attribute, Capability, Compression, Metadata, MetadataError, NodeName, Record, Service,
+    ServiceChange, ServiceError, ServiceSet,
 };
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
@@ -53,12 +53,8 @@ fn try_change(
         cx.with_compression(own, |it| metadata.refit_services(it));
     }
     // A member can always be drained.
-    if !matches!(change, MetadataChange::BeginMaintenance(_))
-        && cx
-            .own_metadata()
-            .is_some_and(|own| metadata.is_larger_than(own))
-    {
-        check_older_peers(cx, &metadata)?;
+    if !matches!(change, MetadataChange::BeginMaintenance(_)) {
+        check_growth(cx, &metadata)?;
     }
     let lease_left = match (change, &metadata.maintenance) {
         (MetadataChange::BeginMaintenance(lease), _) => lease.length,
@@ -71,6 +67,21 @@ fn try_change(
     };
     replace_local(cx, gossip, metadata, lease_left, pace)?;
     Ok(outcome)
+}
+
+/// Sets or removes one tag, gossips the result and reports the outcome.
+pub fn set_tag(cx: &mut Context, gossip: &mut Disseminator, key: &str, value: Option<&str>) {
+    let outcome = match cx.own_metadata().and_then(|own| own.with_tag(key, value)) {
+        Some(mut metadata) => {
+            cx.with_compression(cx.local.hash, |it| metadata.refit_services(it));
+            let lease_left = cx.lease_left(cx.local.hash);
+            check_growth(cx, &metadata)
+                .and_then(|()| replace_local(cx, gossip, metadata, lease_left, Pace::Prompt))
+                .map(|_| MetadataOutcome::Changed)
+        }
+        None => Ok(MetadataOutcome::Unchanged),
+    };
+    cx.emit(Event::MetadataSet(outcome));
 }
 
 /// Converts a change that the plain list of services cannot express.
@@ -130,8 +141,11 @@ pub fn change_services(
         return Err(error);
     }
     // An excerpt has all services, so only a registration that would begin to hide tags is refused.
-    if set.instances().len() > instances && check_older_peers(cx, current).is_ok() {
-        check_older_peers(cx, &metadata)?;
+    if set.instances().len() > instances
+        && let Err(error) = check_older_peers(cx, &metadata)
+        && check_older_peers(cx, current).is_ok()
+    {
+        return Err(error.into());
     }
     let changed = metadata != **current;
     if changed {
@@ -146,17 +160,31 @@ pub fn change_services(
     })
 }
 
+/// Refuses an addition that the running agents of older releases could not see.
+fn check_growth(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
+    match check_older_peers(cx, metadata) {
+        Err(error)
+            if cx
+                .own_metadata()
+                .is_some_and(|own| metadata.is_larger_than(own)) =>
+        {
+            Err(error)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Checks that the running agents of older releases can see all of `metadata`.
 fn check_older_peers(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
     let is_older = |&member: &_| cx.supports(member, Capability::KeyedState) == Some(false);
-    let compressed = |text| cx.with_compression(cx.local.hash, |it| it.of(text).len());
-    let bytes = metadata
-        .attribute(Attribute::Services)
-        .map_or(0, compressed);
-    match metadata.check_record_limits_with(bytes) {
-        Err(error) if cx.table.active().iter().any(is_older) => Err(error),
-        _ => Ok(()),
+    let definitions = metadata.attribute(Attribute::Services);
+    let at_most = definitions.map_or(0, Compression::size_bound);
+    if metadata.check_record_limits_with(at_most).is_ok() || !cx.table.active().iter().any(is_older)
+    {
+        return Ok(());
     }
+    let compressed = |text| cx.with_compression(cx.local.hash, |it| it.of(text).len());
+    metadata.check_record_limits_with(definitions.map_or(0, compressed))
 }
 
 /// Changes can wait if they concern only instances that peers have not been told about.

@@ -177,12 +177,32 @@ fn a_burst_of_registrations_is_sent_as_its_first_and_the_rest() {
 #[test]
 fn a_large_cluster_also_combines_slower_registrations() {
     let mut fleet = Fleet::new(3, 101, 10);
-    for number in 10..20 {
+    for number in 10..25 {
         fleet.change(register(number));
         fleet.world.run_for(seconds(0.4));
     }
     fleet.assert_known_within(0.2);
-    assert_eq!(fleet.transfers().iter().sum::<usize>(), 2 * 100);
+    // The wait exceeds this interval from the sixth registration on.
+    assert_eq!(fleet.transfers().iter().sum::<usize>(), (5 + 1) * 100);
+}
+
+#[test]
+fn a_short_burst_of_registrations_is_hardly_delayed() {
+    let mut fleet = Fleet::new(3, 101, 10);
+    for gap in [0.0, 0.1, 0.3] {
+        for bound in [0.01, 0.05, 0.09] {
+            let own = fleet
+                .world
+                .process(fleet.owner)
+                .node
+                .own_metadata()
+                .unwrap();
+            fleet.change(register(own.service_set().instances().len() as u16));
+            fleet.assert_known_within(bound);
+            fleet.world.run_for(seconds(gap));
+        }
+        fleet.world.run_for(seconds(1.0));
+    }
 }
 
 #[test]
