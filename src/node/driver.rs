@@ -17,6 +17,7 @@
 
 mod core;
 pub(super) mod events;
+pub(super) mod inbox;
 mod introductions;
 mod metadata;
 mod output;
@@ -35,7 +36,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
@@ -53,6 +54,7 @@ use crate::node::queries::responder::{Answer, Responders};
 use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumbering};
 use crate::time::Instant;
 use events::{EventPipeline, EventsRead, StoreInput};
+use inbox::{Inbox, Request};
 use publisher::Publisher;
 use queries::QueryRouter;
 use traffic::Traffic;
@@ -74,9 +76,6 @@ const STREAM_BATCH_TIME: Duration = Duration::from_millis(100);
 const DURABLE_BATCH_MAX: usize = 64;
 /// Interval between checks for a wall clock step.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);
-
-/// A call from a handle, which runs on the driver's task.
-pub(super) type Request = Box<dyn FnOnce(&mut Driver) + Send + Sync>;
 
 /// Why the loop woke.
 enum Wake {
@@ -159,7 +158,7 @@ impl Driver {
     }
 
     /// Runs the node. Its tasks end and its sockets close before handles see it as stopped.
-    pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+    pub(super) async fn run(mut self, mut requests: Inbox) {
         let cause = panics::catch(self.serve(&mut requests)).await;
         self.publisher.close(cause);
         self.transport.end().await;
@@ -167,7 +166,7 @@ impl Driver {
     }
 
     /// Runs until the node has left, or every handle is gone.
-    async fn serve(&mut self, requests: &mut mpsc::Receiver<Request>) -> StopCause {
+    async fn serve(&mut self, requests: &mut Inbox) -> StopCause {
         let since_epoch = self.clock.source.since_epoch();
         self.execute(Input::WallClock { since_epoch });
         self.execute(Command::AttachEventStore {
@@ -287,11 +286,11 @@ impl Driver {
         self.route(notifications);
     }
 
-    async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wake {
+    async fn wait(&mut self, requests: &mut Inbox) -> Wake {
         let sleep = self.sleep_until_due();
         tokio::select! {
             biased;
-            request = requests.recv() => Wake::Request(request),
+            request = requests.next() => Wake::Request(request),
             input = self.transport.next_input() => input.map_or(Wake::Other, Wake::Stream),
             Some(lookup) = self.joins.next_lookup() => Wake::Lookup(lookup),
             Some(input) = self.events.next_input() => Wake::Store(input),

@@ -9,10 +9,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
 use crate::node::discovery::joins::JoinResult;
+use crate::node::driver::Driver;
+use crate::node::driver::inbox::{Request, TagRequest, Turn, with_reply};
 use crate::node::driver::publisher::sampling::Sampling;
 use crate::node::driver::results::{DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::traffic::Traffic;
-use crate::node::driver::{Driver, Request};
 use crate::node::error::{StopCause, Stopped};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
@@ -76,6 +77,7 @@ pub struct Node {
     pub(super) coordinates: watch::Receiver<Coordinates>,
     pub(super) responders: Weak<Responders>,
     pub(super) requests: mpsc::Sender<Request>,
+    pub(super) tag_requests: mpsc::Sender<TagRequest>,
     pub(super) events: EventLog,
     pub(super) store: Arc<dyn Store>,
     pub(super) first_second: FirstSecond,
@@ -254,9 +256,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node had stopped already.
     pub async fn leave(&self) -> Result<LeaveReport, Stopped> {
-        let report = self.request(Driver::leave).await?;
-        self.stopped().await;
-        Ok(report)
+        self.depart(Driver::leave).await
     }
 
     /// Like [`leave`](Self::leave), for a program that starts its node again at once. Members keep
@@ -265,7 +265,18 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node had stopped already.
     pub async fn announce_restart(&self) -> Result<LeaveReport, Stopped> {
-        let report = self.request(Driver::announce_restart).await?;
+        self.depart(Driver::announce_restart).await
+    }
+
+    async fn depart(
+        &self,
+        begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
+    ) -> Result<LeaveReport, Stopped> {
+        // A departing node would refuse the tags that are still queued.
+        if self.tag_requests.capacity() < self.tag_requests.max_capacity() {
+            self.call_for_tags(|_| (), None).await?;
+        }
+        let report = self.request(begin).await?;
         self.stopped().await;
         Ok(report)
     }
@@ -287,8 +298,12 @@ impl Node {
         change: MetadataChange,
         expected: Expected,
     ) -> Result<Described, DescribeError> {
-        self.call(move |driver| driver.describe(&change, &expected))
-            .await?
+        let is_for_tags = matches!(change, MetadataChange::Tags(_));
+        let action = move |driver: &mut Driver| driver.describe(&change, &expected);
+        match is_for_tags {
+            true => self.call_for_tags(action, None).await?,
+            false => self.call(action).await?,
+        }
     }
 
     /// Like [`converged`](Node::converged), but speeds up detection for `length`: every member that
@@ -345,7 +360,7 @@ impl Node {
         self.published.borrow().clone()
     }
 
-    /// Queues `action` for the driver, without waiting for it to run.
+    /// Queues `action` for the driver, without waiting for it to run. A change of tags can overtake it.
     pub(super) async fn submit(
         &self,
         action: impl FnOnce(&mut Driver) + Send + Sync + 'static,
@@ -371,10 +386,22 @@ impl Node {
         &self,
         action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,
     ) -> Result<T, Stopped> {
-        self.request(|driver, reply| {
-            let result = action(driver);
-            driver.reply_after_flush(reply, result);
-        })
-        .await
+        let (request, result) = with_reply(action);
+        self.requests.send(request).await.map_err(|_| Stopped)?;
+        result.await.map_err(|_| Stopped)
+    }
+
+    /// Like [`call`](Self::call), in the queue of the writers of tags.
+    pub(super) async fn call_for_tags<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,
+        turn: Option<Turn>,
+    ) -> Result<T, Stopped> {
+        let (request, result) = with_reply(action);
+        self.tag_requests
+            .send((request, turn))
+            .await
+            .map_err(|_| Stopped)?;
+        result.await.map_err(|_| Stopped)
     }
 }

@@ -2,13 +2,21 @@
 
 use std::time::Duration;
 
+use tokio::sync::oneshot;
+
 use super::handle::Node;
 use crate::member::{Lease, Tags};
-use crate::node::driver::results::{DescribeError, Described, Expected, MetadataVersion};
+use crate::node::driver::Driver;
+use crate::node::driver::inbox::{Turn, with_reply};
+use crate::node::driver::results::{DescribeError, Described, Expected};
 use crate::protocol::MetadataChange;
 
+/// The time for which other writers wait for the first attempt of an update.
+const FIRST_TURN: Duration = Duration::from_millis(250);
+
 impl Node {
-    /// Sets one tag and keeps the others.
+    /// Sets one tag and keeps the others. Concurrent changes of tags take effect in order, but changes
+    /// of services do not wait for them.
     ///
     /// # Errors
     /// The node has stopped or the tag is invalid. Nothing is changed.
@@ -18,7 +26,7 @@ impl Node {
         value: impl Into<String>,
     ) -> Result<Described, DescribeError> {
         let (key, value) = (key.into(), value.into());
-        self.call(move |driver| driver.edit_tags(|tags| drop(tags.insert(key, value))))
+        self.call_for_tags(move |driver| driver.set_tag(&key, Some(&value)), None)
             .await?
     }
 
@@ -28,12 +36,13 @@ impl Node {
     /// The node has stopped.
     pub async fn remove_tag(&self, key: &str) -> Result<Described, DescribeError> {
         let key = key.to_owned();
-        self.call(move |driver| driver.edit_tags(|tags| drop(tags.remove(&key))))
+        self.call_for_tags(move |driver| driver.set_tag(&key, None), None)
             .await?
     }
 
-    /// Changes several tags atomically. If another task changes the metadata first, `update` is
-    /// called again with the new tags.
+    /// Changes several tags atomically. Writers of tags take turns, so `update` normally runs once. If
+    /// the call keeps another writer waiting for a quarter of a second, that one goes first, and `update`
+    /// is called again with the new tags and more time.
     ///
     /// # Errors
     /// The node has stopped or a tag is invalid. Nothing is changed.
@@ -41,35 +50,24 @@ impl Node {
         &self,
         mut update: impl FnMut(&mut Tags),
     ) -> Result<Described, DescribeError> {
-        let mut rejected = None;
-        // Every retry follows another task's change, so the loop cannot spin.
-        while let Some((version, mut tags)) = self.own_tags()
-            && rejected != Some(version)
-        {
+        let mut length = FIRST_TURN;
+        loop {
+            let (sender, write) = oneshot::channel();
+            let read = |driver: &mut Driver| driver.core().own_metadata().cloned();
+            let own = self
+                .call_for_tags(read, Some(Turn { length, write }))
+                .await?;
+            let mut tags = own.map(|it| it.user_tags()).unwrap_or_default();
             update(&mut tags);
-            match self
-                .describe(MetadataChange::Tags(tags), Expected::OneOf(vec![version]))
-                .await
+            let (request, result) =
+                with_reply(|driver| driver.describe(&MetadataChange::Tags(tags), &Expected::Any));
+            if sender.send(request).is_ok()
+                && let Ok(result) = result.await
             {
-                Err(DescribeError::Stale) => rejected = Some(version),
-                result => return result,
+                return result;
             }
+            length *= 2;
         }
-        Err(DescribeError::Stale)
-    }
-
-    fn own_tags(&self) -> Option<(MetadataVersion, Tags)> {
-        let members = self.members();
-        let metadata = members
-            .iter()
-            .find(|member| member.local)?
-            .metadata
-            .as_ref()?;
-        let version = MetadataVersion {
-            generation: metadata.generation,
-            version: metadata.version,
-        };
-        Some((version, metadata.user_tags()))
     }
 
     /// Starts or replaces a maintenance window of up to 24 hours. Until it ends, this member is

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::handle::Node;
 use super::thread;
@@ -12,6 +12,7 @@ use crate::node::clock::Clock;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::events::EventPipeline;
+use crate::node::driver::inbox::Inbox;
 use crate::node::driver::publisher::Publisher;
 use crate::node::driver::traffic::Traffic;
 use crate::node::driver::transport::Transport;
@@ -31,9 +32,6 @@ use crate::protocol::{
 };
 use crate::time::Instant;
 use crate::wire::{ClusterTag, Sealer};
-
-/// Capacity of the channel from the handles.
-const REQUESTS_MAX: usize = 64;
 
 impl NodeConfig {
     pub(crate) async fn start(self) -> Result<Node, StartError> {
@@ -65,14 +63,14 @@ async fn assemble(
     let mut core = core(identity, &options, &restored, &recorder, rng_seed, &clock)?;
     configure(&mut core, &options, clock.now());
     let encryption = encryption(&options, bound);
-    let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
     let services = ServiceCache::default();
+    let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
     let first_second = match options.store.life() {
         Some(_) => FirstSecond::passed(),
         None => FirstSecond::timed_by(options.time(), options.generation),
     };
-    let (requests, request_queue) = mpsc::channel(REQUESTS_MAX);
+    let (requests, tag_requests, inbox) = Inbox::new();
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
     let sealer = Sealer::new(&options.cluster, options.keyring.clone(), options.sealing);
@@ -87,6 +85,7 @@ async fn assemble(
         coordinates: coordinates.subscribe(),
         responders: Arc::downgrade(&responders),
         requests,
+        tag_requests,
         events: events.log().clone(),
         store: Arc::clone(&options.store),
         first_second,
@@ -109,7 +108,7 @@ async fn assemble(
         recorder,
         traffic: node.traffic.clone(),
     };
-    Ok((node, Driver::new(parts, options).run(request_queue)))
+    Ok((node, Driver::new(parts, options).run(inbox)))
 }
 
 /// Applies the options that are not part of the core's configuration.

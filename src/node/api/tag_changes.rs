@@ -40,7 +40,7 @@ impl Node {
     /// which names their keys.
     pub async fn log_changed_keys(&self) {
         // A stopped node logs nothing anyway.
-        let _ = self.submit(Driver::log_changed_keys).await;
+        let _ = self.call(Driver::log_changed_keys).await;
     }
 
     /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.

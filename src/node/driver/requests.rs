@@ -5,7 +5,7 @@ use tokio::sync::oneshot::Sender;
 use super::queries::Caller;
 use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
 use super::{Driver, metadata};
-use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange, Tags};
+use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::StopCause;
 use crate::node::error::Stopped;
@@ -19,15 +19,6 @@ use crate::wire::SealingMode;
 impl Driver {
     pub(in crate::node) fn core(&self) -> &Node {
         self.core.node()
-    }
-
-    /// Sends `result` once the effects of the request are in the snapshot.
-    pub(in crate::node) fn reply_after_flush<T: Send + 'static>(
-        &mut self,
-        reply: Sender<T>,
-        result: T,
-    ) {
-        self.waiters.await_flush(reply, result);
     }
 
     pub(in crate::node) fn join(&mut self, addresses: Vec<String>, reply: Sender<Vec<JoinResult>>) {
@@ -162,8 +153,7 @@ impl Driver {
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
-        // An announced restart carries services and maintenance over to the next run, but not tags.
-        let loses_tags = matches!(change, MetadataChange::Tags(_)) && self.core().state().leaving;
+        let loses_tags = matches!(change, MetadataChange::Tags(_)) && self.are_tags_final();
         if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());
         }
@@ -176,15 +166,21 @@ impl Driver {
         self.set_metadata(Input::Describe { change }.into())
     }
 
-    /// Applies `edit` to the current tags.
-    pub(in crate::node) fn edit_tags(
+    /// Sets or removes one tag.
+    pub(in crate::node) fn set_tag(
         &mut self,
-        edit: impl FnOnce(&mut Tags),
+        key: &str,
+        value: Option<&str>,
     ) -> Result<Described, DescribeError> {
-        let own = self.core().own_metadata();
-        let mut tags = own.map(|it| it.user_tags()).unwrap_or_default();
-        edit(&mut tags);
-        self.describe(&MetadataChange::Tags(tags), &Expected::Any)
+        if self.are_tags_final() {
+            return Err(Stopped.into());
+        }
+        self.set_metadata(Command::SetTag(key, value))
+    }
+
+    /// An announced restart carries services and maintenance over to the next run, but not tags.
+    fn are_tags_final(&self) -> bool {
+        self.is_metadata_final || self.core().state().leaving
     }
 
     /// Runs a command that reports its result as [`Event::MetadataSet`].
