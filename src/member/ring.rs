@@ -26,6 +26,7 @@
 //! without zones.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use super::{NodeName, keyed_hash};
 use crate::sorted::SortedSet;
@@ -91,7 +92,7 @@ pub fn weight_of(tag: Option<&str>) -> u32 {
         .unwrap_or(WEIGHT_DEFAULT)
 }
 
-/// An immutable assignment of keys to members. Build a new ring when membership changes.
+/// An immutable assignment of keys to members, which is cheap to clone. Build a new ring when membership changes.
 ///
 /// ```
 /// use rumord::member::ring::{Ring, RingMember};
@@ -105,10 +106,16 @@ pub fn weight_of(tag: Option<&str>) -> u32 {
 /// assert_eq!(ring.owner("user/4711"), Some(owners[0]));
 /// assert_ne!(owners[0].as_str()[..1], owners[1].as_str()[..1], "two zones");
 /// ```
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Ring {
     /// Sorted by name hash, each once.
-    entries: Vec<Entry>,
+    entries: Arc<[Entry]>,
+}
+
+impl PartialEq for Ring {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.entries, &other.entries) || self.entries == other.entries
+    }
 }
 
 #[derive(Clone, PartialEq, Debug)]

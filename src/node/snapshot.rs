@@ -2,6 +2,7 @@
 
 pub(super) mod instances;
 pub(super) mod quality;
+pub(super) mod rings;
 pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;

@@ -66,10 +66,11 @@ impl Node {
     }
 
     /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`].
-    /// [`follow_ring`](Node::follow_ring) reports its changes.
+    /// [`follow_ring`](Node::follow_ring) reports its changes. The rings of the last 16 selections are
+    /// reused while they are unchanged, so this is cheap enough to call for every request.
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
-        self.snapshot().ring(selection)
+        self.rings.ring(selection, &self.snapshot, &self.history)
     }
 
     /// Subscribes to new events, starting with the current member table.

@@ -21,6 +21,7 @@ use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
+use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::row_history::RowHistory;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
@@ -70,6 +71,7 @@ pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
     pub(crate) services: ServiceCache,
     pub(crate) history: RowHistory,
+    pub(super) rings: RingCache,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) published: watch::Receiver<Option<StopCause>>,

@@ -12,9 +12,9 @@ use futures_core::Stream;
 use super::handle::Node;
 use super::wakeup::Wakeup;
 use crate::member::NodeName;
-use crate::member::ring::{Ring, RingMember};
+use crate::member::ring::Ring;
 use crate::node::snapshot::Snapshot;
-use crate::node::snapshot::row_history::RowCursor;
+use crate::node::snapshot::rings::RingTracker;
 use crate::node::snapshot::selection::Selection;
 
 /// Two consecutive rings of a [`RingChanges`] stream.
@@ -56,12 +56,7 @@ impl RingChange {
 /// reader gets several changes as one. The stream does not keep the node running.
 pub struct RingChanges {
     snapshot: Arc<ArcSwap<Snapshot>>,
-    selection: Selection,
-    cursor: RowCursor,
-    /// The ring entry of each row of the table.
-    entries: Vec<Option<RingMember>>,
-    /// Whether that table was fit to assign keys.
-    knew_owners: bool,
+    tracker: RingTracker,
     ring: Arc<Ring>,
     wakeup: Wakeup,
 }
@@ -72,10 +67,7 @@ impl Node {
     pub fn follow_ring(&self, selection: &Selection) -> RingChanges {
         RingChanges {
             snapshot: Arc::clone(&self.snapshot),
-            selection: selection.clone(),
-            cursor: self.history.cursor(),
-            entries: Vec::new(),
-            knew_owners: false,
+            tracker: RingTracker::new(selection, &self.history),
             ring: Arc::default(),
             wakeup: Wakeup::new(self.changes()),
         }
@@ -92,18 +84,7 @@ impl RingChanges {
     /// The next change, without waiting.
     pub fn try_next(&mut self) -> Option<RingChange> {
         let snapshot = self.snapshot.load();
-        let entry = |member| snapshot.ring_member(member, &self.selection);
-        let knew_owners = std::mem::replace(&mut self.knew_owners, snapshot.knows_owners());
-        // Most changes of a busy cluster move no keys, and cost only a look at their rows.
-        let is_same = |at: usize| self.entries.get(at) == Some(&entry(&snapshot.members[at]));
-        let replaced = self.cursor.advance(&snapshot);
-        if knew_owners == self.knew_owners
-            && replaced.is_some_and(|rows| rows.into_iter().all(is_same))
-        {
-            return None;
-        }
-        self.entries = snapshot.members.iter().map(entry).collect();
-        let current = Arc::new(Ring::new(self.entries.iter().flatten().cloned()));
+        let current = Arc::new(self.tracker.advance(&snapshot));
         (current != self.ring).then(|| RingChange {
             local: snapshot.local.clone(),
             previous: std::mem::replace(&mut self.ring, Arc::clone(&current)),

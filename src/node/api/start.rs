@@ -26,6 +26,7 @@ use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::{GossipAddresses, NodeConfig};
+use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{
     self, Bootstrap, Command, Effects, Identity, Input, MetadataChange, NodeError, Outbox,
@@ -78,6 +79,7 @@ async fn assemble(
         services,
         snapshot: Arc::clone(publisher.slot()),
         history: publisher.history().clone(),
+        rings: RingCache::default(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),
         published: publisher.published(),

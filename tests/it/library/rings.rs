@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+use rumord::member::{Health, ServiceInstance};
 use rumord::protocol::ClusterView;
 use rumord::{Config, Node, Readiness, Selection, TestNetwork};
 use tokio::sync::watch;
@@ -276,4 +277,50 @@ async fn the_survivor_of_stopped_nodes_takes_all_shards() {
     }
     sleep(MINUTE).await;
     assert_eq!(held.borrow().len(), 256);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ring_is_current_and_is_reused_while_it_is_unchanged() {
+    let (network, mut rng) = (TestNetwork::new(1), Xoshiro256PlusPlus::seed_from_u64(1));
+    let hosts = ["n1", "n2", "n3", "n4"];
+    let mut nodes = cluster(&network, hosts).await;
+    let all = Selection::all;
+    let selections = [
+        all(),
+        all().with_service("web"),
+        all().with_tag("zone", "1"),
+    ];
+    let mut rings = selections.each_ref().map(|it| nodes[0].ring(it));
+    let mut reuses = 0;
+    for _ in 0..200 {
+        let at = rng.random_range(1..hosts.len());
+        let (node, number) = (&nodes[at], rng.random_range(0..3));
+        let web = ServiceInstance::new("web", 80)
+            .with_health([Health::Passing, Health::Critical][number % 2], "");
+        match rng.random_range(0..5) {
+            _ if node.stop_cause().is_some() => {
+                nodes[at] = network.node(hosts[at]).join(["n1"]).spawn().await.unwrap();
+            }
+            0 => drop(node.leave().await.unwrap()),
+            1 => drop(node.register_instance(web).await.unwrap()),
+            key => drop(
+                node.set_tag(["zone", "weight", "load"][key - 2], number.to_string())
+                    .await
+                    .unwrap(),
+            ),
+        }
+        sleep(Duration::from_millis(rng.random_range(0..700))).await;
+        let at = rng.random_range(0..selections.len());
+        let ring = nodes[0].ring(&selections[at]);
+        assert_eq!(ring, nodes[0].snapshot().ring(&selections[at]));
+        if ring == rings[at] && !ring.is_empty() {
+            let [old, new] = [&rings[at], &ring].map(|it| it.members().next().unwrap());
+            assert!(std::ptr::eq(old, new));
+            reuses += 1;
+        }
+        rings[at] = ring;
+    }
+    assert!(reuses > 20, "{reuses}");
+    nodes[0].stop().await;
+    assert!(nodes[0].ring(&all()).is_empty());
 }
