@@ -69,12 +69,15 @@ pub use queries::responder::{IncomingQuery, Responder};
 pub use snapshot::instances::DiscoveredInstance;
 #[cfg(feature = "follower")]
 pub(crate) use snapshot::instances::{Provider, serving};
-#[cfg(feature = "status")]
-pub(crate) use snapshot::row_history::RowCursor;
 pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
+#[cfg(feature = "status")]
+pub(crate) use snapshot::{
+    interests::{Interest, InterestGuard, Interests, ServiceKey},
+    row_history::RowCursor,
+};
 #[doc(no_inline)]
 pub use {diagnostics::*, storage::*};
 

@@ -1,6 +1,7 @@
 //! Immutable snapshots of the node's state.
 
 pub(super) mod instances;
+pub(super) mod interests;
 pub(super) mod quality;
 pub(super) mod rings;
 pub(super) mod row_history;

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Topic};
 use crate::member::{ServiceIndex, Tags};
-use crate::node::{MemberView, Node, RowCursor, ServiceCache, Snapshot};
+use crate::node::{Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -24,6 +24,8 @@ pub(crate) struct View {
 #[derive(Default)]
 pub(crate) struct Views {
     pub(crate) cache: ServiceCache,
+    /// `None` if the snapshots do not come from a [`Node`].
+    interests: Option<Interests>,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
     used: Notify,
@@ -49,6 +51,7 @@ impl Views {
         };
         Views {
             cache: node.services.clone(),
+            interests: Some(node.interests.clone()),
             state: Mutex::new(state),
             used: Notify::new(),
         }

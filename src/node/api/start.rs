@@ -65,7 +65,14 @@ async fn assemble(
     configure(&mut core, &options, clock.now());
     let encryption = encryption(&options, bound);
     let services = ServiceCache::default();
-    let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
+    let publisher = Publisher::new(
+        &core,
+        &options,
+        bound,
+        &clock,
+        &encryption,
+        services.clone(),
+    );
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
     let first_second = match options.store.life() {
         Some(_) => FirstSecond::passed(),
@@ -79,6 +86,7 @@ async fn assemble(
         services,
         snapshot: Arc::clone(publisher.slot()),
         history: publisher.history().clone(),
+        interests: publisher.interests().clone(),
         rings: RingCache::default(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),

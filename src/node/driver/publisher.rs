@@ -3,6 +3,7 @@
 //! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
 //! only changed members are replaced. Readers learn which from the [`RowHistory`].
 
+mod catalog_waker;
 mod rows;
 pub(in crate::node) mod sampling;
 
@@ -22,8 +23,10 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
+use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
+use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, UnreachedView,
 };
@@ -31,6 +34,7 @@ use crate::protocol::{
     Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor, UnreachedPair,
 };
 use crate::time::Instant;
+use catalog_waker::CatalogWaker;
 use rows::Rows;
 use sampling::{SampleGuard, Sampling};
 
@@ -60,6 +64,7 @@ pub(in crate::node) struct Publisher {
     revision: u64,
     shown: NodeState,
     changes: watch::Sender<u64>,
+    catalog: CatalogWaker,
     published: watch::Sender<Option<StopCause>>,
     converged: watch::Sender<bool>,
     published_at: Instant,
@@ -98,6 +103,7 @@ impl Publisher {
         bound: SocketAddr,
         clock: &Clock,
         encryption: &Encryption,
+        services: ServiceCache,
     ) -> Self {
         let now = clock.now();
         let base = cursor::base(&options.name, core.state().generation);
@@ -145,6 +151,7 @@ impl Publisher {
             revision: core.revision(),
             shown: core.state(),
             changes: watch::Sender::new(base + core.revision()),
+            catalog: CatalogWaker::new(services),
             published: watch::Sender::new(None),
             converged: watch::channel(false).0,
             published_at: now,
@@ -183,6 +190,10 @@ impl Publisher {
         &self.history
     }
 
+    pub(in crate::node) fn interests(&self) -> &Interests {
+        &self.catalog.interests
+    }
+
     /// A counter that grows whenever [`addresses`](Self::addresses) changes.
     pub(in crate::node) fn address_revision(&self) -> u64 {
         self.address_revision
@@ -199,8 +210,10 @@ impl Publisher {
     }
 
     /// Wakes the watchers that the latest snapshot concerns.
-    pub(in crate::node) fn announce(&self, published: Published) {
-        if published == Published::Change {
+    pub(in crate::node) fn announce(&mut self, published: Published) {
+        let has_changed = published == Published::Change;
+        self.catalog.announce(&self.slot.load(), has_changed);
+        if has_changed {
             self.changes.send_replace(self.index());
         }
         self.published.send_replace(None);
@@ -381,6 +394,7 @@ impl Publisher {
         };
         self.address_revision += u64::from(!addresses.is_empty());
         self.changed_addresses.extend(addresses);
+        self.catalog.compare(&latest, next, replaced.as_deref());
         self.history.record(next, replaced);
     }
 

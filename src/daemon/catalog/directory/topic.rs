@@ -1,9 +1,7 @@
 //! The parts of the catalog whose changes are tracked separately.
 
-use crate::member::{NameHash, keyed_hash};
-
-/// Domain separator for the keyed hash.
-const SERVICE_HASH_DOMAIN: u64 = 0x7376_6373;
+use crate::member::NameHash;
+use crate::node::{Interest, ServiceKey};
 
 /// The part of the catalog that a query reads. A topic may cover more than the query shows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -17,13 +15,20 @@ pub(crate) enum Topic {
     /// One host with its instances and checks.
     Host(NameHash),
     /// The instances of one service, with their hosts and checks.
-    Service(u64),
+    Service(ServiceKey),
 }
 
 impl Topic {
-    /// The topic of the service `name`. It ignores case and trailing slashes, as routes do.
+    /// The topic of the service `name`.
     pub(crate) fn service(name: &str) -> Self {
-        let name = name.trim_end_matches('/').to_ascii_lowercase();
-        Topic::Service(keyed_hash(SERVICE_HASH_DOMAIN, name.as_bytes()))
+        Topic::Service(ServiceKey::of(name))
+    }
+
+    /// The changes of the table that can affect the topic.
+    pub(in crate::daemon::catalog) fn interest(self) -> Interest {
+        match self {
+            Topic::Service(key) => Interest::Service(key),
+            Topic::All | Topic::Hosts | Topic::Definitions | Topic::Host(_) => Interest::Everything,
+        }
     }
 }

@@ -5,26 +5,30 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::{Topic, View, Views};
-use crate::node::Snapshot;
+use crate::node::{InterestGuard, Interests, Snapshot};
 
 /// A subscription to the changes of one topic.
 pub(crate) struct Watcher<'a> {
     views: &'a Views,
     topic: Topic,
+    _interest: Option<InterestGuard<'a>>,
     /// `None` if the node had already stopped.
     changes: Option<watch::Receiver<()>>,
 }
 
 impl Views {
-    /// Applies every change from the first use of the directory until the node stops. This wakes
-    /// the watchers, and releases outdated metadata.
+    /// Applies the changes from the first use of the directory until the node stops. This wakes
+    /// the watchers, and releases outdated metadata. `subscribe` serves a source without [`Interests`].
     pub(crate) async fn follow(
         &self,
         load: impl Fn() -> Arc<Snapshot>,
         subscribe: impl FnOnce() -> watch::Receiver<u64>,
     ) {
         self.used.notified().await;
-        let mut changes = subscribe();
+        let mut changes = self
+            .interests
+            .as_ref()
+            .map_or_else(subscribe, Interests::changes);
         changes.mark_changed();
         while changes.changed().await.is_ok() {
             self.latest(&load);
@@ -34,7 +38,7 @@ impl Views {
         state.watchers.clear();
     }
 
-    /// Subscribes to the changes of `topic` that later views show.
+    /// Subscribes to the changes of `topic` that later views show. Load a view before waiting.
     pub(crate) fn watch(&self, topic: Topic) -> Watcher<'_> {
         let mut state = self.lock();
         let changes =
@@ -42,6 +46,10 @@ impl Views {
         Watcher {
             views: self,
             topic,
+            _interest: self
+                .interests
+                .as_ref()
+                .map(|it| it.register(topic.interest())),
             changes,
         }
     }

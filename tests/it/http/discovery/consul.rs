@@ -6,6 +6,7 @@ mod clients;
 mod comparison;
 mod dns;
 mod files;
+mod freshness;
 mod indexes;
 mod nomad;
 mod proxies;

@@ -1,0 +1,173 @@
+//! Decides which snapshots wake the catalog. A read always catches up by itself.
+//!
+//! A change can wait only if it is known to edit nothing but tags and services that nobody awaits.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::member::ServiceIndex;
+use crate::node::snapshot::interests::Interests;
+use crate::node::snapshot::service_cache::ServiceCache;
+use crate::node::snapshot::{MemberView, Snapshot};
+
+/// The maximum number of snapshots by which the catalog lags. It bounds the work of the next read,
+/// and the outdated metadata that the catalog holds. Even an idle node publishes snapshots.
+const LAG_MAX: usize = 16;
+
+pub(super) struct CatalogWaker {
+    changes: watch::Sender<u64>,
+    pub(super) interests: Interests,
+    services: ServiceCache,
+    /// The positions and previous services of the edited rows. `None` if more may have changed.
+    edited: Option<Vec<(usize, Arc<ServiceIndex>)>>,
+    /// The snapshots since the oldest unreported change, including its own.
+    lag: usize,
+}
+
+impl CatalogWaker {
+    pub(super) fn new(services: ServiceCache) -> Self {
+        let (changes, receiver) = watch::channel(0);
+        CatalogWaker {
+            changes,
+            interests: Interests::new(receiver),
+            services,
+            edited: None,
+            lag: 0,
+        }
+    }
+
+    /// Notes the `replaced` rows, before their services are indexed again.
+    pub(super) fn compare(&mut self, old: &Snapshot, new: &Snapshot, replaced: Option<&[usize]>) {
+        let edit = |&at: &usize| {
+            let (old, new) = (&old.members[at], &new.members[at]);
+            self.services_of(old)
+                .filter(|_| host(old) == host(new))
+                .map(|it| (at, it))
+        };
+        let authority = |it: &Snapshot| (it.view(), it.node.readiness, it.node.returning);
+        let replaced = replaced.filter(|_| authority(old) == authority(new));
+        self.edited = replaced.and_then(|rows| rows.iter().map(edit).collect());
+    }
+
+    /// Call this once `snapshot` is published and its services are indexed. Unless the table
+    /// `has_changed`, it can only show the end of a lease early, which the table then reports for all rows.
+    pub(super) fn announce(&mut self, snapshot: &Snapshot, has_changed: bool) {
+        let is_awaited = self.edited.take().is_none_or(|rows| {
+            !self.interests.is_empty()
+                && rows
+                    .iter()
+                    .any(|(at, old)| self.is_awaited(old, &snapshot.members[*at]))
+        });
+        self.lag += usize::from(has_changed || self.lag > 0);
+        if (has_changed && is_awaited) || self.lag >= LAG_MAX {
+            self.lag = 0;
+            self.changes.send_replace(snapshot.index);
+        }
+    }
+
+    fn is_awaited(&self, old: &ServiceIndex, member: &MemberView) -> bool {
+        let Some(new) = self.services_of(member) else {
+            return true;
+        };
+        let keys = new.changes_since(old);
+        let mut instances = old.select(&keys).chain(new.select(&keys));
+        keys.iter().any(|key| key.instance().is_none())
+            || instances.any(|it| self.interests.include(it.name()))
+    }
+
+    fn services_of(&self, member: &MemberView) -> Option<Arc<ServiceIndex>> {
+        self.services.get(&member.name, member.metadata.as_ref()?)
+    }
+}
+
+/// A row without its samples, tags and services.
+fn host(row: &MemberView) -> impl PartialEq {
+    let metadata = row
+        .metadata
+        .as_ref()
+        .map(|it| (it.generation, &it.maintenance));
+    let process = (row.node_id, row.generation, row.address);
+    (
+        process,
+        row.status,
+        row.isolated_verdict,
+        row.maintenance_until.is_some(),
+        metadata,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::member::{Health, ServiceInstance};
+    use crate::node::snapshot::interests::{Interest, ServiceKey};
+    use crate::node::{Node, TestNetwork};
+
+    use super::*;
+
+    async fn start() -> Node {
+        let node = TestNetwork::new(1)
+            .node("n1")
+            .service("web", 80)
+            .service("db", 81);
+        node.spawn().await.expect("the node starts")
+    }
+
+    async fn wakes<T, E>(node: &Node, change: impl Future<Output = Result<T, E>>) -> bool {
+        let mut changes = node.interests.changes();
+        changes.mark_unchanged();
+        assert!(change.await.is_ok());
+        changes.has_changed().expect("the node runs")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_changes_that_a_reader_could_see_wake_the_catalog() {
+        let node = start().await;
+        let put = |name| node.register_instance(ServiceInstance::new(name, 1).with_id("one"));
+        let web = node
+            .interests
+            .register(Interest::Service(ServiceKey::of("WEB/")));
+        drop(
+            node.interests
+                .register(Interest::Service(ServiceKey::of("web"))),
+        );
+        assert!(wakes(&node, node.set_health("web", Health::Critical, "")).await);
+        assert!(!wakes(&node, node.set_health("db", Health::Critical, "")).await);
+        assert!(!wakes(&node, put("db")).await);
+        assert!(wakes(&node, put("web")).await);
+        assert!(wakes(&node, put("db")).await, "web loses an instance");
+        assert!(wakes(&node, node.deregister_instance("web")).await);
+        assert!(wakes(&node, node.set_tag("zone", "a")).await);
+        for reason in ["first", "second"] {
+            assert!(
+                wakes(
+                    &node,
+                    node.begin_maintenance(Duration::from_secs(60), reason)
+                )
+                .await
+            );
+        }
+        drop(web);
+        assert!(!wakes(&node, put("web")).await);
+        assert!(!wakes(&node, node.set_tag("zone", "b")).await);
+        let _all = node.interests.register(Interest::Everything);
+        assert!(wakes(&node, put("db")).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lag_is_bounded_in_changes_and_in_time() {
+        let node = start().await;
+        node.set_tag("load", "").await.expect("valid");
+        let changes = node.interests.changes();
+        let first = node.snapshot().index;
+        for load in 0..100 {
+            node.set_tag("load", load.to_string()).await.expect("valid");
+            assert!(node.snapshot().index < first.max(*changes.borrow()) + LAG_MAX as u64);
+        }
+        assert!(*changes.borrow() < node.snapshot().index);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(*changes.borrow(), node.snapshot().index);
+    }
+}
