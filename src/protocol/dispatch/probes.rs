@@ -9,6 +9,7 @@ use crate::protocol::config::Spreading;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Fill;
 use crate::protocol::lifecycle;
+use crate::protocol::lifecycle::Departure;
 use crate::protocol::probe::{self, Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection};
 use crate::situation;
@@ -177,7 +178,12 @@ impl Subsystems {
                 probe::forward_ack(cx, requester, seq);
             }
             Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
-            Purpose::Leave => lifecycle.on_leave_ack(cx, piggyback, prober, member),
+            Purpose::Leave => {
+                lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Leave)
+            }
+            Purpose::Restart => {
+                lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Restart)
+            }
             Purpose::Recovery => membership.on_recovery_ack(),
             Purpose::Forget(forgotten) => lifecycle.on_tombstone_ack(cx, forgotten, member),
             Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),

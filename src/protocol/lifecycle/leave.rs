@@ -9,6 +9,7 @@ use crate::protocol::gossip::{Form, Piggyback, Urgency, bare_gossip};
 use crate::protocol::membership;
 use crate::protocol::outbox::Event;
 use crate::protocol::probe::{self, Prober, Purpose};
+use crate::situation;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
 use crate::wire::Extension;
@@ -137,15 +138,17 @@ impl Lifecycle {
         }
     }
 
-    /// Records that `member` has acknowledged the leave.
+    /// Records that `member` has acknowledged `departure`, unless a leave has replaced that.
     pub fn on_leave_ack(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
+        departure: Departure,
     ) {
-        let Some(leaving) = &mut self.leaving else {
+        let Some(leaving) = self.leaving.as_mut().filter(|it| it.departure == departure) else {
+            situation::note("ack-of-a-replaced-restart");
             return;
         };
         if leaving.unconfirmed.remove(&member) {
@@ -199,5 +202,5 @@ fn send_restart(cx: &mut Context, prober: &mut Prober, member: NameHash) {
     let mut gossip = bare_gossip(cx, record.into_iter().collect());
     gossip.extensions.push(Extension::mark(Extension::RESTART));
     let timeout = probe::ack_timeout(cx, member);
-    prober.ping_with(cx, recipient, Purpose::Leave, timeout, gossip);
+    prober.ping_with(cx, recipient, Purpose::Restart, timeout, gossip);
 }

@@ -60,7 +60,13 @@ fn a_leave_completes_with_the_last_ack() {
     lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
     for peer in [1, 1, 2] {
         assert!(cx.take_events().is_empty());
-        lifecycle.on_leave_ack(cx, &mut piggyback, &mut prober, member(peer));
+        lifecycle.on_leave_ack(
+            cx,
+            &mut piggyback,
+            &mut prober,
+            member(peer),
+            Departure::Leave,
+        );
     }
     let completed = Event::LeaveCompleted {
         acknowledged: 2,

@@ -63,8 +63,10 @@ pub enum Purpose {
         /// The sequence number of the request.
         seq: ProbeSeq,
     },
-    /// A ping that announces this node's leave or restart.
+    /// A ping that announces this node's leave.
     Leave,
+    /// A ping that announces its restart.
+    Restart,
     /// A ping that carries this member's tombstone.
     Forget(NameHash),
 }
@@ -88,6 +90,7 @@ impl Purpose {
             | Purpose::Admission(_)
             | Purpose::Diagnosis(_)
             | Purpose::Leave
+            | Purpose::Restart
             | Purpose::Forget(_) => Priority::Exempt,
         }
     }
