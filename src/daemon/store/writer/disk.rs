@@ -93,7 +93,8 @@ impl Writer {
     /// deliveries are lost.
     fn start_afresh(&mut self, path: &Path) -> Result<(), WriteError> {
         let connection = database::create(path, &self.identity)?;
-        self.shared.clock.save(&connection)?;
+        // The file exists now, so it must be refilled even if this fails.
+        let saved = self.shared.clock.save(&connection);
         self.set_connection(connection);
         self.written = Written::default();
         self.count = KeyCount::default();
@@ -102,7 +103,7 @@ impl Writer {
         {
             crate::daemon::mutex::locked(&self.shared.notes).saved = 0;
         }
-        Ok(())
+        Ok(saved?)
     }
 
     fn failed(&mut self, error: &WriteError, reason: &str) {
