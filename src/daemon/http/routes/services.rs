@@ -217,7 +217,11 @@ impl Selection {
                 let comparisons = self.instance_tags.len() * one.service().tags().count();
                 output.meter.spend(self.filter.steps() + 2 * comparisons)?;
             }
-            if !of_service(name).is_empty() {
+            let has_instances = match self.passing {
+                true => !routable(matching(name)).is_empty(),
+                false => matching(name).next().is_some(),
+            };
+            if has_instances {
                 names.push(name);
             } else if self.passing && matching(name).any(|one| one.is_hidden_by_isolation()) {
                 return Err(isolated());
