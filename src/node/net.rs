@@ -9,6 +9,7 @@ mod connection;
 pub(super) mod inbound;
 pub(super) mod interfaces;
 pub(super) mod memory;
+pub(super) mod network;
 pub(super) mod nonces;
 pub(super) mod outbound;
 pub(crate) mod packet_info;

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAdd
 use std::str::FromStr;
 
 use super::interfaces::{self, Interface};
+use super::network::Network;
 use crate::node::error::AddressError;
 
 /// The gossip port of an address that has no port.
@@ -44,8 +45,7 @@ pub(in crate::node) enum Host {
     Ip(IpAddr),
     /// An IPv6 address with a zone: an interface name or index.
     Scoped(Ipv6Addr, String),
-    /// A network and its prefix length.
-    Network(IpAddr, u32),
+    Network(Network),
     /// An interface or host name.
     Name(String),
 }
@@ -146,7 +146,7 @@ impl AddressSpec {
         matching.retain(|interface| usable(interface.ip) && self.host.matches(interface));
         match self.host {
             // An address copied from `ip address` with its prefix length means that very address.
-            Host::Network(ip, _) if matching.iter().any(|interface| interface.ip == ip) => Some(ip),
+            Host::Network(Network { ip, .. }) if matching.iter().any(|it| it.ip == ip) => Some(ip),
             _ => interfaces::best(&matching),
         }
     }
@@ -197,12 +197,8 @@ impl Host {
         if let Ok(ip) = text.parse::<IpAddr>() {
             return Ok(Host::Ip(ip.to_canonical()));
         }
-        if let Some((ip, prefix)) = text.split_once('/') {
-            return match (ip.parse(), prefix.parse()) {
-                (Ok(ip @ IpAddr::V4(_)), Ok(prefix @ 0..=32))
-                | (Ok(ip @ IpAddr::V6(_)), Ok(prefix @ 0..=128)) => Ok(Host::Network(ip, prefix)),
-                _ => Err("expected a network such as 192.168.7.0/24 or fd00::/64"),
-            };
+        if text.contains('/') {
+            return text.parse().map(Host::Network);
         }
         if text.contains(':') {
             let scoped = text.split_once('%').filter(|(_, zone)| is_name(zone));
@@ -224,14 +220,9 @@ impl Host {
     }
 
     fn matches(&self, interface: &Interface) -> bool {
-        match (self, interface.ip) {
-            (Host::Name(name), _) => *name == interface.name,
-            (Host::Network(IpAddr::V4(network), prefix), IpAddr::V4(ip)) => {
-                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= *prefix
-            }
-            (Host::Network(IpAddr::V6(network), prefix), IpAddr::V6(ip)) => {
-                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= *prefix
-            }
+        match self {
+            Host::Name(name) => *name == interface.name,
+            Host::Network(network) => network.contains(interface.ip),
             _ => false,
         }
     }
@@ -303,7 +294,7 @@ impl fmt::Display for Host {
             Host::Any => f.write_str("*"),
             Host::Ip(ip) => write!(f, "{ip}"),
             Host::Scoped(ip, zone) => write!(f, "{ip}%{zone}"),
-            Host::Network(ip, prefix) => write!(f, "{ip}/{prefix}"),
+            Host::Network(network) => network.fmt(f),
             Host::Name(name) => f.write_str(name),
         }
     }
