@@ -1,12 +1,21 @@
 //! Fuzzes the DNS server.
 
-use rumord::daemon::dns::answer_untrusted;
+use rumord::daemon::dns::{answer_untrusted, relay_untrusted};
 
 /// Largest answer to a datagram.
 const DATAGRAM_BYTES_MAX: usize = 4096;
 
-/// Reads a message, and answers it as a datagram and over a stream.
+/// Answers a message as a datagram and over a stream, and relays it as a recursor's response.
 pub fn run(bytes: &[u8]) {
+    if let Some(relayed) = relay_untrusted(bytes) {
+        assert!(relayed.len() <= 512, "{} bytes", relayed.len());
+        assert_eq!(relayed[..2], bytes[..2], "the response has a different id");
+        let cut = relayed[2] & 2 != 0;
+        assert!(
+            cut || relayed[6..10] == bytes[6..10],
+            "truncated without the TC flag"
+        );
+    }
     let answers = answer_untrusted(bytes);
     let is_question = bytes.len() >= 12 && bytes[2] & 0x80 == 0;
     for answer in &answers {

@@ -214,7 +214,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// For the target `names`: names of every kind, plain and with EDNS.
+/// For the target `names`: names of every kind, plain and with EDNS, and a recursor's responses.
 pub fn names() -> Vec<Vec<u8>> {
     let question = |(name, kind): &(&str, u8), edns: &[u8]| {
         let count = u8::from(!edns.is_empty());
@@ -238,7 +238,18 @@ pub fn names() -> Vec<Vec<u8>> {
         .iter()
         .take(1)
         .map(|name| question(name, &edns(1, 512)));
-    plain.chain(sized).chain(large).chain(later).collect()
+    // A CNAME to `a.` and its addresses.
+    let responses = [1, 40].map(|addresses| {
+        let mut bytes = question(&("db/example", 1), &[]);
+        (bytes[2], bytes[7]) = (0x81, 1 + addresses);
+        bytes.extend([0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 3, 1, b'a', 0]);
+        for host in 0..addresses {
+            bytes.extend([1, b'a', 0, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, host]);
+        }
+        bytes
+    });
+    let queries = plain.chain(sized).chain(large).chain(later);
+    queries.chain(responses).collect()
 }
 
 /// For the target `settings`: the default file, also with every setting uncommented, and samples.

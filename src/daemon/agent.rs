@@ -235,7 +235,7 @@ fn serve_dns(
         metrics: Arc::clone(&state.metrics),
     };
     let mut server = JoinSet::new();
-    server.spawn(dns::serve(sockets, served));
+    server.spawn(dns::serve(vec![sockets], served, dns::Options::default()));
     server
 }
 

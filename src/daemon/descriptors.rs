@@ -16,6 +16,8 @@ pub(super) struct Shares {
     pub(super) checks: usize,
     /// Connections to the DNS server.
     pub(super) dns: usize,
+    /// Sockets for queries to DNS recursors.
+    pub(super) recursors: usize,
     /// Connections to voters on behalf of clients.
     #[cfg(feature = "locks")]
     pub(super) locks: usize,
@@ -29,6 +31,7 @@ pub(super) fn shares() -> Shares {
         http: limit * 9 / 16,
         checks: limit / 8,
         dns: limit / 32,
+        recursors: limit / 32,
         #[cfg(feature = "locks")]
         locks: limit / 16,
     }

@@ -7,10 +7,14 @@
 //!   random order, or a CNAME if they all have host names;
 //! - `_SERVICE._tcp` and `_SERVICE._TAG`, with or without `.service`: SRV only (RFC 2782);
 //! - `HEX.addr`: an address of a member or instance, used as an SRV target that has no other name;
-//! - `ns`: this node, the zone's name server.
+//! - `ns`: this node, the zone's name server;
+//! - `consul.service`, in the zone `consul`: this agent's HTTP API, unless a service has that name.
 //!
 //! Host names within the zone are followed, for answers and for the addresses of SRV targets.
 //! PTR queries are answered for the addresses of members and instances.
+//!
+//! With recursors, host names outside the zone are resolved too, and queries for other zones are
+//! forwarded for loopback and permitted clients.
 //!
 //! A service with no healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response
 //! comes from one snapshot. The server returns SERVFAIL while the node is not
@@ -18,25 +22,33 @@
 //!
 //! UDP responses are limited to 512 bytes, or to the client's size with EDNS. To limit
 //! amplification, only members and private addresses get more than 4096 bytes, ANY queries get a
-//! minimal response (RFC 8482), other zones are refused, and responses are ignored.
+//! minimal response (RFC 8482), other zones are refused by default, and responses are ignored.
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 
 mod answer;
+mod completion;
+mod consul_service;
+mod context;
 mod datagrams;
+mod framing;
 mod fuzz;
 mod lookup;
 mod message;
 mod policy;
 mod question;
+mod recursors;
 mod resolver;
+mod responder;
 mod reverse;
 mod server;
+mod upstream;
 mod zone;
 
 #[cfg(test)]
 mod tests;
 
-pub use self::fuzz::answer_untrusted;
+pub use self::fuzz::{answer_untrusted, relay_untrusted};
 pub(crate) use self::policy::Policy;
-pub(super) use self::server::{Served, Sockets, serve};
+pub(super) use self::responder::{Options, Served};
+pub(super) use self::server::{Sockets, serve};
 pub use self::zone::{Zone, ZoneError};

@@ -1,15 +1,18 @@
 //! Turns a DNS query into a response, without IO.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use domain::base::Ttl;
 use domain::base::iana::{Class, OptRcode, Rcode, Rtype};
+use domain::base::{Header, Ttl};
 
-use super::lookup::{Found, is_served};
+use super::completion;
+use super::context::{Client, Context, Recursion, Transport};
+use super::lookup::{Data, Found, is_served};
 use super::message::{Reply, refusal, set_truncated, write};
-use super::policy::Policy;
 use super::question::{Parsed, Question, read};
 use super::resolver::{is_negative, resolve};
+use super::upstream::{Query, Response};
 use super::zone::Zone;
 use crate::daemon::catalog::Catalog;
 use crate::daemon::telemetry::counters::DnsOutcome;
@@ -23,14 +26,6 @@ const INTERNAL_BYTES_MAX: u16 = 65_507;
 /// Maximum TCP message size.
 pub(super) const STREAM_BYTES_MAX: u16 = u16::MAX;
 
-/// The transport of a query and its response.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Transport {
-    /// With the source address of the query.
-    Udp(IpAddr),
-    Tcp,
-}
-
 /// The result of handling a message.
 pub(super) struct Answer {
     /// The response, or `None` if the message is ignored.
@@ -38,71 +33,167 @@ pub(super) struct Answer {
     pub(super) outcome: DnsOutcome,
 }
 
-/// Answers the query in `bytes`. `catalog` is `None` while the node is not ready. `seed` determines
-/// the order of records.
+/// A response that is not yet encoded. It can be finished with or without the recursors' help.
+pub(super) struct Draft {
+    question: Question,
+    reply: Reply,
+    outcome: DnsOutcome,
+    /// The queries for the recursors.
+    queries: Vec<Query>,
+    /// The zone's serial number.
+    serial: u32,
+    transport: Transport,
+    bytes_max: usize,
+    trim: bool,
+}
+
+/// What a draft needs from the recursors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Need {
+    /// The whole response.
+    Forwarding,
+    /// The addresses of its last CNAME.
+    Alias,
+    /// The addresses of its SRV targets.
+    Targets,
+}
+
+/// Answers the query in `bytes` without recursors. See [`prepare`].
 pub(super) fn answer(
     bytes: &[u8],
-    transport: Transport,
-    (zone, policy): (&Zone, Policy),
+    cx: Context<'_>,
     catalog: Option<Catalog<'_>>,
     seed: u64,
 ) -> Answer {
+    match prepare(bytes, cx, catalog, seed) {
+        Ok(draft) => draft.finish(cx.zone, &[]),
+        Err(answer) => answer,
+    }
+}
+
+/// Drafts the response to `bytes`, or rejects a message that is not a valid query. `catalog` is
+/// `None` while the node is not ready. `seed` determines the order of records.
+pub(super) fn prepare(
+    bytes: &[u8],
+    cx: Context<'_>,
+    catalog: Option<Catalog<'_>>,
+    seed: u64,
+) -> Result<Draft, Answer> {
     let question = match read(bytes) {
         Parsed::Ignored => {
-            return Answer {
+            return Err(Answer {
                 bytes: None,
                 outcome: DnsOutcome::Ignored,
-            };
+            });
         }
         Parsed::Rejected(header, code) => {
-            return Answer {
+            return Err(Answer {
                 bytes: refusal(header, code.into()),
                 outcome: match code {
                     Rcode::NOTIMP => DnsOutcome::NotImplemented,
                     _ => DnsOutcome::Malformed,
                 },
-            };
+            });
         }
         Parsed::Query(question) => question,
     };
-    let (mut reply, mut outcome) = decide(&question, (zone, policy), catalog, seed);
-    // The low 32 bits suffice, because the zone is never transferred.
-    let serial = catalog.map_or(0, |catalog| catalog.index as u32);
-    let bytes_max = usize::from(bytes_max(&question, transport, catalog));
-    let mut written = write(&question, &reply, (zone, serial), bytes_max);
-    // The TC bit means "retry over TCP", so it applies only to UDP.
-    if let Some(part) = &mut written
-        && part.answers < reply.data.len()
-        && transport != Transport::Tcp
-    {
-        // Half of the room is left for the addresses of SRV targets.
-        let share = if question.kind == Rtype::SRV { 2 } else { 1 };
-        reply.data.truncate(part.answers.div_ceil(share));
-        if policy.trim && !is_negative(zone, &reply.data, question.kind) {
-            written = write(&question, &reply, (zone, serial), bytes_max);
-        } else {
-            set_truncated(&mut part.bytes);
-            outcome = DnsOutcome::Truncated;
-        }
-    }
-    let bytes = written.map(|written| written.bytes);
-    Answer { bytes, outcome }
+    let (reply, outcome) = decide(&question, cx, catalog, seed);
+    let queries = match cx.recursion {
+        Recursion::Off => Vec::new(),
+        _ if outcome == DnsOutcome::ForwardFailed => vec![Query::of(&question)],
+        _ => completion::queries(cx.zone, &reply.data, question.kind),
+    };
+    Ok(Draft {
+        // The low 32 bits suffice, because the zone is never transferred.
+        serial: catalog.map_or(0, |catalog| catalog.index as u32),
+        transport: cx.client.transport,
+        bytes_max: usize::from(bytes_max(&question, cx.client, catalog)),
+        trim: cx.policy.trim,
+        question,
+        reply,
+        outcome,
+        queries,
+    })
 }
 
-fn bytes_max(question: &Question, transport: Transport, catalog: Option<Catalog<'_>>) -> u16 {
+impl Draft {
+    /// The queries for the recursors and their purpose, if there are any.
+    pub(super) fn need(&self) -> Option<(Need, &[Query])> {
+        let need = match self.question.kind {
+            _ if self.queries.is_empty() => return None,
+            _ if self.outcome == DnsOutcome::ForwardFailed => Need::Forwarding,
+            Rtype::SRV => Need::Targets,
+            _ => Need::Alias,
+        };
+        Some((need, &self.queries))
+    }
+
+    /// The number of answers that it holds.
+    pub(super) fn records(&self) -> usize {
+        self.reply.data.len()
+    }
+
+    /// Encodes the response, given the recursors' `responses` to any of its queries.
+    pub(super) fn finish(mut self, zone: &Zone, responses: &[Arc<Response>]) -> Answer {
+        for response in responses {
+            if self.outcome != DnsOutcome::ForwardFailed {
+                completion::complete(zone, &mut self.reply, response);
+            } else if let Some(answer) = self.relay(response) {
+                return answer;
+            }
+        }
+        self.encode(zone)
+    }
+
+    fn relay(&self, response: &Response) -> Option<Answer> {
+        let bytes = response.relay(&self.question, self.bytes_max)?;
+        let outcome = match (Header::for_message_slice(&bytes).tc(), self.transport) {
+            (false, _) => DnsOutcome::Forwarded,
+            (true, Transport::Udp) => DnsOutcome::Truncated,
+            (true, Transport::Tcp) => return None,
+        };
+        let bytes = Some(bytes);
+        Some(Answer { bytes, outcome })
+    }
+
+    fn encode(mut self, zone: &Zone) -> Answer {
+        let (question, reply) = (&self.question, &mut self.reply);
+        let mut written = write(question, reply, (zone, self.serial), self.bytes_max);
+        // The TC bit means "retry over TCP", so it applies only to UDP.
+        if let Some(part) = &mut written
+            && part.answers < reply.data.len()
+            && self.transport != Transport::Tcp
+        {
+            // Half of the room is left for the addresses of SRV targets.
+            let share = if question.kind == Rtype::SRV { 2 } else { 1 };
+            reply.data.truncate(part.answers.div_ceil(share));
+            if self.trim && !matches!(reply.data.last(), None | Some(Data::Alias(_))) {
+                written = write(question, reply, (zone, self.serial), self.bytes_max);
+            } else {
+                set_truncated(&mut part.bytes);
+                self.outcome = DnsOutcome::Truncated;
+            }
+        }
+        Answer {
+            bytes: written.map(|written| written.bytes),
+            outcome: self.outcome,
+        }
+    }
+}
+
+fn bytes_max(question: &Question, client: Client, catalog: Option<Catalog<'_>>) -> u16 {
     let wanted = question.edns.map_or(0, |edns| edns.payload);
-    match transport {
+    match client.transport {
         Transport::Tcp => STREAM_BYTES_MAX,
-        Transport::Udp(client) if wanted > DATAGRAM_BYTES_MAX && is_internal(client, catalog) => {
+        Transport::Udp if wanted > DATAGRAM_BYTES_MAX && is_internal(client.ip, catalog) => {
             wanted.min(INTERNAL_BYTES_MAX)
         }
-        Transport::Udp(_) => wanted.clamp(PLAIN_BYTES_MAX, DATAGRAM_BYTES_MAX),
+        Transport::Udp => wanted.clamp(PLAIN_BYTES_MAX, DATAGRAM_BYTES_MAX),
     }
 }
 
 /// Whether a response to `client` cannot reach a third party, even if that address is forged.
 fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
-    let client = client.to_canonical();
     let is_private = match client {
         // 100.64.0.0/10 is the shared address space, which overlay networks use.
         IpAddr::V4(ip) => {
@@ -115,15 +206,18 @@ fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
         || catalog.is_some_and(|it| it.hosts().any(|host| host.ip == client))
 }
 
+/// A query that is to be forwarded gets the failure that stands unless a recursor responds.
 fn decide(
     question: &Question,
-    (zone, policy): (&Zone, Policy),
+    cx: Context<'_>,
     catalog: Option<Catalog<'_>>,
     seed: u64,
 ) -> (Reply, DnsOutcome) {
+    let forwards = cx.recursion == Recursion::Full;
     let failed = |code| Reply {
         code,
         authoritative: false,
+        recursive: forwards,
         data: Vec::new(),
         negative: false,
         ttl: Ttl::ZERO,
@@ -133,27 +227,33 @@ fn decide(
     }
     let refused = (failed(OptRcode::REFUSED), DnsOutcome::Refused);
     let transfer = matches!(question.kind, Rtype::AXFR | Rtype::IXFR);
-    let class = matches!(question.class, Class::IN | Class::ANY);
-    if transfer || !class || !is_served(zone, &question.name, question.kind) {
+    if transfer || !matches!(question.class, Class::IN | Class::ANY) {
         return refused;
     }
+    let outside = match forwards {
+        true => (failed(OptRcode::SERVFAIL), DnsOutcome::ForwardFailed),
+        false => refused,
+    };
+    if !is_served(cx.zone, &question.name, question.kind) {
+        return outside;
+    }
     let Some(catalog) = catalog else {
-        return (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady);
+        // The host's reverse lookups must not depend on the cluster.
+        return match forwards && !cx.zone.contains(&question.name) {
+            true => outside,
+            false => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
+        };
     };
     let known = |code, data: Vec<_>| Reply {
         code,
         authoritative: true,
-        negative: is_negative(zone, &data, question.kind),
+        recursive: forwards,
+        negative: is_negative(cx.zone, &data, question.kind),
         data,
-        ttl: Ttl::from_duration_lossy(policy.ttl),
+        ttl: Ttl::from_duration_lossy(cx.policy.ttl),
     };
-    match resolve(
-        (zone, policy),
-        catalog,
-        (&question.name, question.kind),
-        seed,
-    ) {
-        Found::Outside => refused,
+    match resolve(cx, catalog, (&question.name, question.kind), seed) {
+        Found::Outside => outside,
         Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         Found::NoName => (known(OptRcode::NXDOMAIN, Vec::new()), DnsOutcome::NoName),
         Found::NoData => (known(OptRcode::NOERROR, Vec::new()), DnsOutcome::NoData),

@@ -17,9 +17,9 @@ pub(super) struct Datagrams {
 }
 
 /// A query's source address, and on a wildcard socket the local address it was sent to.
-pub(super) struct Client {
+pub(super) struct Sender {
     pub(super) from: SocketAddr,
-    to: Option<IpAddr>,
+    pub(super) to: Option<IpAddr>,
 }
 
 impl Datagrams {
@@ -35,17 +35,17 @@ impl Datagrams {
     }
 
     /// Receives one datagram.
-    pub(super) async fn receive(&mut self) -> io::Result<(&[u8], Client)> {
+    pub(super) async fn receive(&mut self) -> io::Result<(&[u8], Sender)> {
         let next = || packet_info::try_receive(&self.socket, &mut self.buffer);
         let (length, from, to) = self.socket.async_io(Interest::READABLE, next).await?;
-        Ok((&self.buffer[..length], Client { from, to }))
+        Ok((&self.buffer[..length], Sender { from, to }))
     }
 
     /// Sends a reply without blocking.
-    pub(super) fn answer(&self, answer: &[u8], client: &Client) -> io::Result<usize> {
-        match client.to {
-            Some(source) => packet_info::try_send(&self.socket, answer, source, client.from),
-            None => self.socket.try_send_to(answer, client.from),
+    pub(super) fn answer(&self, answer: &[u8], sender: &Sender) -> io::Result<usize> {
+        match sender.to {
+            Some(source) => packet_info::try_send(&self.socket, answer, source, sender.from),
+            None => self.socket.try_send_to(answer, sender.from),
         }
     }
 }

@@ -1,11 +1,16 @@
-//! The fuzzing entry point: answers arbitrary bytes from a fixed catalog.
+//! The fuzzing entry points: arbitrary bytes as a query for a fixed catalog, and as a recursor's
+//! response.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
-use super::answer::{Transport, answer};
-use super::policy::Policy;
+use domain::base::Header;
+
+use super::answer::answer;
+use super::context::{Client, Context, Transport};
+use super::question::{Edns, Parsed, read};
+use super::upstream::Query;
 use super::zone::Zone;
 use crate::daemon::catalog::{Catalog, Directory};
 use crate::member::{
@@ -40,9 +45,33 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
         return [None, None];
     };
     let catalog = Catalog::new(("default", &local.name), 7, members, directory);
-    let policy = Policy::default();
-    [Transport::Udp([192, 0, 2, 1].into()), Transport::Tcp]
-        .map(|transport| answer(bytes, transport, (&zone, policy), Some(catalog), 1).bytes)
+    [Transport::Udp, Transport::Tcp].map(|transport| {
+        let client = Client::new(transport, [192, 0, 2, 1].into(), None);
+        answer(bytes, Context::new(&zone, client), Some(catalog), 1).bytes
+    })
+}
+
+/// Reads `bytes` as a recursor's response to the question in it. Returns what a client with a limit
+/// of 512 bytes would get, if the response is accepted.
+#[doc(hidden)]
+#[must_use]
+pub fn relay_untrusted(bytes: &[u8]) -> Option<Vec<u8>> {
+    // The query has the same header and question, and uses EDNS if the ID is odd.
+    let mut query = bytes.to_vec();
+    query.get_mut(6..12)?.fill(0);
+    Header::for_message_slice_mut(&mut query).set_qr(false);
+    let Parsed::Query(mut question) = read(&query) else {
+        return None;
+    };
+    let id = question.header.id();
+    question.edns = (id % 2 == 1).then_some(Edns {
+        version: 0,
+        payload: 512,
+        dnssec_ok: true,
+    });
+    let response = Query::of(&question).accept(id, bytes)?.ok()?;
+    std::hint::black_box(response.addresses());
+    response.relay(&question, 512)
 }
 
 fn members() -> Option<Vec<MemberView>> {

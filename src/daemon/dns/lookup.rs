@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::policy::Policy;
+use super::consul_service::{self, CONSUL};
+use super::context::Context;
 use super::reverse;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
 use crate::daemon::catalog::{Catalog, Host, Instance, routable};
@@ -87,6 +88,10 @@ enum Target<'a> {
     Service(Vec<Instance<'a>>),
     /// A service's instances, named as in RFC 2782. Has only SRV records.
     Port(Vec<Instance<'a>>),
+    /// The port and addresses of this agent's HTTP API.
+    Agent(u16, Vec<IpAddr>),
+    /// The same, named as in RFC 2782.
+    AgentPort(u16, Vec<IpAddr>),
     Unknown,
 }
 
@@ -99,18 +104,20 @@ enum Location {
 }
 
 /// Looks `name` up in one table.
-pub(super) fn look_up(
-    (zone, policy): (&Zone, Policy),
-    catalog: Catalog<'_>,
-    name: &DnsName,
-    kind: Rtype,
-) -> Entry {
+pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
+    let (zone, policy) = (cx.zone, cx.policy);
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
         let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
         return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
-    let data = match target(catalog, &labels) {
+    let target = match target(catalog, &labels) {
+        vacant @ (Target::Unknown | Target::Empty) => {
+            of_agent(cx, catalog, &labels).unwrap_or(vacant)
+        }
+        target => target,
+    };
+    let data = match target {
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
         _ if kind == Rtype::ANY => vec![Data::MinimalAny],
@@ -121,6 +128,17 @@ pub(super) fn look_up(
             .map(|(key, value)| Data::Text(format!("{key}={value}")))
             .collect(),
         Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
+        Target::Agent(port, ips) | Target::AgentPort(port, ips) if kind == Rtype::SRV => {
+            let record = zone.host_name(CONSUL, SERVICE).map(|host| Data::Service {
+                port,
+                weight: 1,
+                host,
+                ips,
+            });
+            Vec::from_iter(record)
+        }
+        Target::Agent(_, ips) => addresses(ips.into_iter(), kind),
+        Target::AgentPort(..) => Vec::new(),
         Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
@@ -283,6 +301,27 @@ fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
         },
         _ => of_short_form(catalog, last, rest),
     }
+}
+
+/// The names of the service `consul`, for use while no registered service has them.
+fn of_agent<'a>(cx: Context<'_>, catalog: Catalog<'_>, labels: &[Vec<u8>]) -> Option<Target<'a>> {
+    if !cx.zone.is(CONSUL) {
+        return None;
+    }
+    let labels: Vec<_> = labels.iter().map(Vec::as_slice).collect();
+    let target = |labels: &[&[u8]]| -> Option<fn(u16, Vec<IpAddr>) -> Target<'a>> {
+        match labels {
+            [b"consul", b"service"] => Some(Target::Agent),
+            [b"_consul", b"_tcp", b"service"] | [b"_consul", b"_tcp"] => Some(Target::AgentPort),
+            [b"_tcp", b"service"] | [b"_tcp"] => Some(|_, _| Target::Empty),
+            _ => None,
+        }
+    };
+    let (last, rest) = labels.split_last()?;
+    let names_cluster = last.eq_ignore_ascii_case(catalog.cluster.as_bytes());
+    let target = target(&labels).or_else(|| target(rest).filter(|_| names_cluster))?;
+    let (port, ips) = consul_service::endpoint(cx, own_address(catalog))?;
+    Some(target(port, ips))
 }
 
 /// `_SERVICE._TAG` without the `service` label.

@@ -15,9 +15,9 @@ use super::question::{Edns, Question};
 use super::zone::{DnsName, Zone};
 
 /// Bytes of an OPT record without options.
-const OPT_BYTES: usize = 11;
+pub(super) const OPT_BYTES: usize = 11;
 /// The advertised EDNS payload size, which avoids IP fragmentation.
-const PAYLOAD: u16 = 1232;
+pub(super) const PAYLOAD: u16 = 1232;
 /// SOA timers: refresh, retry, expire and negative TTL.
 const SOA_SECONDS: [u32; 4] = [3600, 600, 86_400, 0];
 /// The minimal response to an ANY query (RFC 8482).
@@ -31,6 +31,8 @@ pub(super) struct Reply {
     pub(super) code: OptRcode,
     /// Whether to set the AA bit.
     pub(super) authoritative: bool,
+    /// Whether to set the RA bit.
+    pub(super) recursive: bool,
     pub(super) data: Vec<Data>,
     /// Whether to add the zone's SOA, as negative responses require.
     pub(super) negative: bool,
@@ -78,6 +80,7 @@ pub(super) fn write(
     builder.set_push_limit(bytes_max - opt_bytes + 1);
     answer_header(builder.header_mut(), question.header, reply.code);
     builder.header_mut().set_aa(reply.authoritative);
+    builder.header_mut().set_ra(reply.recursive);
     let mut builder = builder.question();
     let asked = (&question.name, question.kind, question.class);
     builder.push(asked).ok()?;
@@ -150,6 +153,13 @@ fn push_opt(
         opt.set_dnssec_ok(edns.dnssec_ok);
         Ok(())
     })
+}
+
+/// The encoded OPT record of a response without an extended code.
+pub(super) fn opt_record(edns: Edns) -> [u8; OPT_BYTES] {
+    let [high, low] = PAYLOAD.to_be_bytes();
+    let flags = u8::from(edns.dnssec_ok) << 7;
+    [0, 0, 41, high, low, 0, 0, flags, 0, 0, 0]
 }
 
 fn record(owner: &DnsName, ttl: Ttl, data: Rdata) -> Record<&DnsName, Rdata> {

@@ -8,8 +8,8 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 
+use super::context::Context;
 use super::lookup::{Data, Entry, Found, look_up};
-use super::policy::Policy;
 use super::zone::{DnsName, Zone};
 use crate::daemon::catalog::Catalog;
 
@@ -21,14 +21,13 @@ const LOOKUPS_MAX: usize = 128;
 /// Answers a query. Aliases come first, each naming the owner of what follows it. The other records
 /// are in an order that `seed` determines.
 pub(super) fn resolve(
-    (zone, policy): (&Zone, Policy),
+    cx: Context<'_>,
     catalog: Catalog<'_>,
     (name, kind): (&DnsName, Rtype),
     seed: u64,
 ) -> Found {
     let mut resolver = Resolver {
-        zone,
-        policy,
+        cx,
         catalog,
         rng: Xoshiro256PlusPlus::seed_from_u64(seed),
         chain: Vec::new(),
@@ -37,7 +36,7 @@ pub(super) fn resolve(
     };
     match resolver.resolve(name, kind) {
         Found::NoData if resolver.met_isolation => Found::Isolated,
-        Found::Data(data) if resolver.met_isolation && is_negative(zone, &data, kind) => {
+        Found::Data(data) if resolver.met_isolation && is_negative(cx.zone, &data, kind) => {
             Found::Isolated
         }
         found => found,
@@ -53,8 +52,7 @@ pub(super) fn is_negative(zone: &Zone, data: &[Data], kind: Rtype) -> bool {
 }
 
 struct Resolver<'a> {
-    zone: &'a Zone,
-    policy: Policy,
+    cx: Context<'a>,
     catalog: Catalog<'a>,
     rng: Xoshiro256PlusPlus,
     /// The host names that are being followed.
@@ -66,7 +64,7 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     fn resolve(&mut self, name: &DnsName, kind: Rtype) -> Found {
-        let mut data = match look_up((self.zone, self.policy), self.catalog, name, kind) {
+        let mut data = match look_up(self.cx, self.catalog, name, kind) {
             Entry::Found(Found::Data(data)) => data,
             Entry::Found(other) => return other,
             Entry::Aliases(names) => return Found::of(self.choose_alias(names, kind)),
@@ -91,7 +89,7 @@ impl Resolver<'_> {
         for name in names {
             if let Some(records) = self.follow(&name, kind) {
                 chosen = [vec![Data::Alias(name)], records].concat();
-                if !is_negative(self.zone, &chosen, kind) {
+                if !is_negative(self.cx.zone, &chosen, kind) {
                     break;
                 }
             }
@@ -125,7 +123,7 @@ impl Resolver<'_> {
 
     /// The records that the zone has for a host name, or `None` for a loop or beyond a limit.
     fn follow(&mut self, name: &DnsName, kind: Rtype) -> Option<Vec<Data>> {
-        if kind == Rtype::CNAME || !self.zone.contains(name) {
+        if kind == Rtype::CNAME || !self.cx.zone.contains(name) {
             return Some(Vec::new());
         }
         if self.chain.contains(name) || self.chain.len() == CHAIN_MAX || self.lookups == LOOKUPS_MAX

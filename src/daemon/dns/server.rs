@@ -1,26 +1,25 @@
-//! Serves DNS over UDP and TCP on one port.
+//! Serves DNS over UDP and TCP, on one port for each address.
 
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::answer::{Answer, Transport, answer};
+use super::context::{Client, Transport};
 use super::datagrams::Datagrams;
-use super::policy::Policy;
-use super::zone::Zone;
-use crate::daemon::catalog::{Catalog, View};
+use super::framing;
+use super::responder::{Options, Responder, Served, Step};
 use crate::daemon::descriptors;
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::counters::DnsOutcome;
+use crate::daemon::mutex::locked;
 
-/// Maximum TCP connections. Beyond this, the oldest is closed.
+/// Maximum TCP connections on all addresses. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
 /// The TCP timeout for reading a query or writing a response.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,16 +35,8 @@ pub(in crate::daemon) struct Sockets {
     pub(in crate::daemon) address: SocketAddr,
 }
 
-/// State shared by the UDP and TCP servers.
-#[derive(Clone)]
-pub(in crate::daemon) struct Served {
-    /// Returns the view of the latest snapshot.
-    pub(in crate::daemon) table: Arc<dyn Fn() -> View + Send + Sync>,
-    /// The zone.
-    pub(in crate::daemon) zone: Zone,
-    pub(in crate::daemon) policy: Policy,
-    pub(in crate::daemon) metrics: Arc<Metrics>,
-}
+/// The open connections, oldest first.
+type Streams = Arc<Mutex<VecDeque<AbortHandle>>>;
 
 impl Sockets {
     /// Binds both. Port 0 takes any port that is free for both.
@@ -69,100 +60,118 @@ async fn bind_pair(address: SocketAddr) -> io::Result<Sockets> {
     Ok(Sockets { udp, tcp, address })
 }
 
-/// Serves queries until the future is dropped.
-pub(in crate::daemon) async fn serve(sockets: Sockets, served: Served) {
-    tokio::join!(
-        serve_udp(sockets.udp, &served),
-        serve_tcp(sockets.tcp, &served)
-    );
-}
-
-impl Served {
-    fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let view = (self.table)();
-        let catalog = Catalog::of(&view);
-        // If randomness is unavailable, the order is fixed.
-        let seed = getrandom::u64().unwrap_or_default();
-        let Answer { bytes, outcome } =
-            answer(bytes, transport, (&self.zone, self.policy), catalog, seed);
-        self.metrics.counter(outcome).increment(1);
-        bytes
+/// Serves queries until the future is dropped. All addresses share the limits.
+pub(in crate::daemon) async fn serve(sockets: Vec<Sockets>, served: Served, options: Options) {
+    let responder = Arc::new(Responder::new(served, options));
+    let (streams, mut tasks) = (Streams::default(), JoinSet::new());
+    for Sockets { udp, tcp, address } in sockets {
+        tasks.spawn(serve_udp(udp, address, Arc::clone(&responder)));
+        tasks.spawn(serve_tcp(tcp, Arc::clone(&streams), Arc::clone(&responder)));
     }
+    tasks.join_all().await;
 }
 
-/// Handles queries sequentially: each takes microseconds, and no work can accumulate.
-async fn serve_udp(mut datagrams: Datagrams, served: &Served) {
+/// Handles queries sequentially, because each takes microseconds. Those that wait for a recursor
+/// are set aside.
+async fn serve_udp(mut datagrams: Datagrams, address: SocketAddr, responder: Arc<Responder>) {
+    let mut waiting = JoinSet::new();
     loop {
-        let (question, client) = match datagrams.receive().await {
-            Ok(received) => received,
-            Err(error) => {
-                tracing::debug!(%error, "failed to receive a DNS query");
-                sleep(ERROR_PAUSE).await;
-                continue;
+        let (answer, sender) = tokio::select! {
+            received = datagrams.receive() => {
+                let (query, sender) = match received {
+                    Ok(received) => received,
+                    Err(error) => {
+                        tracing::debug!(%error, "failed to receive a DNS query");
+                        sleep(ERROR_PAUSE).await;
+                        continue;
+                    }
+                };
+                let local = sender.to.or(Some(address.ip()));
+                match responder.start(query, Client::new(Transport::Udp, sender.from.ip(), local)) {
+                    Step::Done(answer) => (answer, sender),
+                    Step::Deferred(deferred) => {
+                        waiting.spawn(async move { (deferred.wait().await, sender) });
+                        continue;
+                    }
+                }
             }
-        };
-        let Some(answer) = served.answer(question, Transport::Udp(client.from.ip())) else {
-            continue;
+            Some(Ok((resumed, sender))) = waiting.join_next() => (responder.finish(resumed), sender),
         };
         // If the send buffer is full, drop the response; the client will retry.
-        if let Err(error) = datagrams.answer(&answer, &client) {
-            served.metrics.counter(DnsOutcome::Unsent).increment(1);
-            tracing::debug!(%error, from = %client.from, "failed to send a DNS response");
+        if let Some(answer) = answer
+            && let Err(error) = datagrams.answer(&answer, &sender)
+        {
+            responder.count_unsent();
+            tracing::debug!(%error, from = %sender.from, "failed to send a DNS response");
         }
     }
 }
 
-async fn serve_tcp(listener: TcpListener, served: &Served) {
+async fn serve_tcp(listener: TcpListener, streams: Streams, responder: Arc<Responder>) {
     let streams_max = descriptors::shares().dns.min(STREAMS_MAX);
-    let mut streams = JoinSet::new();
-    let mut ages = VecDeque::<AbortHandle>::new();
+    let mut tasks = JoinSet::new();
     loop {
-        let stream = tokio::select! {
+        let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            Some(_) = streams.join_next() => {
-                ages.retain(|stream| !stream.is_finished());
-                continue;
-            }
+            Some(_) = tasks.join_next() => continue,
         };
-        let Ok((stream, _)) = stream else {
+        let Ok((stream, peer)) = accepted else {
             // Probably out of file descriptors.
             sleep(ERROR_PAUSE).await;
             continue;
         };
-        if ages.len() >= streams_max
-            && let Some(oldest) = ages.pop_front()
+        let mut streams = locked(&streams);
+        streams.retain(|stream| !stream.is_finished());
+        if streams.len() >= streams_max
+            && let Some(oldest) = streams.pop_front()
         {
             oldest.abort();
         }
-        ages.push_back(streams.spawn(serve_connection(stream, served.clone())));
+        streams.push_back(tasks.spawn(serve_connection(stream, peer, Arc::clone(&responder))));
     }
 }
 
-/// Answers queries until the client disconnects or times out.
-async fn serve_connection(mut stream: TcpStream, served: Served) {
+/// Answers queries until the client disconnects, times out or sends something else. A query that
+/// waits for a recursor is overtaken by later ones (RFC 7766 6.2.1.1).
+async fn serve_connection(
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    responder: Arc<Responder>,
+) -> Option<()> {
     let _ = stream.set_nodelay(true);
-    while let Ok(Ok(question)) = timeout(TCP_TIMEOUT, receive(&mut stream)).await {
-        // Close the connection if the message is not a query.
-        let Some(answer) = served.answer(&question, Transport::Tcp) else {
-            return;
+    let local = stream.local_addr().ok().map(|local| local.ip());
+    let client = Client::new(Transport::Tcp, peer.ip(), local);
+    let (mut reader, mut writer) = stream.split();
+    let mut waiting = JoinSet::new();
+    loop {
+        let mut next = pin!(timeout(TCP_TIMEOUT, framing::receive(&mut reader)));
+        let received = loop {
+            tokio::select! {
+                received = &mut next => break received,
+                Some(Ok(resumed)) = waiting.join_next() => {
+                    send(&mut writer, &responder.finish(resumed)?, &responder).await?;
+                }
+            }
         };
-        match timeout(TCP_TIMEOUT, send(&mut stream, &answer)).await {
-            Ok(Ok(())) => {}
-            _ => return served.metrics.counter(DnsOutcome::Unsent).increment(1),
+        let Ok(Ok(query)) = received else { break };
+        match responder.start(&query, client) {
+            Step::Done(answer) => send(&mut writer, &answer?, &responder).await?,
+            Step::Deferred(deferred) => drop(waiting.spawn(deferred.wait())),
         }
     }
+    // The client may have closed only its own direction.
+    while let Some(Ok(resumed)) = waiting.join_next().await {
+        send(&mut writer, &responder.finish(resumed)?, &responder).await?;
+    }
+    Some(())
 }
 
-async fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let length = stream.read_u16().await?;
-    let mut bytes = vec![0; usize::from(length)];
-    stream.read_exact(&mut bytes).await?;
-    Ok(bytes)
-}
-
-async fn send(stream: &mut TcpStream, answer: &[u8]) -> io::Result<()> {
-    let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
-    stream
-        .write_all(&[&length.to_be_bytes(), answer].concat())
-        .await
+/// Returns `None` if the connection is no longer usable.
+async fn send(writer: &mut WriteHalf<'_>, answer: &[u8], responder: &Responder) -> Option<()> {
+    let sent = timeout(TCP_TIMEOUT, framing::send(writer, answer)).await;
+    let sent = sent.ok().and_then(Result::ok);
+    if sent.is_none() {
+        responder.count_unsent();
+    }
+    sent
 }

@@ -1,6 +1,9 @@
 //! DNS queries and responses.
 
 mod aliases;
+mod consul_service;
+mod mock;
+mod recursors;
 mod serving;
 
 use std::collections::BTreeSet;
@@ -12,8 +15,8 @@ use domain::base::name::ParsedName;
 use domain::base::{Message, MessageBuilder, Name, ParsedRecord};
 use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 
-use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, Transport, answer};
-use super::policy::Policy;
+use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
+use super::context::{Client, Context, Transport};
 use super::zone::Zone;
 use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
 use crate::daemon::catalog::{Catalog, Views};
@@ -22,7 +25,15 @@ use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_m
 use crate::node::{Readiness, Snapshot};
 
 /// A client outside the network of the members.
-const UDP: Transport = Transport::Udp(IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9)));
+const UDP: Client = Client {
+    transport: Transport::Udp,
+    ip: IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9)),
+    local: None,
+};
+const TCP: Client = Client {
+    transport: Transport::Tcp,
+    ..UDP
+};
 
 /// Encodes a query, optionally with an EDNS version and payload size.
 fn question(name: &str, kind: Rtype, edns: Option<(u8, u16)>) -> Vec<u8> {
@@ -98,21 +109,10 @@ impl Response {
     }
 }
 
-fn ask_raw(
-    snapshot: &Snapshot,
-    bytes: &[u8],
-    transport: Transport,
-    seed: u64,
-) -> (Response, DnsOutcome) {
+fn ask_raw(snapshot: &Snapshot, bytes: &[u8], client: Client, seed: u64) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
     let view = Views::default().latest(|| Arc::new(snapshot.clone()));
-    let answer = answer(
-        bytes,
-        transport,
-        (&zone, Policy::default()),
-        Catalog::of(&view),
-        seed,
-    );
+    let answer = answer(bytes, Context::new(&zone, client), Catalog::of(&view), seed);
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
     assert!(message.header().qr());
@@ -434,15 +434,7 @@ fn invalid_messages_are_rejected_or_ignored() {
     };
     let zone: Zone = "rumord".parse().expect("a zone");
     let view = Views::default().latest(|| Arc::new(snapshot.clone()));
-    let answer = |bytes: &[u8]| {
-        answer(
-            bytes,
-            UDP,
-            (&zone, Policy::default()),
-            Catalog::of(&view),
-            1,
-        )
-    };
+    let answer = |bytes: &[u8]| answer(bytes, Context::new(&zone, UDP), Catalog::of(&view), 1);
     for silent in [
         Vec::new(),
         good[..11].to_vec(),
@@ -564,7 +556,7 @@ fn large_responses_are_truncated_but_never_empty() {
                 assert!(additional <= answers + u16::from(edns.is_some()));
             }
             let bytes = question("web.service.rumord.", kind, Some((0, 512)));
-            let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Tcp, 1);
+            let (response, outcome) = ask_raw(&snapshot, &bytes, TCP, 1);
             let [answers, _, _] = response.counts();
             assert!(!response.0.header().tc(), "a stream carries what there is");
             assert_eq!(outcome, DnsOutcome::Answered);
@@ -589,8 +581,8 @@ fn only_internal_clients_get_more_than_4096_bytes() {
         ("192.0.2.2", false),
         ("2001:db8::1", false),
     ] {
-        let transport = Transport::Udp(client.parse().expect("an address"));
-        let (response, _) = ask_raw(&snapshot, &bytes, transport, 1);
+        let sender = Client::new(Transport::Udp, client.parse().expect("an address"), None);
+        let (response, _) = ask_raw(&snapshot, &bytes, sender, 1);
         assert_eq!(response.counts()[0] == 300, is_internal, "{client}");
     }
 }

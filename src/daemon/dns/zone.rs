@@ -83,6 +83,11 @@ impl Zone {
         &self.name
     }
 
+    /// Whether this is the zone `name`, given in lower case and without the final dot.
+    pub(super) fn is(&self, name: &str) -> bool {
+        self.text.strip_suffix('.') == Some(name)
+    }
+
     pub(super) fn contains(&self, name: &DnsName) -> bool {
         name.ends_with(&self.name)
     }
@@ -117,7 +122,8 @@ impl Zone {
         self.host_name(name, SERVICE).or_else(|| self.address(ip))
     }
 
-    fn host_name(&self, name: &str, subdomain: &str) -> Option<DnsName> {
+    /// `NAME.SUBDOMAIN`, if that is a valid host name.
+    pub(super) fn host_name(&self, name: &str, subdomain: &str) -> Option<DnsName> {
         let valid = name.split('.').all(is_host_label);
         valid.then(|| self.child(&format!("{name}.{subdomain}")))?
     }

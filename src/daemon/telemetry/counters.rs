@@ -108,6 +108,10 @@ counters! {
         NoName = "no-name",
         /// Another zone or class, or a zone transfer (REFUSED).
         Refused = "refused",
+        /// A recursor's response for another zone.
+        Forwarded = "forwarded",
+        /// No recursor responded to a query for another zone (SERVFAIL).
+        ForwardFailed = "forward-failed",
         /// This node has no reliable view of the cluster (SERVFAIL).
         NotReady = "not-ready",
         /// An unparsable message (FORMERR).
@@ -120,5 +124,18 @@ counters! {
         Ignored = "ignored",
         /// The reply could not be sent. Counted in addition to its original outcome.
         Unsent = "unsent",
+    }
+
+    recursors(
+        "rumord_dns_recursor_queries_total",
+        "outcome",
+        "Queries to DNS recursors by outcome. Busy ones were not sent because too many were waiting."
+    ): RecursorOutcome {
+        /// NOERROR or NXDOMAIN.
+        Answered = "answered",
+        /// Another code, or a network error.
+        Failed = "failed",
+        Timeout = "timeout",
+        Busy = "busy",
     }
 }

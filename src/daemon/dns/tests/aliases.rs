@@ -3,7 +3,7 @@
 use super::*;
 
 /// The usual members, with n1 running an instance for each service name and address.
-fn with_instances(instances: &[(&str, &str)]) -> Snapshot {
+pub(super) fn with_instances(instances: &[(&str, &str)]) -> Snapshot {
     let instances = instances.iter().zip(1..).map(|(&(name, address), port)| {
         ServiceInstance::new(name, port)
             .with_id(format!("i{port}"))
@@ -21,7 +21,7 @@ fn ask_service(snapshot: &Snapshot, service: &str, kind: Rtype) -> Response {
 }
 
 /// The owner and data of each answer, in order, without the zone.
-fn answers(response: &Response) -> Vec<String> {
+pub(super) fn answers(response: &Response) -> Vec<String> {
     assert_eq!(response.code(), OptRcode::NOERROR);
     let line = |record: ParsedRecord<'_, Vec<u8>>| {
         let record = record.into_any_record::<AllRecordData<_, ParsedName<_>>>();

@@ -14,16 +14,16 @@ use tokio::time::timeout;
 use super::{Response, large_cluster, question};
 use crate::daemon::catalog::Views;
 use crate::daemon::catalog::tests::offering;
-use crate::daemon::dns::{Policy, Served, Sockets, serve};
+use crate::daemon::dns::{Options, Policy, Served, Sockets, serve};
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 
 /// A generous timeout for operations that should be immediate.
-const SOON: Duration = Duration::from_secs(20);
+pub(super) const SOON: Duration = Duration::from_secs(20);
 
-struct Server {
-    address: SocketAddr,
-    snapshot: Arc<Mutex<Arc<Snapshot>>>,
+pub(super) struct Server {
+    pub(super) address: SocketAddr,
+    pub(super) snapshot: Arc<Mutex<Arc<Snapshot>>>,
     metrics: Arc<Metrics>,
     _task: JoinSet<()>,
 }
@@ -32,22 +32,37 @@ async fn start(snapshot: Snapshot) -> Server {
     start_at(([127, 0, 0, 1], 0).into(), snapshot).await
 }
 
+pub(super) async fn loopback() -> Sockets {
+    let address = ([127, 0, 0, 1], 0).into();
+    Sockets::bind(address).await.expect("free ports")
+}
+
 async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
-    support::watchdog::watch();
     let sockets = Sockets::bind(address).await.expect("free ports");
-    let address = sockets.address;
+    start_on(vec![sockets], snapshot, "rumord", Options::default())
+}
+
+/// Serves `zone`. The server's `address` is that of the first sockets.
+pub(super) fn start_on(
+    sockets: Vec<Sockets>,
+    snapshot: Snapshot,
+    zone: &str,
+    options: Options,
+) -> Server {
+    support::watchdog::watch();
+    let address = sockets[0].address;
     let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));
     let table = Arc::clone(&snapshot);
     let metrics = Arc::new(Metrics::new());
     let views = Views::default();
     let served = Served {
         table: Arc::new(move || views.latest(|| table.lock().expect("unpoisoned").clone())),
-        zone: "rumord".parse().expect("a zone"),
+        zone: zone.parse().expect("a zone"),
         policy: Policy::default(),
         metrics: Arc::clone(&metrics),
     };
     let mut task = JoinSet::new();
-    task.spawn(serve(sockets, served));
+    task.spawn(serve(sockets, served, options));
     Server {
         address,
         snapshot,
@@ -57,7 +72,7 @@ async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
 }
 
 impl Server {
-    async fn by_datagram(&self, bytes: &[u8]) -> Response {
+    pub(super) async fn by_datagram(&self, bytes: &[u8]) -> Response {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
         socket.send_to(bytes, self.address).await.expect("sent");
         let mut buffer = vec![0; 65_536];
@@ -66,15 +81,19 @@ impl Server {
         Response(Message::from_octets(buffer[..length].to_vec()).expect("a message"))
     }
 
-    async fn connect(&self) -> TcpStream {
+    pub(super) async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("connects")
     }
 
-    fn count(&self, outcome: &str) -> f64 {
+    pub(super) fn count(&self, outcome: &str) -> f64 {
+        self.metric("rumord_dns_queries_total", outcome)
+    }
+
+    pub(super) fn metric(&self, name: &str, outcome: &str) -> f64 {
         let text = self
             .metrics
             .render(&self.snapshot.lock().expect("unpoisoned"));
-        let series = format!("rumord_dns_queries_total{{outcome=\"{outcome}\"}} ");
+        let series = format!("{name}{{outcome=\"{outcome}\"}} ");
         let value = text.lines().find_map(|line| line.strip_prefix(&series));
         value
             .expect("the series is there")
@@ -83,7 +102,7 @@ impl Server {
     }
 }
 
-async fn send(stream: &mut TcpStream, bytes: &[u8]) {
+pub(super) async fn send(stream: &mut TcpStream, bytes: &[u8]) {
     let length = u16::try_from(bytes.len()).expect("short").to_be_bytes();
     stream
         .write_all(&[&length, bytes].concat())
@@ -91,7 +110,7 @@ async fn send(stream: &mut TcpStream, bytes: &[u8]) {
         .expect("sent");
 }
 
-async fn receive(stream: &mut TcpStream) -> Response {
+pub(super) async fn receive(stream: &mut TcpStream) -> Response {
     let read = async {
         let length = stream.read_u16().await.expect("a length");
         let mut bytes = vec![0; usize::from(length)];
@@ -155,11 +174,14 @@ async fn responses_are_ignored() {
 
 #[tokio::test]
 async fn the_oldest_connection_is_closed_at_the_limit() {
-    let server = start(offering()).await;
+    let sockets = [loopback().await, loopback().await];
+    let addresses = sockets.each_ref().map(|sockets| sockets.address);
+    let _server = start_on(sockets.into(), offering(), "rumord", Options::default());
     let bytes = question("db.service.rumord.", Rtype::A, None);
     let mut streams = Vec::new();
-    for _ in 0..129 {
-        let mut stream = server.connect().await;
+    // All addresses share the limit.
+    for address in addresses.iter().cycle().take(129) {
+        let mut stream = TcpStream::connect(address).await.expect("connects");
         send(&mut stream, &bytes).await;
         assert_eq!(receive(&mut stream).await.code(), OptRcode::NOERROR);
         streams.push(stream);

@@ -1,0 +1,126 @@
+//! Asks other name servers about names outside the zone. Nothing is cached.
+//!
+//! Forwarded queries and the host names of instances have separate budgets, so neither can starve
+//! the other.
+
+mod exchange;
+mod failover;
+mod lookups;
+mod throttle;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use self::failover::{DEADLINE, Failover};
+use self::lookups::{Lookups, Ticket};
+use self::throttle::Throttle;
+use super::answer::{Draft, Need};
+use super::upstream::Response;
+use crate::daemon::descriptors;
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::RecursorOutcome;
+
+/// Maximum running lookups in each budget.
+const LOOKUPS_MAX: usize = 256;
+/// Maximum waiting queries in each budget.
+const WAITING_MAX: usize = 1024;
+/// A waiting query counts once more for this many records that it holds.
+const RECORDS_PER_QUERY: usize = 16;
+/// How long an SRV response waits for the addresses of its targets, which are optional.
+const TARGETS_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(super) struct Recursors {
+    forwarded: Budget,
+    host_names: Budget,
+    metrics: Arc<Metrics>,
+    warnings: Throttle,
+}
+
+struct Budget {
+    lookups: Lookups,
+    waiting: Arc<Semaphore>,
+}
+
+/// The lookups that one response waits for.
+pub(super) struct Waiting {
+    tickets: Vec<Ticket>,
+    deadline: Instant,
+    permit: OwnedSemaphorePermit,
+}
+
+/// The responses that arrived in time. They count against the budget until they are dropped.
+pub(super) struct Responses {
+    pub(super) received: Vec<Arc<Response>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Recursors {
+    pub(super) fn new(addresses: &[SocketAddr], metrics: &Arc<Metrics>) -> Self {
+        let failover = Arc::new(Failover::new(addresses, Arc::clone(metrics)));
+        let capacity = (descriptors::shares().recursors / 2).min(LOOKUPS_MAX);
+        let budget = || Budget {
+            lookups: Lookups::new(Arc::clone(&failover), capacity),
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
+        };
+        Recursors {
+            forwarded: budget(),
+            host_names: budget(),
+            metrics: Arc::clone(metrics),
+            warnings: Throttle::default(),
+        }
+    }
+
+    /// Starts the lookups that `draft` needs. Returns `None` if there is nothing to wait for.
+    pub(super) fn start(&self, draft: &Draft) -> Option<Waiting> {
+        let (need, queries) = draft.need()?;
+        let (budget, timeout) = match need {
+            Need::Forwarding => (&self.forwarded, DEADLINE),
+            Need::Alias => (&self.host_names, DEADLINE),
+            Need::Targets => (&self.host_names, TARGETS_TIMEOUT),
+        };
+        let cost = (1 + draft.records() / RECORDS_PER_QUERY).min(WAITING_MAX / 4);
+        let Ok(permit) = Arc::clone(&budget.waiting).try_acquire_many_owned(cost as u32) else {
+            self.note_overload();
+            return None;
+        };
+        let tickets = queries.iter().filter_map(|it| budget.lookups.join(it));
+        let tickets: Vec<_> = tickets.collect();
+        if tickets.len() < queries.len() {
+            self.note_overload();
+        }
+        (!tickets.is_empty()).then(|| Waiting {
+            tickets,
+            deadline: Instant::now() + timeout,
+            permit,
+        })
+    }
+
+    fn note_overload(&self) {
+        self.metrics.counter(RecursorOutcome::Busy).increment(1);
+        if self.warnings.is_due() {
+            tracing::warn!(
+                "too many DNS queries are waiting for the recursors; check that those answer \
+                 promptly (logged at most once a minute)"
+            );
+        }
+    }
+}
+
+impl Waiting {
+    pub(super) async fn responses(self) -> Responses {
+        let mut received = Vec::new();
+        for ticket in self.tickets {
+            if let Ok(response) = timeout_at(self.deadline, ticket.response()).await {
+                received.extend(response);
+            }
+        }
+        Responses {
+            received,
+            _permit: self.permit,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Answers the queries of all listeners from the latest snapshot and the recursors.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use super::answer::{Answer, Draft, prepare};
+use super::context::{Client, Context, Recursion};
+use super::policy::Policy;
+use super::recursors::{Recursors, Responses, Waiting};
+use super::zone::Zone;
+use crate::daemon::catalog::{Catalog, View};
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::DnsOutcome;
+
+/// The zone and the source of its records.
+pub(in crate::daemon) struct Served {
+    /// Returns the view of the latest snapshot.
+    pub(in crate::daemon) table: Arc<dyn Fn() -> View + Send + Sync>,
+    pub(in crate::daemon) zone: Zone,
+    pub(in crate::daemon) policy: Policy,
+    pub(in crate::daemon) metrics: Arc<Metrics>,
+}
+
+/// The sources of answers besides the catalog. By default there are none.
+pub(in crate::daemon) struct Options {
+    /// The name servers for other zones, in order of preference.
+    pub(in crate::daemon) recursors: Vec<SocketAddr>,
+    /// Whether a client's queries for other zones are forwarded. Those from loopback always are.
+    pub(in crate::daemon) may_forward: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
+    /// The bound addresses of the HTTP API, for `consul.service.consul`.
+    pub(in crate::daemon) http: Vec<SocketAddr>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options {
+            recursors: Vec::new(),
+            may_forward: Box::new(|_| false),
+            http: Vec::new(),
+        }
+    }
+}
+
+pub(super) struct Responder {
+    served: Served,
+    options: Options,
+    recursors: Recursors,
+}
+
+/// The state of a query after the catalog has been read.
+pub(super) enum Step {
+    /// The response, or `None` if the message is ignored.
+    Done(Option<Vec<u8>>),
+    Deferred(Box<Deferred>),
+}
+
+/// A query that waits for the recursors.
+pub(super) struct Deferred(Draft, Waiting);
+
+/// A query whose wait has ended.
+pub(super) struct Resumed(Draft, Responses);
+
+impl Deferred {
+    pub(super) async fn wait(self) -> Resumed {
+        Resumed(self.0, self.1.responses().await)
+    }
+}
+
+impl Responder {
+    pub(super) fn new(served: Served, options: Options) -> Self {
+        Responder {
+            recursors: Recursors::new(&options.recursors, &served.metrics),
+            served,
+            options,
+        }
+    }
+
+    pub(super) fn start(&self, bytes: &[u8], client: Client) -> Step {
+        let cx = Context {
+            zone: &self.served.zone,
+            policy: self.served.policy,
+            http: &self.options.http,
+            client,
+            recursion: self.recursion(client.ip),
+        };
+        let view = (self.served.table)();
+        // If randomness is unavailable, the order is fixed.
+        let seed = getrandom::u64().unwrap_or_default();
+        let answer = match prepare(bytes, cx, Catalog::of(&view), seed) {
+            Ok(draft) => match self.recursors.start(&draft) {
+                Some(waiting) => return Step::Deferred(Box::new(Deferred(draft, waiting))),
+                None => draft.finish(cx.zone, &[]),
+            },
+            Err(rejection) => rejection,
+        };
+        Step::Done(self.counted(answer))
+    }
+
+    pub(super) fn finish(&self, Resumed(draft, responses): Resumed) -> Option<Vec<u8>> {
+        self.counted(draft.finish(&self.served.zone, &responses.received))
+    }
+
+    pub(super) fn count_unsent(&self) {
+        self.served.metrics.counter(DnsOutcome::Unsent).increment(1);
+    }
+
+    fn recursion(&self, client: IpAddr) -> Recursion {
+        if self.options.recursors.is_empty() {
+            Recursion::Off
+        } else if client.is_loopback() || (self.options.may_forward)(client) {
+            Recursion::Full
+        } else {
+            Recursion::HostNames
+        }
+    }
+
+    fn counted(&self, answer: Answer) -> Option<Vec<u8>> {
+        self.served.metrics.counter(answer.outcome).increment(1);
+        answer.bytes
+    }
+}
