@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use crate::connector::within;
 
+/// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
+pub(crate) const MARKER_HEADER: &str = "rumord-check";
 /// A command holds only two descriptors, but its processes take memory.
 const COMMAND_COST: u32 = 8;
 

@@ -8,7 +8,7 @@ use hyper::{HeaderMap, Method, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use super::outcome::OUTPUT_BYTES_MAX;
-use super::{CheckSpec, InvalidField, Status};
+use super::{CheckSpec, InvalidField, MARKER_HEADER, Status};
 use crate::connector::request::{Request, Response};
 use crate::connector::url::Url;
 use crate::connector::{Endpoint, Error, within};
@@ -17,9 +17,10 @@ use crate::daemon::credentials::redact::{Echoes, header_name};
 const REDIRECTS_MAX: usize = 10;
 /// How long to wait for the body, which only provides the output.
 const BODY_TIMEOUT: Duration = Duration::from_millis(200);
-const DEFAULT_HEADERS: [(&str, &str); 3] = [
+const DEFAULT_HEADERS: [(&str, &str); 4] = [
     ("accept", "text/plain, text/*, */*"),
     ("connection", "close"),
+    (MARKER_HEADER, "1"),
     ("user-agent", "rumord health check"),
 ];
 
@@ -51,6 +52,8 @@ impl HttpCheck {
                 headers.try_append(&name, value).map_err(|_| invalid())?;
             }
         }
+        // It would replace the default.
+        headers.remove(MARKER_HEADER);
         let request = Request {
             method,
             url,

@@ -140,6 +140,19 @@ async fn relative_and_non_ascii_redirects_are_followed() {
 }
 
 #[tokio::test]
+async fn every_request_is_marked_as_a_check() {
+    let address = listen(serve_http).await;
+    let elsewhere = format!("307?http://localhost:{}/200", address.port());
+    for path in ["200", "302?/200", &elsewhere] {
+        for values in [json!([]), json!(["0"])] {
+            let url = format!("http://{address}/{path}");
+            let outcome = run(json!({"http": url, "headers": {"Rumord-Check": values}})).await;
+            assert_outcome(outcome, Passing, r#""rumord-check": "1""#);
+        }
+    }
+}
+
+#[tokio::test]
 async fn empty_post_has_a_content_length() {
     let url = format!("http://{}/200", listen(serve_http).await);
     let outcome = run(json!({"http": url, "method": "POST"})).await;
