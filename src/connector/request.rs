@@ -73,10 +73,16 @@ impl Response {
     /// error or a cancellation, `start` has what arrived.
     pub(crate) async fn read(mut self, start: &mut Vec<u8>, length: usize) -> Result<(), Error> {
         while start.len() < length
-            && let Some(frame) = self.body.frame().await
+            && let Some(chunk) = self.chunk().await?
         {
-            start.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            start.extend_from_slice(&chunk);
         }
         Ok(())
+    }
+
+    /// The next part of the body, or `None` at its end. Cancelling this loses nothing.
+    pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        let frame = self.body.frame().await.transpose()?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }

@@ -8,6 +8,7 @@ mod definition;
 mod grpc;
 mod http;
 mod outcome;
+mod page;
 mod size;
 mod slots;
 #[cfg(test)]
@@ -15,6 +16,7 @@ mod tests;
 
 pub(crate) use self::definition::{Check, CheckSpec, InvalidField, Kind, Target};
 pub(crate) use self::outcome::{Outcome, Status};
+pub(crate) use self::page::Page;
 pub(crate) use self::slots::{CheckSlots, Demand, History};
 
 use std::net::SocketAddr;
@@ -46,10 +48,12 @@ impl Target {
         }
     }
 
-    /// Runs the check once. An error or a timeout gives a critical outcome.
-    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
+    /// Runs the check once. An error or a timeout gives a critical outcome. The outcome does not wait
+    /// for the end of a slow HTTP response, which is returned with it.
+    pub(crate) async fn run(&self, timeout: Duration) -> (Outcome, Option<Page>) {
+        let mut page = None;
         let result = match self {
-            Target::Http(check) => check.run(timeout).await,
+            Target::Http(check) => check.run(timeout, &mut page).await,
             Target::Grpc(check) => within(timeout, check.run()).await,
             Target::Command(words) => {
                 let result = within(timeout, async { Ok(command::run(words).await) }).await;
@@ -67,6 +71,6 @@ impl Target {
             Target::Tcp(endpoint) => format!("TCP connect {endpoint}: {detail}"),
             Target::Command(_) => detail,
         };
-        Outcome::new(status, output)
+        (Outcome::new(status, output), page)
     }
 }

@@ -14,6 +14,8 @@ pub(super) struct Shares {
     pub(super) http: usize,
     /// Sockets and pipes of running health checks.
     pub(super) checks: usize,
+    /// Connections of finished HTTP checks whose response is still arriving.
+    pub(super) pages: usize,
     /// Connections to the DNS server.
     pub(super) dns: usize,
     /// Sockets for queries to DNS recursors.
@@ -30,6 +32,7 @@ pub(super) fn shares() -> Shares {
     Shares {
         http: limit * 9 / 16,
         checks: limit / 8,
+        pages: limit / 64,
         dns: limit / 32,
         recursors: limit / 32,
         #[cfg(feature = "locks")]

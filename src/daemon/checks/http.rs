@@ -5,18 +5,15 @@ use std::time::Duration;
 
 use hyper::header::{HeaderName, HeaderValue, LOCATION};
 use hyper::{HeaderMap, Method, StatusCode};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::outcome::OUTPUT_BYTES_MAX;
-use super::{CheckSpec, InvalidField, MARKER_HEADER, Status};
+use super::{CheckSpec, InvalidField, MARKER_HEADER, Page, Status};
 use crate::connector::request::{Request, Response};
 use crate::connector::url::Url;
 use crate::connector::{Endpoint, Error, within};
 use crate::daemon::credentials::redact::{Echoes, header_name};
 
 const REDIRECTS_MAX: usize = 10;
-/// How long to wait for the body, which only provides the output.
-const BODY_TIMEOUT: Duration = Duration::from_millis(200);
 const DEFAULT_HEADERS: [(&str, &str); 4] = [
     ("accept", "text/plain, text/*, */*"),
     ("connection", "close"),
@@ -71,9 +68,14 @@ impl HttpCheck {
         self.request.url.endpoint()
     }
 
-    pub(super) async fn run(&self, limit: Duration) -> Result<(Status, String), Error> {
-        let started = Instant::now();
-        let response = within(limit, self.final_response()).await?;
+    /// Leaves the response in `rest` if it is still arriving.
+    pub(super) async fn run(
+        &self,
+        limit: Duration,
+        rest: &mut Option<Page>,
+    ) -> Result<(Status, String), Error> {
+        let deadline = Instant::now() + limit;
+        let response = within(limit, self.final_response(deadline)).await?;
         let code = response.status;
         let status = match code {
             _ if code.is_success() => Status::Passing,
@@ -81,16 +83,14 @@ impl HttpCheck {
             _ => Status::Critical,
         };
         // The status decides, even if the body is slow or breaks off.
-        let mut body = Vec::new();
-        let limit = BODY_TIMEOUT.min(limit.saturating_sub(started.elapsed()));
-        let _ = timeout(limit, response.read(&mut body, OUTPUT_BYTES_MAX)).await;
-        body.truncate(OUTPUT_BYTES_MAX);
+        let (mut body, page) = Page::read(response, deadline).await;
+        *rest = page;
         Echoes::of(&self.request).mask(&mut body);
         let body = String::from_utf8_lossy(&body);
         Ok((status, format!("{code} Output: {body}")))
     }
 
-    async fn final_response(&self) -> Result<Response, Error> {
+    async fn final_response(&self, deadline: Instant) -> Result<Response, Error> {
         let failure = |problem: String| Error::Protocol(problem.into());
         let mut request = self.request.clone();
         for _ in 0..=REDIRECTS_MAX {
@@ -103,6 +103,8 @@ impl HttpCheck {
             let url = request.url.join(location.as_bytes());
             let url = url.ok_or_else(|| failure(format!("{code} with an invalid Location")))?;
             redirect(&mut request, code, url);
+            // A run has a slot for only one connection, so the rest of this page is not kept.
+            Page::read(response, deadline).await;
         }
         Err(failure(format!("stopped after {REDIRECTS_MAX} redirects")))
     }

@@ -19,7 +19,6 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Outcome;
 use crate::daemon::mutex::locked;
 
 /// The minimum gives every quota a slot. The maximum bounds memory and child processes.
@@ -87,10 +86,11 @@ impl CheckSlots {
     }
 
     /// Calls `start` whenever there is a slot, until a run finishes. Waiting is never a failure.
-    pub(crate) async fn run<F>(&self, demand: &mut Demand, start: impl Fn() -> F) -> Outcome
-    where
-        F: Future<Output = Outcome>,
-    {
+    pub(crate) async fn run<F: Future>(
+        &self,
+        demand: &mut Demand,
+        start: impl Fn() -> F,
+    ) -> F::Output {
         let cost = demand.cost.min(self.cost_max);
         let quota = demand.is_critical.then_some(&self.critical);
         // The check keeps its place in this queue across attempts.

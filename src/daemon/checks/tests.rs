@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
@@ -32,7 +32,7 @@ async fn run(definition: Value) -> Outcome {
     match spec.validate_allowing_commands().expect("valid").kind {
         Kind::Periodic {
             target, timeout, ..
-        } => target.run(timeout).await,
+        } => target.run(timeout).await.0,
         Kind::Ttl(_) => panic!("a TTL check cannot be run"),
     }
 }
@@ -235,6 +235,33 @@ async fn timeout_closes_the_connection() {
     }
 }
 
+/// An endless page ends at the size limit, and a stalled one at the timeout.
+#[tokio::test]
+async fn a_page_without_an_end_passes_and_is_then_closed() {
+    for (piece, timeout) in [(1 << 16, "1h"), (0, "3s")] {
+        let address = listen(move |mut stream| async move {
+            let head = b"HTTP/1.1 200 OK\r\n\r\nthe start";
+            stream.write_all(head).await.expect("write");
+            while piece > 0 && stream.write_all(&vec![b'x'; piece]).await.is_ok() {}
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        });
+        let check = spec(json!({"http": format!("http://{}/", address.await), "timeout": timeout}));
+        let Kind::Periodic {
+            target, timeout, ..
+        } = check.validate().expect("valid").kind
+        else {
+            panic!("an HTTP check is periodic");
+        };
+        let (outcome, page) = target.run(timeout).await;
+        assert_outcome(outcome, Passing, "200 OK");
+        assert!(piece > 0 || page.is_some(), "the outcome does not wait");
+        if let Some(page) = page {
+            let drained = tokio::time::timeout(Duration::from_secs(60), page.drain());
+            drained.await.expect("the page is closed");
+        }
+    }
+}
+
 #[tokio::test]
 async fn command_exit_code_decides_the_state() {
     for (script, status, text) in [
@@ -304,6 +331,6 @@ async fn a_saved_check_with_too_many_headers_loads_and_fails() {
     let Kind::Periodic { target, .. } = check.kind else {
         panic!("an HTTP check is periodic");
     };
-    let outcome = target.run(Duration::from_secs(60)).await;
+    let (outcome, _) = target.run(Duration::from_secs(60)).await;
     assert_outcome(outcome, Critical, "too many headers");
 }

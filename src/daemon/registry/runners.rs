@@ -8,15 +8,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::sync::{Mutex, Notify, Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::state::{LocalCheck, State};
-use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Status};
+use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Page, Status};
+use crate::daemon::descriptors;
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
+/// Maximum unfinished responses of one check, so that an endless page leaves room for others.
+const PAGES_MAX: usize = 16;
 /// Steps of the golden ratio spread any number of consecutive phases evenly.
 const PHASE_STEP: f64 = 0.618_033_988_749_895;
 
@@ -48,12 +51,19 @@ struct Runner {
 
 struct Shared {
     slots: CheckSlots,
+    /// A permit for each response that is being drained.
+    pages: Arc<Semaphore>,
     results: mpsc::Sender<Run>,
 }
 
 impl Runners {
     pub(super) fn new(slots: CheckSlots, results: mpsc::Sender<Run>) -> Self {
-        let shared = Shared { slots, results };
+        let pages = Arc::new(Semaphore::new(descriptors::shares().pages));
+        let shared = Shared {
+            slots,
+            pages,
+            results,
+        };
         Runners {
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
@@ -148,6 +158,7 @@ impl Task {
             history: History::Unknown,
         };
         let mut failures: u32 = 0;
+        let mut drains = JoinSet::new();
         let mut ticks = interval_at(Instant::now() + interval.mul_f64(phase), interval);
         // The phase is kept after a delay.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -162,7 +173,7 @@ impl Task {
             };
             // A run is a large future, which a waiting check should not have to store.
             let start = || Box::pin(target.run(limit));
-            let outcome = {
+            let (outcome, page) = {
                 let mut run = std::pin::pin!(self.shared.slots.run(&mut demand, start));
                 let within_turn = timeout(TURN, &mut run).await;
                 drop(turn);
@@ -171,6 +182,9 @@ impl Task {
                     Err(_) => run.await,
                 }
             };
+            if let Some(page) = page {
+                self.drain(page, &mut drains);
+            }
             let failed = outcome.status == Status::Critical;
             failures = if failed {
                 failures.saturating_add(1)
@@ -186,6 +200,19 @@ impl Task {
             if self.shared.results.send(run).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Discards `page` in the background, where it delays neither the result nor the next run.
+    fn drain(&self, page: Page, drains: &mut JoinSet<()>) {
+        while drains.try_join_next().is_some() {}
+        if drains.len() < PAGES_MAX
+            && let Ok(permit) = Arc::clone(&self.shared.pages).try_acquire_owned()
+        {
+            drains.spawn(async move {
+                page.drain().await;
+                drop(permit);
+            });
         }
     }
 }

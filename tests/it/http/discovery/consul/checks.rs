@@ -1,6 +1,7 @@
 //! The behaviour of health checks. Most cases also run against a real Consul agent, at the same time.
 
 mod certificates;
+mod pages;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
