@@ -45,8 +45,6 @@ pub use driver::results::{
     DescribeError, Described, Expected, LeaveReport, MetadataVersion, RegisterError,
 };
 pub use error::{AddressError, Fault, StartError, StopCause, Stopped};
-#[cfg(feature = "daemon")]
-pub(crate) use events::cursor::base as index_base;
 pub use events::health::HealthEvent;
 pub use events::log::{EventLog, KeyConflict, LogEntry, Logged, RejectedEvent};
 pub use events::store::{AcceptError, Accepted, Draft};

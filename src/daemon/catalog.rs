@@ -7,6 +7,8 @@
 mod directory;
 #[cfg(feature = "daemon")]
 mod hosts;
+#[cfg(feature = "daemon")]
+mod indexes;
 pub(crate) mod table;
 mod views;
 
@@ -18,5 +20,6 @@ pub(crate) use self::views::{View, Views};
 pub(crate) use self::{
     directory::{Directory, versions::Versions},
     hosts::Catalog,
+    indexes::Held,
     table::{Host, Instance, routable},
 };

@@ -10,6 +10,7 @@ pub(super) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use self::row::Difference;
 pub(super) use self::row::Row;
@@ -31,12 +32,34 @@ pub(crate) struct Directory {
     pub(super) rows: Vec<Arc<Row>>,
     /// The sorted positions of the members that run each service, by lower-case name.
     providers: BTreeMap<String, Vec<usize>>,
-    /// The index of each topic's last change.
-    indexes: HashMap<Topic, u64>,
-    /// The topics that are not in `indexes` have not changed since this index.
-    floor: u64,
+    /// Each topic's last change.
+    indexes: HashMap<Topic, Change>,
+    /// The topics that are not in `indexes` have not changed since then.
+    floor: Change,
     /// The index of the table at the last update.
     table_index: u64,
+}
+
+/// When the directory saw a change. Both values increase with every change.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Change {
+    /// The index of the table, or just above it.
+    index: u64,
+    /// Tenths of a millisecond since the Unix epoch.
+    pub(super) time: u64,
+}
+
+impl Change {
+    /// The following change, at the table's `index`. The clock may have been set back.
+    fn next(self, index: u64, now: SystemTime) -> Self {
+        let now = now
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
+        Change {
+            index: index.max(self.index.saturating_add(1)),
+            time: ((now.as_micros() / 100) as u64).max(self.time + 1),
+        }
+    }
 }
 
 impl Directory {
@@ -81,7 +104,7 @@ impl Directory {
     pub(super) fn set_authority(&mut self, may_deny: bool, index: u64) -> bool {
         let is_same = std::mem::replace(&mut self.is_partial, !may_deny) != may_deny;
         if !is_same {
-            self.floor = index.max(self.index(Topic::All).saturating_add(1));
+            self.floor = self.last_change(Topic::All).next(index, SystemTime::now());
             self.indexes.clear();
         }
         is_same
@@ -164,19 +187,23 @@ impl Directory {
         // still come after any index that clients have.
         let is_ahead = std::mem::replace(&mut self.table_index, index) == index;
         let index = index.saturating_add(is_ahead.into());
-        let index = index.max(self.index(Topic::All).saturating_add(1));
+        let change = self.last_change(Topic::All).next(index, SystemTime::now());
         let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
-        if self.floor == 0 || self.indexes.len() > limit {
+        if self.floor.index == 0 || self.indexes.len() > limit {
             self.indexes.clear();
-            self.floor = index;
+            self.floor = change;
         } else {
             self.indexes
-                .extend(changed.iter().map(|&topic| (topic, index)));
+                .extend(changed.iter().map(|&topic| (topic, change)));
         }
     }
 
     /// An index since which `topic` has not changed. It increases with every change of the topic.
     pub(super) fn index(&self, topic: Topic) -> u64 {
+        self.last_change(topic).index
+    }
+
+    pub(super) fn last_change(&self, topic: Topic) -> Change {
         self.indexes.get(&topic).copied().unwrap_or(self.floor)
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct View {
 #[derive(Default)]
 pub(crate) struct Views {
     pub(crate) cache: ServiceCache,
+    #[cfg(feature = "daemon")]
+    pub(crate) consul_indexes: super::indexes::Indexes,
     /// `None` if the snapshots do not come from a [`Node`].
     interests: Option<Interests>,
     state: Mutex<State>,
@@ -53,7 +55,7 @@ impl Views {
             cache: node.services.clone(),
             interests: Some(node.interests.clone()),
             state: Mutex::new(state),
-            used: Notify::new(),
+            ..Views::default()
         }
     }
 

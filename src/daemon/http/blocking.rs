@@ -12,12 +12,9 @@ use crate::daemon::catalog::{Topic, View};
 /// A read that waits until its result differs from the one that the client holds.
 pub(crate) struct Blocking<'a> {
     pub(crate) caller: &'a Caller,
-    /// Its version and index must be the index of `topic`.
+    /// Its version must be the index of `topic`.
     pub(crate) read: &'a CachedRead<'a>,
     pub(crate) topic: Topic,
-    /// The index that the client holds.
-    pub(crate) after: u64,
-    pub(crate) timeout: Duration,
 }
 
 /// The highest index that this node has given out: the table's, unless the catalog has changed
@@ -27,20 +24,20 @@ pub(crate) fn latest_index(view: &View) -> u64 {
 }
 
 impl Blocking<'_> {
-    /// Blocks if this node has given out the client's index since the result changed. Any other
-    /// index, including one from another node or from before a restart, returns immediately.
+    /// Blocks for the time that `patience` returns for the result's current index, if any.
     ///
     /// Returns the result's index, and its content if that is at hand. An error from `view` ends
     /// the wait.
     pub(crate) async fn wait(
         &self,
+        patience: impl FnOnce(u64) -> Option<Duration>,
         view: impl Fn() -> Result<View, Problem>,
     ) -> Result<(u64, Option<Content>), Problem> {
         let version = || view().map(|view| view.index(self.topic));
         let (known, content) = self.read.peek(Cause::Request, version()?).await?;
-        if self.after < known || self.after > latest_index(&self.caller.app.view()) {
+        let Some(timeout) = patience(known) else {
             return Ok((known, content));
-        }
+        };
         drop(content);
         let changed = async {
             // The result is read again after subscribing, so no change can fall between the two.
@@ -58,7 +55,7 @@ impl Blocking<'_> {
         };
         let waited = self
             .caller
-            .block(tokio::time::timeout(self.timeout, changed))
+            .block(tokio::time::timeout(timeout, changed))
             .await?;
         let found = waited.and_then(Result::ok).unwrap_or(Ok(None))?;
         match found {

@@ -56,3 +56,18 @@ fn removed_services_advance_their_index_and_use_bounded_memory() {
         assert!(directory.indexes.len() < 2 * REMOVED_SCOPES_MAX);
     }
 }
+
+#[test]
+fn the_time_of_changes_follows_the_clock_but_never_falls() {
+    let at = |seconds| SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds);
+    let mut change = Change::default();
+    for (clock, time) in [
+        (100, 1_000_000),
+        (100, 1_000_001),
+        (5, 1_000_002),
+        (101, 1_010_000),
+    ] {
+        change = change.next(1, at(clock));
+        assert_eq!(change.time, time);
+    }
+}

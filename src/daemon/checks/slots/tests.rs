@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::sleep;
 
 use super::*;
-use crate::daemon::checks::Status;
+use crate::daemon::checks::{Outcome, Status};
 
 const DESCRIPTORS: usize = 128;
 const CROWD: usize = 300;

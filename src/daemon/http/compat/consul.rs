@@ -9,7 +9,6 @@ mod coordinates;
 mod doc;
 mod filter;
 mod health;
-mod index;
 mod json;
 mod local;
 mod lookup;

@@ -142,14 +142,17 @@ async fn block(
         caller,
         read: &read,
         topic,
-        after,
-        timeout: wait,
+    };
+    let patience = |known| {
+        (known..=latest_index(&app.view()))
+            .contains(&after)
+            .then_some(wait)
     };
     let view = || {
         let view = app.view();
         selection.check(&view).map(|()| view)
     };
-    blocking.wait(view).await.map(drop)
+    blocking.wait(patience, view).await.map(drop)
 }
 
 /// The instances that a query asks for.

@@ -16,6 +16,15 @@ async fn serve() -> Api {
     Api::serve(offering()).await
 }
 
+fn index(answer: &Answer) -> u64 {
+    answer.header("x-consul-index").unwrap().parse().unwrap()
+}
+
+/// The index of the latest change of the catalog.
+async fn latest(api: &Api) -> u64 {
+    index(&api.get("/v1/agent/self").await)
+}
+
 /// The value at `pointer` of every entry of a list.
 fn each(list: &Value, pointer: &str) -> Vec<String> {
     let text = |entry: &Value| {
@@ -28,6 +37,7 @@ fn each(list: &Value, pointer: &str) -> Vec<String> {
 #[tokio::test]
 async fn every_route_answers_json_with_an_index_and_without_null_lists() {
     let api = serve().await;
+    let known = latest(&api).await;
     for path in [
         "/v1/agent/self",
         "/v1/agent/members",
@@ -47,7 +57,7 @@ async fn every_route_answers_json_with_an_index_and_without_null_lists() {
         let answer = api.get(&format!("{path}?stale&dc=DEFAULT&token=x")).await;
         assert_eq!(answer.status, 200, "{path}");
         assert_eq!(answer.header("content-type"), Some("application/json"));
-        assert_eq!(answer.header("x-consul-index"), Some("42"), "{path}");
+        assert_eq!(index(&answer), known, "{path}");
         assert_eq!(answer.header("x-consul-knownleader"), Some("true"));
         assert_eq!(answer.header("x-consul-lastcontact"), Some("0"));
         assert!(!answer.body.contains("null"), "{path}: {}", answer.body);
@@ -57,14 +67,21 @@ async fn every_route_answers_json_with_an_index_and_without_null_lists() {
 }
 
 #[tokio::test]
-async fn the_index_is_never_zero() {
-    let api = Api::serve(Snapshot {
-        index: 0,
-        ..offering()
-    })
-    .await;
-    let answer = api.get("/v1/catalog/services").await;
-    assert_eq!(answer.header("x-consul-index"), Some("1"));
+async fn the_index_is_a_time_with_14_digits_whatever_the_tables_index() {
+    let mut previous = 0;
+    for table in [1 << 53, 0] {
+        let api = Api::serve(Snapshot {
+            index: table,
+            ..offering()
+        })
+        .await;
+        let found = index(&api.get("/v1/catalog/services").await);
+        // The highest index that 0.4.0 could issue now.
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        let released = ((now + (1 << 32)) << 20) / 100;
+        assert!(released.max(previous) < found && found < 10_u64.pow(14));
+        previous = found;
+    }
 }
 
 #[tokio::test]
@@ -266,7 +283,7 @@ async fn blocked(api: &Api) {
 /// Runs a blocking query of the present index, and `act` once it is blocked.
 async fn while_blocked(api: &Api, path: &str, act: impl FnOnce()) -> Answer {
     let separator = if path.contains('?') { '&' } else { '?' };
-    let target = format!("{path}{separator}index=42&wait=10m");
+    let target = format!("{path}{separator}index={}&wait=10m", latest(api).await);
     let read = api.get(&target);
     let acted = async {
         blocked(api).await;
@@ -277,22 +294,43 @@ async fn while_blocked(api: &Api, path: &str, act: impl FnOnce()) -> Answer {
 
 /// The index 0 never blocks: VictoriaMetrics begins with `index=0&wait=525s`.
 #[tokio::test]
-async fn no_index_and_another_index_are_answered_at_once() {
+async fn no_index_and_a_lower_or_impossible_one_are_answered_at_once() {
     let api = serve().await;
+    let known = latest(&api).await;
     for query in [
         "index=0&wait=525s",
         "wait=525s",
-        "index=41&wait=525s",
-        "index=43&wait=525s",
+        &format!("index={}&wait=525s", known - 1),
+        "index=9007199254740992&wait=525s",
     ] {
         let answer = api.get(&format!("/v1/catalog/services?{query}")).await;
-        assert_eq!(answer.header("x-consul-index"), Some("42"), "{query}");
+        assert_eq!(index(&answer), known, "{query}");
     }
+}
+
+/// The other agent's clock may be ahead, so its index says nothing about this agent's changes.
+#[tokio::test]
+async fn a_higher_foreign_index_gets_the_result_again_and_then_blocks() {
+    let api = serve().await;
+    let foreign = latest(&api).await + 36_000_000;
+    let path = |index| format!("/v1/health/service/web?passing&index={index}&wait=10m");
+    let raised = index(&api.get(&path(foreign)).await);
+    assert!(raised > foreign && latest(&api).await < foreign);
+    let change = async {
+        blocked(&api).await;
+        api.node
+            .change(|shown| shown.members[1].status = Status::Dead);
+    };
+    let target = path(raised);
+    let (answer, ()) = tokio::join!(api.get(&target), change);
+    assert!(index(&answer) > raised);
+    assert_eq!(each(&answer.json(), "/Node/Node"), ["n1", "n3"]);
 }
 
 #[tokio::test]
 async fn a_blocking_query_returns_when_its_result_changes() {
     let api = serve().await;
+    let known = latest(&api).await;
     let answer = while_blocked(&api, "/v1/health/service/web", || {
         // A change to another service does not affect this query.
         api.node.change(|shown| {
@@ -307,7 +345,7 @@ async fn a_blocking_query_returns_when_its_result_changes() {
         });
     })
     .await;
-    assert_eq!(answer.header("x-consul-index"), Some("44"));
+    assert!(known < index(&answer) && index(&answer) == latest(&api).await);
     let statuses = each(&answer.json(), "/Checks/0/Status");
     assert_eq!(statuses[1], "critical");
 }
@@ -315,7 +353,9 @@ async fn a_blocking_query_returns_when_its_result_changes() {
 #[tokio::test]
 async fn unrelated_changes_do_not_wake_a_blocking_query() {
     let api = serve().await;
-    let read = api.get("/v1/catalog/service/db?index=42&wait=4s");
+    let known = latest(&api).await;
+    let target = format!("/v1/catalog/service/db?index={known}&wait=4s");
+    let read = api.get(&target);
     let acted = async {
         blocked(&api).await;
         for index in 43..60 {
@@ -330,20 +370,23 @@ async fn unrelated_changes_do_not_wake_a_blocking_query() {
     let (answer, followers) = tokio::join!(read, acted);
     assert_eq!(followers, 1, "it waits still");
     // On timeout, the response has the index of its last change.
-    assert_eq!(answer.header("x-consul-index"), Some("42"));
+    assert_eq!(index(&answer), known);
     assert_eq!(each(&answer.json(), "/Node"), ["n1"]);
 }
 
 #[tokio::test]
 async fn a_later_index_from_another_route_blocks_too() {
     let api = serve().await;
-    api.get("/v1/catalog/service/db").await;
-    api.node.change(|shown| shown.index = 50);
-    let read = api.get("/v1/catalog/service/db?index=45&wait=10m");
-    tokio::select! {
-        answer = read => panic!("the query returned with status {}", answer.status),
-        () = blocked(&api) => {}
-    }
+    let own = index(&api.get("/v1/catalog/service/db").await);
+    api.node
+        .change(|shown| shown.members[1].status = Status::Dead);
+    let later = index(&api.get("/v1/health/state/any").await);
+    let started = std::time::Instant::now();
+    let answer = api
+        .get(&format!("/v1/catalog/service/db?index={later}&wait=2s"))
+        .await;
+    assert!(started.elapsed() >= Duration::from_secs(2));
+    assert!(own < later && index(&answer) == later);
 }
 
 #[tokio::test]
@@ -369,13 +412,15 @@ async fn one_blocking_query_too_many_is_refused() {
         ..bounded
     };
     let api = Api::serve_with(offering(), Writes::On, two).await;
-    let first = api.get("/v1/catalog/services?index=42&wait=10m");
-    let second = api.get("/v1/catalog/nodes?index=42&wait=10m");
+    let known = latest(&api).await;
+    let targets = ["catalog/services", "catalog/nodes", "health/state/any"]
+        .map(|route| format!("/v1/{route}?index={known}&wait=10m"));
+    let (first, second) = (api.get(&targets[0]), api.get(&targets[1]));
     let refused = async {
         while api.views.watchers() < 2 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        let third = api.get("/v1/health/state/any?index=42&wait=10m").await;
+        let third = api.get(&targets[2]).await;
         let detail = third.problem(503);
         assert!(detail.contains("too many blocking queries"), "{detail}");
         api.node.stop();

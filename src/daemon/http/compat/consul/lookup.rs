@@ -8,10 +8,9 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-use super::index::IndexRange;
 use super::query::Selector;
 use super::{Answer, ConsulQuery};
-use crate::daemon::catalog::{Catalog, Host, Instance, Topic, View};
+use crate::daemon::catalog::{Catalog, Held, Host, Instance, Topic, View};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::blocking::Blocking;
 use crate::daemon::http::caller::Caller;
@@ -35,7 +34,6 @@ pub(super) struct Lookup(Arc<Request>);
 struct Request {
     caller: Caller,
     query: ConsulQuery,
-    range: IndexRange,
     /// Equal for the requests that have the same result.
     key: String,
 }
@@ -57,7 +55,6 @@ impl FromRequestParts<Agent> for Lookup {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Problem> {
         let snapshot = app.node.snapshot();
         let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &snapshot)?;
-        let range = IndexRange::of(&snapshot);
         // Watchers share a response, whatever their index.
         let parameters = parts.uri.query().unwrap_or_default().split('&');
         let key = parameters
@@ -66,12 +63,7 @@ impl FromRequestParts<Agent> for Lookup {
                 key + pair + "&"
             });
         let Ok(caller) = Caller::from_request_parts(parts, app).await;
-        Ok(Lookup(Arc::new(Request {
-            caller,
-            query,
-            range,
-            key,
-        })))
+        Ok(Lookup(Arc::new(Request { caller, query, key })))
     }
 }
 
@@ -166,14 +158,15 @@ impl Lookup {
             return Box::pin(answer).await;
         }
         let read = self.cached(topic, write);
-        let (index, response) = match self.0.wait(topic, &read).await? {
-            (index, Some(content)) => (index, read.respond(content).await?),
-            (_, None) => {
+        let (held, index, content) = self.0.wait(topic, &read).await?;
+        let (index, response) = match content {
+            Some(content) => (index, read.respond(content).await?),
+            None => {
                 let version = self.0.view()?.index(topic);
                 read.get(version).await?
             }
         };
-        Ok(self.0.with_index(index, response))
+        Ok(self.0.with_index(held, index, response))
     }
 
     /// Blocks on the output of `watched`, and responds with that of `write`, which can also read
@@ -185,7 +178,7 @@ impl Lookup {
         write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> Answer {
         let coordinates = self.0.caller.app.node.coordinates().await;
-        let (index, _) = self.0.wait(topic, &self.cached(topic, watched)).await?;
+        let (held, index, _) = self.0.wait(topic, &self.cached(topic, watched)).await?;
         let request = Arc::clone(&self.0);
         let response = self
             .0
@@ -197,7 +190,7 @@ impl Lookup {
                 let reading = request.reading(&view, Some(&coordinates), output.meter)?;
                 write(&reading, output)
             });
-        Ok(self.0.with_index(index, Box::pin(response).await?))
+        Ok(self.0.with_index(held, index, Box::pin(response).await?))
     }
 
     fn cached(
@@ -214,7 +207,10 @@ impl Lookup {
             .read(&self.0.key, move |output| {
                 let view = request.view()?;
                 write(&request.reading(&view, None, output.meter)?, output)?;
-                Ok(Stamp::at(view.index(topic)))
+                Ok(Stamp {
+                    version: view.index(topic),
+                    index: view.consul_index(topic),
+                })
             });
         read.lane = self.0.query.lane();
         read
@@ -222,12 +218,9 @@ impl Lookup {
 }
 
 impl Request {
-    fn with_index(&self, index: u64, response: Response) -> Response {
-        let current = IndexRange::of(&self.caller.app.node.snapshot());
-        with_index(
-            self.range.or_later(current, index).to_consul(index),
-            response,
-        )
+    fn with_index(&self, held: Held, current: u64, response: Response) -> Response {
+        let indexes = &self.caller.app.views.consul_indexes;
+        with_index(indexes.issue(held, current), response)
     }
 
     /// Fails while the node answers no discovery requests.
@@ -255,19 +248,25 @@ impl Request {
         })
     }
 
+    /// Returns the meaning of the client's index, the result's index, and its content if that is at
+    /// hand.
     async fn wait(
         &self,
         topic: Topic,
         read: &CachedRead<'_>,
-    ) -> Result<(u64, Option<Content>), Problem> {
+    ) -> Result<(Held, u64, Option<Content>), Problem> {
         let blocking = Blocking {
             caller: &self.caller,
             read,
             topic,
-            after: self.range.to_table(self.query.after),
-            timeout: self.query.timeout(),
         };
-        blocking.wait(|| self.view()).await
+        let (indexes, mut held) = (&self.caller.app.views.consul_indexes, Held::default());
+        let patience = |current| {
+            held = indexes.held(self.query.after, current);
+            held.patience(current, self.query.timeout())
+        };
+        let (index, content) = blocking.wait(patience, || self.view()).await?;
+        Ok((held, index, content))
     }
 }
 
@@ -288,8 +287,7 @@ pub(super) async fn answer_with(
 }
 
 fn current_index(app: &App) -> u64 {
-    let snapshot = app.node.snapshot();
-    IndexRange::of(&snapshot).to_consul(snapshot.index)
+    app.views.consul_indexes.issue_latest(&app.view())
 }
 
 fn with_index(index: u64, response: Response) -> Response {

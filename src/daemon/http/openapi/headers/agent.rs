@@ -6,7 +6,7 @@ use super::Header;
 
 pub(crate) const CONSUL_INDEX: Header = Header {
     name: "X-Consul-Index",
-    description: "The index of the result's last change, which never decreases on one node. \
+    description: "The time of the result's last change, or more if the request's index is higher. \
                   X-Consul-KnownLeader is always true and X-Consul-LastContact is always 0.",
     schema: || json!({"type": "integer", "minimum": 1}),
 };

@@ -122,15 +122,39 @@ fn tagged_addresses_survive_a_crash_and_reach_other_members() {
 }
 
 #[test]
-fn an_index_from_another_agent_or_an_earlier_run_does_not_block() {
+fn an_index_from_another_agent_or_an_earlier_run_gets_a_higher_one() {
     let dir = Dir::new();
     let start = || Agent::start("n1", &["--data-dir", &dir.path("data")]);
     let (mut first, other) = (start(), Agent::start("n2", &[]));
     let [own, foreign] = [&first, &other].map(|agent| Query::send(agent, "web", 0).returns(0));
-    assert_eq!(Query::send(&first, "web", foreign).returns(0), own);
+    assert!(Query::send(&first, "web", foreign).returns(0) > foreign);
     assert_eq!(Query::send(&other, "web", own).returns(0), foreign);
     first.kill();
     assert!(Query::send(&start(), "web", own).returns(0) > own);
+}
+
+/// Dubbo's and Seata's watchers ignore a response unless its index is higher.
+#[test]
+fn a_watcher_that_needs_higher_indexes_follows_changes_across_agents() {
+    let agents = pair();
+    let (mut index, mut count) = (0, 0);
+    let add = |count: &mut usize| {
+        *count += 1;
+        let body = json!({"Name": "web", "ID": format!("w{count}")});
+        put(&agents[*count % 2], "service/register", &body);
+    };
+    for agent in agents.iter().cycle().take(6) {
+        // This change happens while the watcher moves.
+        add(&mut count);
+        await_passing(agent, "web", count);
+        let moved = Query::send(agent, "web", index).returns(count);
+        let query = Query::send(agent, "web", moved);
+        add(&mut count);
+        let changed = query.returns(count);
+        assert!(index < moved && moved < changed);
+        // As if this agent's clock were an hour ahead of the next one's.
+        index = changed + 36_000_000 * (count as u64 % 4 / 2);
+    }
 }
 
 #[test]
