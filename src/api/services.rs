@@ -24,7 +24,7 @@ pub(crate) struct ServiceInstance<'a> {
     pub(crate) service: Cow<'a, str>,
     pub(crate) id: Cow<'a, str>,
     pub(crate) member: Cow<'a, str>,
-    /// An IP address or host name.
+    /// An IP address or host name. Consul's definitions may have any other text.
     pub(crate) address: String,
     /// 0 if the service has no port.
     pub(crate) port: u16,

@@ -4,6 +4,7 @@
 //! gossip ─► snapshot ─► View ─► Catalog ─► HTTP, DNS
 //! ```
 
+pub(crate) mod address;
 mod directory;
 #[cfg(feature = "daemon")]
 mod hosts;

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 pub(crate) use self::fields::Fields;
 pub(crate) use self::tagged::TaggedAddress;
+use crate::daemon::catalog::address;
 use crate::daemon::checks::{Check, CheckSpec, InvalidField};
 use crate::daemon::registry::Definition;
 use crate::member::{ServiceInstance, Tags};
@@ -53,10 +54,12 @@ pub(crate) fn service(mut fields: Fields, source: Source) -> Result<Definition, 
     let name: String = fields.require("Name")?;
     let mut instance = ServiceInstance::new(&name, fields.take("Port")?.unwrap_or(0));
     instance.id = fields.take("ID")?.unwrap_or(name);
-    instance.address = fields.take("Address")?;
     let tags: Vec<Option<String>> = fields.take("Tags")?.unwrap_or_default();
     instance.tags = tags.into_iter().map(Option::unwrap_or_default).collect();
     instance.meta = meta(&mut fields)?;
+    if let Some(text) = fields.take("Address")? {
+        address::local::set(&mut instance, text);
+    }
     instance.enable_tag_override = fields.flag("EnableTagOverride")?;
     if let Some(mut weights) = fields.object("Weights")? {
         if source == Source::File {

@@ -77,7 +77,9 @@ impl Instance {
     pub(in crate::cli) fn cells(&self) -> [String; 6] {
         let address = match (&self.address, self.port) {
             (host, 0) => host.clone(),
-            (host, port) if host.contains(':') => format!("[{host}]:{port}"),
+            (host, port) if host.parse::<std::net::Ipv6Addr>().is_ok() => {
+                format!("[{host}]:{port}")
+            }
             (host, port) => format!("{host}:{port}"),
         };
         let reason = if self.reason.is_empty() {

@@ -5,8 +5,8 @@
 
 use std::net::IpAddr;
 
-use super::View;
 use super::directory::{Directory, Row};
+use super::{View, address};
 use crate::member::{Availability, Check, Health, IndexedInstance, InstanceRef, Status};
 use crate::node::MemberView;
 
@@ -163,9 +163,9 @@ impl<'a> Instance<'a> {
         }
     }
 
-    /// The instance's own address or host name, or else its member's IP address.
+    /// The address with which the instance was registered, or else its member's IP address.
     pub(crate) fn address(&self) -> String {
-        let own = self.indexed.address().map(str::to_owned);
+        let own = address::of(self.service()).map(str::to_owned);
         own.unwrap_or_else(|| self.host.ip.to_string())
     }
 }

@@ -9,7 +9,7 @@ use super::consul_service::{self, CONSUL};
 use super::context::Context;
 use super::reverse;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
-use crate::daemon::catalog::{Catalog, Host, Instance, routable};
+use crate::daemon::catalog::{Catalog, Host, Instance, address, routable};
 use crate::daemon::json::full_name;
 use crate::member::{Health, Tags};
 
@@ -141,6 +141,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         Target::AgentPort(..) => Vec::new(),
         Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
+            found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.

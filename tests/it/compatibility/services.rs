@@ -1,4 +1,4 @@
-//! Service instances and free-form tags in a cluster with agents of 0.1.0.
+//! Service instances and free-form tags in a cluster with released agents.
 
 use serde_json::json;
 use support::{Agent, Dir, Starting, member, poll};
@@ -85,4 +85,36 @@ fn saved_checks_that_exceed_the_current_limits_open_whole() {
     assert_eq!(agent.json("/v1/self/checks").as_array().unwrap().len(), 10);
     assert_eq!(register(&agent, 10, 0), 413);
     assert_eq!(register(&agent, 0, 0), 200);
+}
+
+#[test]
+fn an_address_that_is_only_text_hides_no_other_instance_and_misleads_no_released_agent() {
+    for released in Release::V0_2.and_later().filter_map(Release::program) {
+        let dir = Dir::new();
+        let flags = ["--data-dir", &dir.path("data")];
+        let mut owner = Agent::start("n1", &flags);
+        for (id, address) in [("a", "http://localhost"), ("b", "192.0.2.1")] {
+            let body = json!({"Name": "web", "ID": id, "Address": address, "Port": 80});
+            let answer = owner.put("/v1/agent/service/register", &body.to_string());
+            assert_eq!(answer.unwrap().status, 200);
+        }
+        let expect = |agent: &Agent, first: &str| {
+            poll("both instances", || {
+                let found = &get_json(agent, "/v1/services")["instances"];
+                (found[0]["address"] == first && found[1]["address"] == "192.0.2.1").then_some(())
+            });
+        };
+        let old = Starting::spawn_program(&[&released], "n2", &["--join", &owner.gossip]).ready();
+        expect(&old, "address.invalid.");
+        assert_eq!(get_json(&old, "/v1/members/n1")["services"], json!([]));
+
+        // The text also survives a rollback.
+        owner.kill();
+        drop(old);
+        let owner = Starting::spawn_program(&[&released], "n1", &flags).ready();
+        expect(
+            &Agent::start("n3", &["--join", &owner.gossip]),
+            "http://localhost",
+        );
+    }
 }

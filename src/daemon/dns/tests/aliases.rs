@@ -149,3 +149,22 @@ fn an_alias_of_a_service_that_isolation_hides_fails() {
     let response = ask_service(&snapshot, "a", Rtype::A);
     assert_eq!(response.code(), OptRcode::SERVFAIL);
 }
+
+#[test]
+fn an_address_that_is_only_text_is_left_out() {
+    let text = crate::daemon::catalog::address::PLACEHOLDER;
+    let mut snapshot =
+        with_instances(&[("a", text), ("b", text), ("b", "db.example"), ("web", text)]);
+    for kind in [Rtype::A, Rtype::SRV] {
+        let only_text = ask_service(&snapshot, "a", kind);
+        assert!(answers(&only_text).is_empty());
+    }
+    let found = texts(&snapshot, "b.service.rumord.", Rtype::SRV);
+    assert_eq!(found, ["1 1 3 db.example"]);
+    // It must not displace the suspect member's instance either.
+    snapshot.members.drain(1..3);
+    assert_eq!(
+        texts(&snapshot, "web.service.rumord.", Rtype::A),
+        ["10.0.0.4"]
+    );
+}

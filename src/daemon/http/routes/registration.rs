@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use super::local::{entity_tag, etag_header, tag_text};
 use super::metadata::{conditional_doc, digest_text, persist_doc, persists, precondition, refusal};
 use crate::api::{self, schema};
+use crate::daemon::catalog::address;
 use crate::daemon::checks::{CheckSpec, Outcome};
 use crate::daemon::credentials::redact::redact;
 use crate::daemon::http::agent::Agent;
@@ -48,7 +49,7 @@ pub(crate) struct ServiceBody {
     name: Option<String>,
     /// Must match the path. Accepted so that the body of a GET can be sent back.
     id: Option<String>,
-    /// An IP address or host name. The default is the member's address.
+    /// An IP address or host name, or the instance's current address. The default is the member's address.
     address: Option<String>,
     #[serde(deserialize_with = "values::port")]
     #[schema(minimum = 1, maximum = 65535)]
@@ -336,10 +337,16 @@ impl ServiceBody {
         };
         let checks = self.checks.unwrap_or_default();
         Definition::validate_count(checks.count).map_err(RegistryError::from)?;
+        // Consul's routes accept addresses that this one does not, and a GET shows them.
+        let is_kept = self.address.as_deref() == current.and_then(address::local::get);
+        let (kept, new) = match is_kept {
+            true => (self.address, None),
+            false => (None, self.address),
+        };
         let spec = ServiceSpec {
             name,
             id: Some(id),
-            address: self.address,
+            address: new,
             port: self.port,
             portless: current.is_some_and(|it| it.port == 0),
             weight: self.weight,
@@ -350,6 +357,9 @@ impl ServiceBody {
         };
         let mut definition = spec.validate(CheckSpec::validate).map_err(bad_request)?;
         definition.instance.enable_tag_override = self.enable_tag_override;
+        if let Some(text) = kept {
+            address::local::set(&mut definition.instance, text);
+        }
         Ok(definition)
     }
 }
@@ -384,7 +394,7 @@ impl<'a> api::LocalService<'a> {
         api::LocalService {
             name: &instance.name,
             id: Some(instance.id.as_str()).filter(|id| *id != instance.name),
-            address: instance.address.as_deref(),
+            address: address::local::get(instance),
             port: instance.port,
             weight: Some(instance.weight).filter(|&weight| weight != 1),
             warning_weight: Some(instance.warning_weight).filter(|&weight| weight != 1),

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
-use crate::daemon::catalog::{Catalog, Host, Instance, Versions};
+use crate::daemon::catalog::{Catalog, Host, Instance, Versions, address};
 use crate::daemon::consul_format::TaggedAddress;
 use crate::daemon::json::schema;
 use crate::member::{
@@ -273,7 +273,7 @@ impl<'a> LocalServiceJson<'a> {
             id: &service.id,
             service: &service.name,
             tags: TagList::Local(&service.tags),
-            address: Address::Own(service.address.as_deref().unwrap_or_default()),
+            address: Address::Own(address::local::get(service).unwrap_or_default()),
             tagged_addresses: TaggedAddresses(Meta::Local(&service.meta)),
             meta: Meta::Local(&service.meta),
             port: service.port,
@@ -295,7 +295,7 @@ impl<'a> ServiceJson<'a> {
                 id: service.id,
                 service: service.name,
                 tags: TagList::Catalog(service.tags()),
-                address: Address::of(instance),
+                address: Address::of(instance.host, service),
                 tagged_addresses: TaggedAddresses(Meta::Catalog(service.meta())),
                 meta: Meta::Catalog(service.meta()),
                 port: service.port,
@@ -321,7 +321,7 @@ impl<'a> CatalogServiceJson<'a> {
             service_id: service.id,
             service_name: service.name,
             service_tags: TagList::Catalog(service.tags()),
-            service_address: Address::of(instance),
+            service_address: Address::of(instance.host, service),
             service_tagged_addresses: TaggedAddresses(Meta::Catalog(service.meta())),
             service_weights: WeightsJson::new(service),
             service_meta: Meta::Catalog(service.meta()),
@@ -528,9 +528,8 @@ impl<'a> CheckJson<'a> {
 }
 
 impl<'a> Address<'a> {
-    fn of(instance: Instance<'a>) -> Self {
-        let own = instance.indexed.address();
-        own.map_or(Address::Node(instance.host.ip), Address::Own)
+    fn of(host: Host<'_>, service: InstanceRef<'a>) -> Self {
+        address::of(service).map_or(Address::Node(host.ip), Address::Own)
     }
 }
 
@@ -566,7 +565,7 @@ impl Meta<'_> {
 
 impl Serialize for Meta<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let entries = self.entries();
+        let entries = self.entries().filter(|&(key, _)| key != address::META_KEY);
         serializer.collect_map(entries.filter(|&it| TaggedAddress::from_meta(it).is_none()))
     }
 }
