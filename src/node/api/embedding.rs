@@ -67,7 +67,8 @@ impl Node {
 
     /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`].
     /// [`follow_ring`](Node::follow_ring) reports its changes. The rings of the last 16 selections are
-    /// reused while they are unchanged, so this is cheap enough to call for every request.
+    /// reused while they are unchanged, so this is cheap enough to call for every request. After a change,
+    /// concurrent callers wait for the one that builds the new ring.
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         self.rings.ring(selection, &self.snapshot, &self.history)

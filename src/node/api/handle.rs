@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::driver::Driver;
-use crate::node::driver::inbox::{Request, TagRequest, Turn, with_reply};
+use crate::node::driver::inbox::{Requests, Turn, with_reply};
 use crate::node::driver::publisher::sampling::Sampling;
 use crate::node::driver::results::{DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::traffic::Traffic;
@@ -53,8 +53,8 @@ pub enum PublishError {
 
 /// A handle to a running node. Cheap to clone.
 ///
-/// No method panics or blocks, and every future may be cancelled: a command is either executed in
-/// full or not at all. The handle can be used from any task, because readers use snapshots and the
+/// No method panics, or blocks on IO or on the node. Every future may be cancelled: a command is either
+/// executed in full or not at all. The handle can be used from any task, because readers use snapshots and the
 /// node never waits for them.
 ///
 /// # Shutdown
@@ -81,8 +81,7 @@ pub struct Node {
     pub(super) converged: watch::Receiver<bool>,
     pub(super) coordinates: watch::Receiver<Coordinates>,
     pub(super) responders: Weak<Responders>,
-    pub(super) requests: mpsc::Sender<Request>,
-    pub(super) tag_requests: mpsc::Sender<TagRequest>,
+    pub(super) requests: Requests,
     pub(super) events: EventLog,
     pub(super) store: Arc<dyn Store>,
     pub(super) first_second: FirstSecond,
@@ -277,11 +276,11 @@ impl Node {
         &self,
         begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
     ) -> Result<LeaveReport, Stopped> {
+        let (reply, report) = oneshot::channel();
         // A departing node would refuse the tags that are still queued.
-        if self.tag_requests.capacity() < self.tag_requests.max_capacity() {
-            self.call_for_tags(|_| (), None).await?;
-        }
-        let report = self.request(begin).await?;
+        let request = Box::new(move |driver: &mut Driver| begin(driver, reply));
+        self.requests.send_in_turn(request, None).await?;
+        let report = report.await.map_err(|_| Stopped)?;
         self.stopped().await;
         Ok(report)
     }
@@ -365,15 +364,12 @@ impl Node {
         self.published.borrow().clone()
     }
 
-    /// Queues `action` for the driver, without waiting for it to run. A change of tags can overtake it.
+    /// Queues `action` for the driver, without waiting for it to run.
     pub(super) async fn submit(
         &self,
         action: impl FnOnce(&mut Driver) + Send + Sync + 'static,
     ) -> Result<(), Stopped> {
-        self.requests
-            .send(Box::new(action))
-            .await
-            .map_err(|_| Stopped)
+        self.requests.send(Box::new(action)).await
     }
 
     /// Has the driver `start` an operation, and waits for its reply.
@@ -392,21 +388,18 @@ impl Node {
         action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,
     ) -> Result<T, Stopped> {
         let (request, result) = with_reply(action);
-        self.requests.send(request).await.map_err(|_| Stopped)?;
+        self.requests.send(request).await?;
         result.await.map_err(|_| Stopped)
     }
 
-    /// Like [`call`](Self::call), in the queue of the writers of tags.
+    /// Like [`call`](Self::call), after all earlier writers of tags.
     pub(super) async fn call_for_tags<T: Send + 'static>(
         &self,
         action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,
         turn: Option<Turn>,
     ) -> Result<T, Stopped> {
         let (request, result) = with_reply(action);
-        self.tag_requests
-            .send((request, turn))
-            .await
-            .map_err(|_| Stopped)?;
+        self.requests.send_in_turn(request, turn).await?;
         result.await.map_err(|_| Stopped)
     }
 }

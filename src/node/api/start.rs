@@ -78,7 +78,7 @@ async fn assemble(
         Some(_) => FirstSecond::passed(),
         None => FirstSecond::timed_by(options.time(), options.generation),
     };
-    let (requests, tag_requests, inbox) = Inbox::new();
+    let (requests, inbox) = Inbox::new();
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
     let sealer = Sealer::new(&options.cluster, options.keyring.clone(), options.sealing);
@@ -95,7 +95,6 @@ async fn assemble(
         coordinates: coordinates.subscribe(),
         responders: Arc::downgrade(&responders),
         requests,
-        tag_requests,
         events: events.log().clone(),
         store: Arc::clone(&options.store),
         first_second,

@@ -1,24 +1,28 @@
-//! The queues of requests from the handles.
+//! The queue of requests from the handles.
 //!
-//! Writers of tags have a queue of their own, which alternates with that of all other requests. A writer
-//! that edits the tags on its own task holds that queue for its [`Turn`]. It may never be polled again, so
-//! the turn is not a lock: after its time, it passes to the next writer that waits.
+//! Requests run in their order of arrival, except that any request may overtake those that run in turn:
+//! the writers of tags, and a departure, which must follow them. These alternate with the others.
+//!
+//! A writer that edits the tags on its own task holds up its successors for its [`Turn`]. It may never be
+//! polled again, so the turn is not a lock: after its time, it passes to the next request that waits.
 
+use std::collections::VecDeque;
+use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::Driver;
+use crate::node::error::Stopped;
 
-/// The capacity of each queue. Further callers wait in order.
+/// The capacity of the queue, and the number of requests that wait for their turn. Further callers wait
+/// in order.
 const REQUESTS_MAX: usize = 64;
 
 /// A call from a handle, which runs on the driver's task.
 pub(in crate::node) type Request = Box<dyn FnOnce(&mut Driver) + Send + Sync>;
-
-/// A request that reads or writes the tags, and the turn that it begins, if any.
-pub(in crate::node) type TagRequest = (Request, Option<Turn>);
 
 /// The right to make the next change of the tags.
 pub(in crate::node) struct Turn {
@@ -27,81 +31,132 @@ pub(in crate::node) struct Turn {
     pub(in crate::node) write: oneshot::Receiver<Request>,
 }
 
-/// The driver's end of both queues.
-pub(in crate::node) struct Inbox {
-    tags: TagQueue,
-    others: mpsc::Receiver<Request>,
-    was_last_for_tags: bool,
+enum Arrival {
+    Prompt(Request),
+    InTurn(Waiting),
 }
 
-struct TagQueue {
-    requests: mpsc::Receiver<TagRequest>,
+struct Waiting {
+    request: Request,
+    /// The turn that the request begins.
+    turn: Option<Turn>,
+    _place: OwnedSemaphorePermit,
+}
+
+/// The handles' end of the queue.
+#[derive(Clone)]
+pub(in crate::node) struct Requests {
+    arrivals: mpsc::Sender<Arrival>,
+    places: Arc<Semaphore>,
+}
+
+impl Requests {
+    pub(in crate::node) async fn send(&self, request: Request) -> Result<(), Stopped> {
+        self.deliver(Arrival::Prompt(request)).await
+    }
+
+    /// Queues a request that runs after all earlier ones and their turns.
+    pub(in crate::node) async fn send_in_turn(
+        &self,
+        request: Request,
+        turn: Option<Turn>,
+    ) -> Result<(), Stopped> {
+        let place = Arc::clone(&self.places).acquire_owned().await;
+        let waiting = Waiting {
+            request,
+            turn,
+            _place: place.map_err(|_| Stopped)?,
+        };
+        self.deliver(Arrival::InTurn(waiting)).await
+    }
+
+    async fn deliver(&self, arrival: Arrival) -> Result<(), Stopped> {
+        self.arrivals.send(arrival).await.map_err(|_| Stopped)
+    }
+
+    pub(in crate::node) fn is_closed(&self) -> bool {
+        self.arrivals.is_closed()
+    }
+
+    pub(in crate::node) async fn closed(&self) {
+        self.arrivals.closed().await;
+    }
+}
+
+/// The driver's end of the queue.
+pub(in crate::node) struct Inbox {
+    arrivals: mpsc::Receiver<Arrival>,
+    turns: Turns,
+    was_last_in_turn: bool,
+}
+
+#[derive(Default)]
+struct Turns {
+    waiting: VecDeque<Waiting>,
     /// The end of the current turn, and its write.
-    turn: Option<(Instant, oneshot::Receiver<Request>)>,
+    current: Option<(Instant, oneshot::Receiver<Request>)>,
 }
 
 impl Inbox {
-    pub(in crate::node) fn new() -> (mpsc::Sender<Request>, mpsc::Sender<TagRequest>, Self) {
-        let (sender, others) = mpsc::channel(REQUESTS_MAX);
-        let (tag_sender, requests) = mpsc::channel(REQUESTS_MAX);
-        let tags = TagQueue {
-            requests,
-            turn: None,
+    pub(in crate::node) fn new() -> (Requests, Self) {
+        let (sender, arrivals) = mpsc::channel(REQUESTS_MAX);
+        let requests = Requests {
+            arrivals: sender,
+            places: Arc::new(Semaphore::new(REQUESTS_MAX)),
         };
-        (
-            sender,
-            tag_sender,
-            Inbox {
-                tags,
-                others,
-                was_last_for_tags: false,
-            },
-        )
+        let inbox = Inbox {
+            arrivals,
+            turns: Turns::default(),
+            was_last_in_turn: false,
+        };
+        (requests, inbox)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.others.is_empty() && self.tags.requests.is_empty()
+        self.arrivals.is_empty() && self.turns.waiting.is_empty()
     }
 
     /// The next request, or `None` once all handles are gone. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Request> {
-        if std::mem::take(&mut self.was_last_for_tags)
-            && let Ok(request) = self.others.try_recv()
-        {
-            return Some(request);
-        }
-        tokio::select! {
-            biased;
-            Some(request) = self.tags.next() => {
-                self.was_last_for_tags = true;
-                Some(request)
+        loop {
+            let arrival = tokio::select! {
+                biased;
+                request = self.turns.next(), if !self.was_last_in_turn || self.arrivals.is_empty() => {
+                    self.was_last_in_turn = true;
+                    return Some(request);
+                }
+                arrival = self.arrivals.recv() => arrival?,
+            };
+            match arrival {
+                Arrival::InTurn(waiting) => self.turns.waiting.push_back(waiting),
+                Arrival::Prompt(request) => {
+                    self.was_last_in_turn = false;
+                    return Some(request);
+                }
             }
-            request = self.others.recv() => request,
         }
     }
 }
 
-impl TagQueue {
-    async fn next(&mut self) -> Option<Request> {
-        let (request, turn) = loop {
-            let Some((end, write)) = &mut self.turn else {
-                break self.requests.recv().await?;
-            };
-            let successor = async {
-                sleep_until(*end).await;
-                self.requests.recv().await
-            };
-            tokio::select! {
+impl Turns {
+    /// The write of the current turn, or else the next waiting request.
+    async fn next(&mut self) -> Request {
+        if let Some((end, write)) = &mut self.current {
+            let written = tokio::select! {
                 biased;
-                write = write => match write {
-                    Ok(request) => break (request, None),
-                    Err(_) => self.turn = None,
-                },
-                next = successor => break next?,
+                written = write => written.ok(),
+                () = sleep_until(*end), if !self.waiting.is_empty() => None,
+            };
+            self.current = None;
+            if let Some(request) = written {
+                return request;
             }
+        }
+        let Some(Waiting { request, turn, .. }) = self.waiting.pop_front() else {
+            return pending().await;
         };
-        self.turn = turn.map(|turn| (Instant::now() + turn.length, turn.write));
-        Some(request)
+        self.current = turn.map(|turn| (Instant::now() + turn.length, turn.write));
+        request
     }
 }
 

@@ -195,3 +195,33 @@ async fn a_leave_follows_the_tags_that_are_queued() {
     .unwrap();
     assert_eq!(peer.member("n1").unwrap().tag("c"), Some(""));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_follows_an_update_that_holds_its_turn() {
+    let [node, peer] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
+    let mut update = pin!(node.update_tags(increment));
+    let context = &mut Context::from_waker(Waker::noop());
+    assert!(update.as_mut().poll(context).is_pending());
+    // The driver has now read the tags, and awaits the write.
+    node.turn().await.unwrap();
+    let mut leave = pin!(node.leave());
+    assert!(leave.as_mut().poll(context).is_pending());
+    node.turn().await.unwrap();
+    update.await.unwrap();
+    leave.await.unwrap();
+    assert_eq!(peer.member("n1").unwrap().tag("count"), Some("1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_overtakes_no_request() {
+    let [node, peer] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
+    let mut tasks = JoinSet::new();
+    for port in 1..=100 {
+        let (node, instance) = (node.clone(), ServiceInstance::new(format!("s{port}"), port));
+        tasks.spawn(async move { node.register_instance(instance).await.map(drop).unwrap() });
+    }
+    tasks.spawn(async move { node.leave().await.map(drop).unwrap() });
+    tasks.join_all().await;
+    let metadata = peer.member("n1").unwrap().metadata.unwrap();
+    assert_eq!(metadata.service_set().instances().len(), 100);
+}
