@@ -53,9 +53,9 @@ pub enum PublishError {
 
 /// A handle to a running node. Cheap to clone.
 ///
-/// No method panics, or blocks on IO or on the node. Every future may be cancelled: a command is either
-/// executed in full or not at all. The handle can be used from any task, because readers use snapshots and the
-/// node never waits for them.
+/// No method panics, or blocks on IO or on the node. Every future may be cancelled: a command is
+/// either executed in full or not at all. The handle can be used from any task, because readers use
+/// snapshots and the node never waits for them.
 ///
 /// # Shutdown
 ///
