@@ -53,6 +53,8 @@ pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 #[cfg(feature = "locks")]
 pub(crate) use net::channels::connection::Channel;
 #[cfg(feature = "daemon")]
+pub(crate) use net::network::Network;
+#[cfg(feature = "daemon")]
 pub(crate) use net::packet_info;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 pub(crate) use net::resolver::{Resolver, Stale};

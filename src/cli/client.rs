@@ -23,6 +23,7 @@ use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
 use crate::daemon::credentials::redact::redact;
 use crate::daemon::credentials::secret::Secret;
+use crate::daemon::settings::client_address;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:7481";
 const URL_VARIABLE: &str = "RUMORD_HTTP";
@@ -202,7 +203,7 @@ impl Target {
                 EXIT_USAGE,
             ),
         };
-        url::parse(&text).map_err(|reason| {
+        url::parse(client_address(&text)).map_err(|reason| {
             Failure::new(
                 code,
                 format!("{source}: invalid address {text:?}: {reason}"),

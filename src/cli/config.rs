@@ -30,8 +30,9 @@ pub(super) enum Command {
     Default,
     /// Convert a Serf or Consul configuration and print it as TOML
     ///
-    /// Options that cannot be converted or need attention are listed on stderr. Gossip keys and
-    /// API tokens are never printed, but the headers of checks are.
+    /// Options that cannot be converted or need attention are listed on stderr. If one of them
+    /// restricted access, the result refuses to start until you have decided what replaces it.
+    /// Gossip keys and API tokens are never printed, but the headers of checks are.
     Import {
         /// The program that the files are for. Detected from their options by default
         #[arg(long, value_enum, value_name = "PROGRAM")]

@@ -5,7 +5,6 @@ mod restart;
 mod shutdown;
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
@@ -21,7 +20,7 @@ use super::dns;
 use super::handlers::{Callers, Recipient};
 use super::history::History;
 use super::http::{self, Membership, State};
-use super::process::ready::Ready;
+use super::process::ready::{self, Ready};
 use super::process::reload::{self, Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
@@ -29,7 +28,7 @@ use super::registry::{Registry, Restored};
 use super::seeds::{self, Sources};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::startup::check::Running;
-use super::startup::{self, RunError};
+use super::startup::{self, Addresses, Listeners, RunError};
 use super::store::SqliteStore;
 use super::telemetry::{self, Metrics, Telemetry};
 use crate::member::{Attribute, Keyring, Lease, Metadata};
@@ -68,8 +67,8 @@ pub(crate) async fn run_configured(
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
     let keyring = startup::load_keys(&settings)?;
-    let listener = startup::bind_http(settings.http).await?;
-    let names = startup::bind_dns(settings.dns).await?;
+    let listeners = Listeners::bind(&settings).await?;
+    let bound = listeners.addresses;
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
@@ -83,16 +82,15 @@ pub(crate) async fn run_configured(
         metrics: Arc::clone(&metrics),
         writes,
         credentials: Arc::clone(&credentials),
-        dns: names.as_ref().map(|sockets| sockets.address),
+        dns: bound.dns.first().copied(),
     };
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
-    let (http, dns) = (listener.as_ref().map(|it| it.1), state.dns);
     let running = Running {
         reread,
         data_dir: settings.data_dir.clone(),
-        listeners: [Some(node.snapshot().node.bound), http, dns],
+        listeners: [&[node.snapshot().node.bound][..], &bound.http, &bound.dns].concat(),
     };
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
@@ -107,10 +105,11 @@ pub(crate) async fn run_configured(
         reloads: Some(reloads),
         key_file: settings.key_file.clone(),
         connections: settings.http_connections,
+        access: http::Rules::of(&settings),
     };
-    let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings));
-    let server = listener.map(|(listener, _)| Server::start(listener, state, subsystems));
-    let _supervised = announce(&node, http, dns, &supervisor);
+    let names = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
+    let server = (!bound.http.is_empty()).then(|| Server::start(listeners.http, state, subsystems));
+    let _supervised = announce(&node, &bound, &supervisor);
     let reloader = Reloader {
         running,
         seeds,
@@ -183,14 +182,14 @@ struct Server {
 }
 
 impl Server {
-    fn start(listener: TcpListener, state: State, subsystems: http::Subsystems) -> Self {
+    fn start(listeners: Vec<TcpListener>, state: State, subsystems: http::Subsystems) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
         };
         Server {
             stop,
-            task: tokio::spawn(http::serve_agent(listener, state, subsystems, shutdown)),
+            task: tokio::spawn(http::serve_agent(listeners, state, subsystems, shutdown)),
         }
     }
 
@@ -209,7 +208,10 @@ fn log_warnings(settings: &AgentConfig) {
         tracing::warn!("{warning}");
     }
     let security = &settings.http_security;
-    if let Some(address) = settings.http.filter(|address| !address.ip().is_loopback())
+    if let Some(address) = settings
+        .http
+        .iter()
+        .find(|address| !address.ip().is_loopback())
         && security.tokens.is_some()
         && security.certificate.is_none()
     {
@@ -220,13 +222,17 @@ fn log_warnings(settings: &AgentConfig) {
     }
 }
 
-/// Serves DNS until the set is dropped.
+/// Serves DNS until the set is dropped, unless it is off.
 fn serve_dns(
-    sockets: dns::Sockets,
+    sockets: Vec<dns::Sockets>,
+    bound: &Addresses,
     state: &State,
     views: Arc<Views>,
     settings: &AgentConfig,
-) -> JoinSet<()> {
+) -> Option<JoinSet<()>> {
+    if sockets.is_empty() {
+        return None;
+    }
     let node = Arc::clone(&state.node);
     let served = dns::Served {
         table: Arc::new(move || views.latest(|| node.snapshot())),
@@ -235,8 +241,14 @@ fn serve_dns(
         metrics: Arc::clone(&state.metrics),
     };
     let mut server = JoinSet::new();
-    server.spawn(dns::serve(vec![sockets], served, dns::Options::default()));
-    server
+    let networks = settings.dns_forward_from.clone();
+    let options = dns::Options {
+        recursors: settings.recursors.clone(),
+        may_forward: Box::new(move |ip| networks.iter().any(|it| it.contains(ip))),
+        http: bound.http.clone(),
+    };
+    server.spawn(dns::serve(sockets, served, options));
+    Some(server)
 }
 
 /// Starts the node's observer, and makes `store` report to the same metrics.
@@ -297,28 +309,26 @@ fn registry(restored: Restored, node: Node) -> Registry {
 
 /// Prints the ready line and keeps the service manager informed until the set is dropped. A closed
 /// stdout is not fatal.
-fn announce(
-    node: &Node,
-    http: Option<SocketAddr>,
-    dns: Option<SocketAddr>,
-    supervisor: &Arc<Supervisor>,
-) -> JoinSet<()> {
+fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> JoinSet<()> {
     let snapshot = node.snapshot();
     let ready = Ready {
         name: snapshot.local.clone(),
         gossip: snapshot.node.bound,
-        http,
-        dns,
+        http: bound.http.first().copied(),
+        dns: bound.dns.first().copied(),
     };
+    let further = [("http", &bound.http), ("dns", &bound.dns)]
+        .map(|(name, addresses)| ready::further_addresses(name, addresses))
+        .concat();
     let mut stdout = io::stdout().lock();
-    if let Err(error) = writeln!(stdout, "{ready}").and_then(|()| stdout.flush()) {
+    if let Err(error) = writeln!(stdout, "{ready}{further}").and_then(|()| stdout.flush()) {
         tracing::warn!(%error, "cannot print the ready line");
     }
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"), commit = super::build::commit(),
         name = %ready.name, cluster = %snapshot.cluster,
-        gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
-        dns = ready.dns.map(tracing::field::display), "agent started"
+        gossip = %ready.gossip, http = ready::list(&bound.http),
+        dns = ready::list(&bound.dns), "agent started"
     );
     supervisor.ready();
     let mut tasks = JoinSet::new();

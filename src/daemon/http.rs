@@ -14,6 +14,8 @@
 mod access;
 #[cfg(feature = "daemon")]
 mod agent;
+#[cfg(feature = "daemon")]
+mod anonymous;
 mod blocking;
 mod budgets;
 mod caller;
@@ -54,6 +56,8 @@ pub(in crate::daemon) mod tests;
 
 #[cfg(feature = "daemon")]
 pub(crate) use self::agent::{Reloads, RestartReply, RestartRequests};
+#[cfg(feature = "daemon")]
+pub(crate) use self::anonymous::Rules;
 #[cfg(feature = "daemon")]
 #[doc(hidden)]
 pub use self::fuzz::read_untrusted;

@@ -25,9 +25,11 @@ mod sources;
 mod suggest;
 mod syntax;
 mod targets;
+mod undecided;
 mod validate;
 mod values;
 mod warnings;
+mod write_networks;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -36,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::member::{Attribute, NodeName, Service, Tags};
-use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
+use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses, Network};
 use crate::protocol::Config;
 
 use super::dns::{Policy, Zone};
@@ -44,7 +46,9 @@ use super::handlers::Recipient;
 use super::registry::Definitions;
 
 pub(crate) use crate::member::tags::split_tag;
-pub(crate) use addresses::{DEFAULT_HTTP_PORT, http_listen_address, join_addresses};
+pub(crate) use addresses::{
+    DEFAULT_HTTP_PORT, client_address, http_listen_address, join_addresses,
+};
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use compat::{Settings, check_file, check_text, check_text_as};
 pub use error::SettingsError;
@@ -56,6 +60,7 @@ pub(crate) use optional::Skipped;
 pub use render::default_file;
 pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
+pub(crate) use write_networks::WriteNetworks;
 
 use security::HttpReads;
 use sources::RawSettings;
@@ -70,11 +75,20 @@ pub(crate) struct AgentConfig {
     pub(crate) name: NodeName,
     pub(crate) cluster: String,
     pub(crate) join: Vec<String>,
-    pub(crate) http: Option<SocketAddr>,
-    pub(crate) dns: Option<SocketAddr>,
+    /// Empty if HTTP is off.
+    pub(crate) http: Vec<SocketAddr>,
+    /// Empty if DNS is off.
+    pub(crate) dns: Vec<SocketAddr>,
     pub(crate) dns_zone: Zone,
     pub(crate) dns_policy: Policy,
+    /// The name servers for other zones, in order of preference.
+    pub(crate) recursors: Vec<SocketAddr>,
+    /// The networks besides loopback for which other zones are forwarded.
+    pub(crate) dns_forward_from: Vec<Network>,
     pub(crate) http_writes: HttpWrites,
+    pub(crate) http_write_from: WriteNetworks,
+    /// Further host names that those networks may use for the agent, in lower case.
+    pub(crate) http_hosts: Vec<String>,
     pub(crate) http_security: HttpSecurity,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) key_file: Option<PathBuf>,
@@ -136,11 +150,15 @@ impl AgentConfig {
                 advertise: None,
             },
             join: Vec::new(),
-            http: Some(SocketAddr::from(([127, 0, 0, 1], DEFAULT_HTTP_PORT))),
-            dns: None,
+            http: vec![SocketAddr::from(([127, 0, 0, 1], DEFAULT_HTTP_PORT))],
+            dns: Vec::new(),
             dns_zone: "rumord.".parse().expect("a constant that is a zone"),
             dns_policy: Policy::default(),
+            recursors: Vec::new(),
+            dns_forward_from: Vec::new(),
             http_writes: HttpWrites::Auto,
+            http_write_from: WriteNetworks::default(),
+            http_hosts: Vec::new(),
             http_security: HttpSecurity::default(),
             data_dir: None,
             key_file: None,

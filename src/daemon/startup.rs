@@ -26,12 +26,16 @@ use crate::node::StartError;
 /// The length of the accept queue. All watchers may connect at once after a restart.
 const HTTP_BACKLOG: i32 = 4096;
 
+/// Whether any address accepts writes.
 pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
-    let Some(address) = settings.http else {
-        return Ok(Writes::Off);
-    };
-    let decided = Writes::decide(settings.http_writes, address, &settings.http_security);
-    decided.ok_or(RunError::OpenWrites(address))
+    let mut writes = Writes::Off;
+    for &address in &settings.http {
+        let decided = Writes::on(address, settings.http_writes, settings.identifies_writers());
+        if decided.ok_or(RunError::OpenWrites(address))? == Writes::On {
+            writes = Writes::On;
+        }
+    }
+    Ok(writes)
 }
 
 pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials>, RunError> {
@@ -41,12 +45,42 @@ pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials
     ))
 }
 
-pub(super) async fn bind_http(
-    address: Option<SocketAddr>,
-) -> Result<Option<(TcpListener, SocketAddr)>, RunError> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
+/// The sockets of the HTTP and DNS servers.
+pub(super) struct Listeners {
+    pub(super) http: Vec<TcpListener>,
+    pub(super) dns: Vec<dns::Sockets>,
+    pub(super) addresses: Addresses,
+}
+
+impl Listeners {
+    pub(super) async fn bind(settings: &AgentConfig) -> Result<Self, RunError> {
+        let (mut http, mut dns, mut addresses) = (Vec::new(), Vec::new(), Addresses::default());
+        for &address in &settings.http {
+            let (listener, bound) = bind_http(address).await?;
+            http.push(listener);
+            addresses.http.push(bound);
+        }
+        for &address in &settings.dns {
+            let sockets = bind_dns(address).await?;
+            addresses.dns.push(sockets.address);
+            dns.push(sockets);
+        }
+        Ok(Listeners {
+            http,
+            dns,
+            addresses,
+        })
+    }
+}
+
+/// The bound addresses of [`Listeners`], in the order of the settings.
+#[derive(Default)]
+pub(super) struct Addresses {
+    pub(super) http: Vec<SocketAddr>,
+    pub(super) dns: Vec<SocketAddr>,
+}
+
+async fn bind_http(address: SocketAddr) -> Result<(TcpListener, SocketAddr), RunError> {
     let refuse = |source| RunError::HttpBind { address, source };
     let listener = match TcpListener::bind(address).await {
         // `[::]` means every address, also on a kernel without IPv6.
@@ -63,19 +97,12 @@ pub(super) async fn bind_http(
         .listen(HTTP_BACKLOG)
         .map_err(refuse)?;
     let bound = listener.local_addr().map_err(refuse)?;
-    Ok(Some((listener, bound)))
+    Ok((listener, bound))
 }
 
-pub(super) async fn bind_dns(
-    address: Option<SocketAddr>,
-) -> Result<Option<dns::Sockets>, RunError> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
+async fn bind_dns(address: SocketAddr) -> Result<dns::Sockets, RunError> {
     let bound = dns::Sockets::bind(address).await;
-    bound
-        .map(Some)
-        .map_err(|source| RunError::DnsBind { address, source })
+    bound.map_err(|source| RunError::DnsBind { address, source })
 }
 
 fn valid_definitions(settings: &AgentConfig) -> Result<registry::Definitions, StartError> {

@@ -2,6 +2,7 @@
 
 mod config_files;
 mod config_import;
+mod config_import_restrictions;
 mod dev;
 mod doctor;
 mod explain;

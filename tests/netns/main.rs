@@ -13,8 +13,10 @@ mod capture;
 mod chaos;
 mod claims;
 mod cluster;
+mod containers;
 mod corruption;
 mod cuts;
+mod docker_host;
 mod doctor;
 mod exits;
 mod fault_injection;
@@ -32,6 +34,7 @@ mod runner;
 mod scenario_files;
 mod stalls;
 mod start_order;
+mod switching;
 
 use runner::Case;
 
@@ -95,6 +98,11 @@ fn quick_cases() -> Vec<Case> {
         claims::a_machine_reverted_to_a_snapshot_is_back_within_seconds,
         claims::a_machine_reverted_after_it_was_declared_dead_is_back_within_seconds,
         cuts::an_event_outlives_a_leave_that_begins_during_an_outage,
+        switching::an_import_allows_nothing_that_consul_refuses,
+        switching::the_last_definition_of_an_id_wins_as_in_consul,
+        containers::an_imported_host_serves_its_containers,
+        containers::the_network_of_a_named_bridge_is_imported,
+        containers::the_recipe_in_the_manual_works,
         layouts::container_bridges,
         layouts::container_bridges_without_a_default_route,
         layouts::mesh_vpn,

@@ -4,13 +4,35 @@ use super::{Fields, Source, check, separate_check, service};
 use crate::daemon::checks::Check;
 use crate::daemon::registry::Definition;
 
+const UNNAMED: &str = "without a name";
+
 /// One definition in a file.
 pub(crate) struct Entry {
     /// Identifies it within the file, such as `service web`.
     pub(crate) label: String,
+    /// The ID that it defines. `None` for a part of a definition.
+    pub(crate) id: Option<Id>,
     /// The ID of the instance for which it defines checks.
     pub(crate) checks_of: Option<String>,
     pub(crate) content: Result<Content, String>,
+}
+
+impl Entry {
+    /// Whether it defines a check that runs a command.
+    pub(crate) fn has_command(&self) -> bool {
+        let is_command = |check: &Check| check.spec.command.is_some();
+        match &self.content {
+            Ok(Content::Service(service)) => service.checks.iter().any(is_command),
+            Ok(Content::Check(check)) => is_command(check),
+            Err(_) => false,
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Id {
+    Service(String),
+    Check(String),
 }
 
 pub(crate) enum Content {
@@ -19,19 +41,23 @@ pub(crate) enum Content {
     Check(Box<Check>),
 }
 
-/// The treatment of a service with a `connect` block.
+/// The reason for reading a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mesh {
-    /// The service is unusable.
-    Refuse,
-    /// Only the block is.
-    Omit,
+pub(crate) enum Purpose {
+    /// A service with a `connect` block is unusable.
+    Load,
+    /// Only that block is, and definitions come in Consul's order, with the plural key first.
+    Import,
 }
 
 /// Takes all definitions from `file`, the services first.
-pub(crate) fn entries(file: &mut Fields, mesh: Mesh) -> Result<Vec<Entry>, String> {
+pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>, String> {
+    let mut objects = |one, many| match purpose {
+        Purpose::Load => file.one_and_many(one, many),
+        Purpose::Import => file.one_and_many(many, one),
+    };
     let mut checks = Vec::new();
-    for fields in file.one_and_many("check", "checks")? {
+    for fields in objects("check", "checks")? {
         let (id, named) = (
             id_of(&fields),
             fields.search("ServiceID").map(str::to_owned),
@@ -39,13 +65,14 @@ pub(crate) fn entries(file: &mut Fields, mesh: Mesh) -> Result<Vec<Entry>, Strin
         let check = separate_check(fields, Source::File);
         checks.push(Entry {
             label: format!("check {id}"),
+            id: (id != UNNAMED).then_some(Id::Check(id)),
             checks_of: check.as_ref().map_or(named, |(service, _)| service.clone()),
             content: check.map(|(_, check)| Content::Check(check.into())),
         });
     }
     let mut entries = Vec::new();
-    for fields in file.one_and_many("service", "services")? {
-        add_service(fields, mesh, &mut entries);
+    for fields in objects("service", "services")? {
+        add_service(fields, purpose, &mut entries);
     }
     // An unusable check that names no instance counts for all of those in its file.
     if checks
@@ -70,15 +97,16 @@ fn id_of(fields: &Fields) -> String {
     let id = ["CheckID", "ID", "Name"]
         .iter()
         .find_map(|name| fields.peek(name));
-    id.unwrap_or("without a name").to_owned()
+    id.unwrap_or(UNNAMED).to_owned()
 }
 
 /// Adds a service, and an entry for each of its parts that is unusable.
-fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
+fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
     let id = id_of(&fields);
-    if mesh == Mesh::Omit && fields.refuse(&["Connect"]).is_err() {
+    if purpose == Purpose::Import && fields.refuse(&["Connect"]).is_err() {
         entries.push(Entry {
             label: format!("the connect block of service {id}"),
+            id: None,
             checks_of: None,
             content: Err("there is no service mesh, so clients connect without a sidecar".into()),
         });
@@ -106,6 +134,7 @@ fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
             }
             Err(problem) => entries.push(Entry {
                 label: format!("check {number} of service {id}"),
+                id: None,
                 // The entry of the service stands for them.
                 checks_of: None,
                 content: Err(problem),
@@ -118,6 +147,7 @@ fn add_service(mut fields: Fields, mesh: Mesh, entries: &mut Vec<Entry>) {
     });
     entries.push(Entry {
         label: service_label(&id),
+        id: (id != UNNAMED).then_some(Id::Service(id)),
         checks_of,
         content: definition.map(|it| Content::Service(it.into())),
     });

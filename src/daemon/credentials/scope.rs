@@ -1,4 +1,4 @@
-//! Scopes: the parts of the API that a token or client certificate may use.
+//! Scopes: the parts of the API that a token, client certificate or network may use.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ impl Scope {
 }
 
 /// A name, or a prefix followed by `*`.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Pattern(String);
 
 impl Pattern {
@@ -63,7 +63,7 @@ impl Pattern {
 }
 
 /// A scope and the names that it covers, in lower case.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct Grant(Scope, Pattern);
 
 impl Grant {
@@ -86,12 +86,15 @@ impl Grant {
 }
 
 /// The scopes of one client. The default has none.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Scopes(Arc<[Grant]>);
 
 /// A refusal, with the scope as it would be written in the token file.
 #[derive(Debug, PartialEq, Eq, Error)]
-#[error("missing scope {0}; grant it to this token or certificate in the agent's token file")]
+#[error(
+    "missing scope {0}; grant it to this token or certificate in the agent's token file, or to \
+     this network in http_write_from"
+)]
 pub(crate) struct MissingScope(String);
 
 impl Scopes {
@@ -100,7 +103,7 @@ impl Scopes {
     }
 
     /// Parses words such as `read services:web locks:job-*`.
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let grants = text.split_ascii_whitespace().map(Grant::parse);
         grants.collect::<Result<_, _>>().map(Scopes)
     }

@@ -1,6 +1,11 @@
 //! Access rules that follow from the listen address and the security settings.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicBool;
+
+use axum::extract::Request;
+use axum::http::header;
+use axum::http::uri::Authority;
 
 use super::state::Writes;
 use crate::daemon::settings::{HttpSecurity, HttpWrites};
@@ -14,6 +19,15 @@ pub(crate) enum Hosts {
     Any,
 }
 
+/// The origin of a connection. Every request has it as an extension, in an `Arc`.
+pub(crate) struct Peer {
+    pub(crate) ip: IpAddr,
+    /// The rule of the address that accepted the connection.
+    pub(crate) hosts: Hosts,
+    /// Whether any request on the connection came from a health check.
+    pub(crate) is_check: AtomicBool,
+}
+
 impl Writes {
     /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback or with
     /// authentication. Returns `None` if `on` would expose unauthenticated writes to the network.
@@ -23,7 +37,16 @@ impl Writes {
         address: SocketAddr,
         security: &HttpSecurity,
     ) -> Option<Self> {
-        let is_safe = is_loopback(address.ip()) || security.authenticates();
+        Self::on(address, setting, security.authenticates())
+    }
+
+    /// Like [`Writes::decide`], given whether any setting says who may write.
+    pub(crate) fn on(
+        address: SocketAddr,
+        setting: HttpWrites,
+        identifies_writers: bool,
+    ) -> Option<Self> {
+        let is_safe = is_loopback(address.ip()) || identifies_writers;
         match setting {
             HttpWrites::On if !is_safe => None,
             HttpWrites::On => Some(Writes::On),
@@ -42,6 +65,24 @@ impl Hosts {
             Hosts::Any
         }
     }
+}
+
+/// Whether `is_allowed` accepts every host that `request` names. Browsers always send `Host`, so a
+/// request without it, such as an HTTP/1.0 health check, is safe.
+pub(crate) fn names_only(request: &Request, is_allowed: impl Fn(&str) -> bool) -> bool {
+    let named = request.headers().get_all(header::HOST).iter();
+    let target = request.uri().authority().map(|it| Some(it.as_str()));
+    let mut hosts = named.map(|host| host.to_str().ok()).chain(target);
+    hosts.all(|host| host.and_then(bare_host).is_some_and(|it| is_allowed(&it)))
+}
+
+/// The host of `HOST[:PORT]`, in lower case and without brackets.
+pub(crate) fn bare_host(text: &str) -> Option<String> {
+    let authority = text.parse::<Authority>().ok();
+    let authority = authority.filter(|it| !it.as_str().contains('@'))?;
+    let name = authority.host();
+    let bare = name.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    Some(bare.unwrap_or(name).to_ascii_lowercase())
 }
 
 pub(crate) fn is_loopback(ip: IpAddr) -> bool {

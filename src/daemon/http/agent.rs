@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::FromRef;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
-use super::access::Hosts;
+use super::anonymous::Rules;
 use super::state::{App, ConfigState, Writes};
 use crate::api;
 use crate::daemon::credentials::Credentials;
@@ -49,7 +49,7 @@ pub(crate) struct AgentParts {
     pub(crate) app: App,
     pub(crate) writes: Writes,
     pub(crate) credentials: Arc<Credentials>,
-    pub(crate) hosts: Hosts,
+    pub(crate) access: Arc<Rules>,
     pub(crate) registry: Registry,
     pub(crate) history: History,
     pub(crate) locks: Locks,

@@ -9,8 +9,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::access::Hosts;
 use super::agent::{Agent, AgentParts, Locks, Reloads, RestartRequests};
+use super::anonymous::Rules;
 use super::budgets::Budgets;
 use super::router::router;
 use super::server;
@@ -54,6 +54,7 @@ pub(crate) struct Subsystems {
     pub(crate) key_file: Option<PathBuf>,
     /// The setting `http_connections`.
     pub(crate) connections: Option<usize>,
+    pub(crate) access: Rules,
 }
 
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
@@ -65,7 +66,7 @@ pub async fn serve(
 ) {
     let connections = connections_max(None, state.credentials.tls().is_some());
     serve_on(
-        Listener::new(listener, connections),
+        Listener::new([listener], connections),
         state,
         Arc::default(),
         shutdown,
@@ -73,16 +74,16 @@ pub async fn serve(
     .await;
 }
 
-/// Like [`serve`], with the agent's subsystems.
+/// Like [`serve`], with the agent's subsystems and all of its addresses.
 pub(crate) async fn serve_agent(
-    listener: TcpListener,
+    listeners: Vec<TcpListener>,
     state: State,
     subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let connections = connections_max(subsystems.connections, state.credentials.tls().is_some());
     run(
-        Listener::new(listener, connections),
+        Listener::new(listeners, connections),
         state,
         subsystems,
         shutdown,
@@ -117,6 +118,7 @@ pub(super) async fn serve_on(
         reloads: None,
         key_file: None,
         connections: None,
+        access: Rules::default(),
     };
     run(listener, state, subsystems, shutdown).await;
 }
@@ -150,10 +152,7 @@ async fn run(
         app,
         writes: state.writes,
         credentials: state.credentials,
-        hosts: listener
-            .socket
-            .local_addr()
-            .map_or(Hosts::Loopback, Hosts::of),
+        access: Arc::new(subsystems.access),
         registry: subsystems.registry,
         history: subsystems.history,
         locks: subsystems.locks,

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -26,6 +28,7 @@ use self::exchange::Exchanges;
 use self::half_close::HalfClose;
 use self::heads::RewrittenHeads;
 use self::slots::{ConnectionSlots, ConnectionState, Slot};
+use super::access::Peer;
 use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
 use crate::daemon::telemetry::counters::Refusal;
@@ -47,7 +50,7 @@ struct Server {
 
 /// Serves `router` until `shutdown` completes, then closes idle connections and waits for the rest.
 pub(crate) async fn run(
-    listener: Listener,
+    mut listener: Listener,
     app: Agent,
     router: Router,
     shutdown: impl Future<Output = ()>,
@@ -64,7 +67,7 @@ pub(crate) async fn run(
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
-            accepted = listener.socket.accept() => accepted,
+            accepted = listener.accept() => accepted,
             () = &mut shutdown => break,
         };
         let (stream, peer) = match accepted {
@@ -75,11 +78,11 @@ pub(crate) async fn run(
             }
         };
         let slot = tokio::select! {
-            slot = slots.admit(peer.ip()) => slot,
+            slot = slots.admit(peer.ip) => slot,
             () = &mut shutdown => break,
         };
         if let Some(slot) = slot {
-            connections.spawn(Arc::clone(&server).serve_connection(stream, slot));
+            connections.spawn(Arc::clone(&server).serve_connection(stream, peer.into(), slot));
         } else {
             server.app.metrics.counter(Refusal::Share).increment(1);
         }
@@ -91,16 +94,16 @@ pub(crate) async fn run(
 
 impl Server {
     /// Serves one connection until it ends or is evicted.
-    async fn serve_connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream, peer: Arc<Peer>, slot: Slot) {
         let state = slot.state();
         let connection = Connection::new(stream, state, self.pause_timeout, &self.app);
         let served = async {
             // The boxes keep the large TLS state out of the task.
             let Some(config) = self.app.credentials.tls() else {
-                return self.serve_requests(connection, state).await;
+                return self.serve_requests(connection, &peer, state).await;
             };
             if let Some(stream) = Box::pin(self.handshake(config.into(), connection, state)).await {
-                self.serve_requests(stream, state).await;
+                self.serve_requests(stream, &peer, state).await;
             }
         };
         tokio::select! {
@@ -114,10 +117,14 @@ impl Server {
     async fn serve_requests(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
+        peer: &Arc<Peer>,
         state: &Arc<ConnectionState>,
     ) {
         let stream = RewrittenHeads::new(HalfClose::new(stream, Arc::clone(state)));
-        let service = service_fn(|request| self.exchanges.answer(request, state));
+        let service = service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(Arc::clone(peer));
+            self.exchanges.answer(request, state)
+        });
         let mut served = pin!(
             http1::Builder::new()
                 // It would also close idle connections. `Connection` limits the time for a head.

@@ -15,9 +15,9 @@ pub struct Ready {
     pub name: NodeName,
     /// Where the gossip socket is bound.
     pub gossip: SocketAddr,
-    /// Where HTTP is served; `None` when it is off.
+    /// The first address at which HTTP is served; `None` when it is off.
     pub http: Option<SocketAddr>,
-    /// Where DNS is served; `None` when it is off, which the line leaves out.
+    /// The first address at which DNS is served; `None` when it is off, which the line leaves out.
     pub dns: Option<SocketAddr>,
 }
 
@@ -38,6 +38,18 @@ impl fmt::Display for Ready {
             None => Ok(()),
         }
     }
+}
+
+/// The field that follows the ready line if the server `name` has several addresses.
+pub(in crate::daemon) fn further_addresses(name: &str, all: &[SocketAddr]) -> String {
+    let further = all.get(1..).and_then(list);
+    further.map_or(String::new(), |list| format!(" {name}_also={list}"))
+}
+
+/// Joins `addresses` with commas, if there are any.
+pub(in crate::daemon) fn list(addresses: &[SocketAddr]) -> Option<String> {
+    let texts = Vec::from_iter(addresses.iter().map(SocketAddr::to_string));
+    (!texts.is_empty()).then(|| texts.join(","))
 }
 
 impl FromStr for Ready {

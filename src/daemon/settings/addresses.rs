@@ -1,18 +1,23 @@
 //! The address settings, which all use the syntax of [`AddressSpec`].
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::sources::RawSettings;
 use super::values::invalid;
 use super::{AgentConfig, SettingsError};
 use crate::member::is_advertisable;
-use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
+use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT, Network};
 use crate::value::normalize_word;
 
 /// Default port of the HTTP API.
 pub(crate) const DEFAULT_HTTP_PORT: u16 = 7481;
 
-/// A server that can be turned off.
+const NAME_SERVER_PORT: u16 = 53;
+/// Maximum addresses of one server.
+const LISTENERS_MAX: usize = 16;
+
+/// A server that has any number of addresses.
 pub(super) struct Listener {
     key: &'static str,
     default_port: u16,
@@ -32,28 +37,43 @@ pub(super) const DNS: Listener = Listener {
 };
 
 impl Listener {
-    /// Validates `text`, and returns the address if it is the same on every host. Other addresses
-    /// are left to [`resolve_listeners`], so that checking a file makes no lookups.
-    pub(super) fn literal(&self, text: &str) -> Result<Option<SocketAddr>, String> {
-        let spec = self
-            .parse(text)?
-            .filter(|spec| spec.ip().is_some() || is_wildcard(spec));
-        Ok(spec.and_then(|spec| spec.listen_address(self.default_port).ok()))
+    /// Validates `text`, and returns the addresses that are the same on every host. The others are
+    /// left to [`resolve_listeners`], so that checking a file makes no lookups.
+    pub(super) fn literal(&self, text: &str) -> Result<Vec<SocketAddr>, String> {
+        let mut specs = self.parse_all(text)?;
+        specs.retain(|spec| spec.ip().is_some() || is_wildcard(spec));
+        let resolve = |spec: &AddressSpec| spec.listen_address(self.default_port).ok();
+        Ok(distinct(specs.iter().filter_map(resolve)))
     }
 
-    fn resolve(&self, text: &str) -> Result<Option<SocketAddr>, String> {
-        let address = self
-            .parse(text)?
-            .map(|spec| spec.listen_address(self.default_port));
-        address.transpose().map_err(|error| describe(text, &error))
+    fn resolve(&self, text: &str) -> Result<Vec<SocketAddr>, String> {
+        let resolve = |spec: AddressSpec| {
+            let address = spec.listen_address(self.default_port);
+            address.map_err(|error| describe(&spec.to_string(), &error))
+        };
+        let all = self.parse_all(text)?.into_iter().map(resolve);
+        all.collect::<Result<Vec<_>, _>>().map(distinct)
+    }
+
+    /// Parses `off`, or a list of addresses.
+    fn parse_all(&self, text: &str) -> Result<Vec<AddressSpec>, String> {
+        let specs = items(text).map(|item| self.parse(item));
+        let specs = specs.collect::<Result<Vec<_>, _>>()?;
+        let expected = match specs.len() {
+            0 => "ADDR[:PORT] or off",
+            2.. if specs.contains(&None) => "either addresses or off",
+            1..=LISTENERS_MAX => return Ok(specs.into_iter().flatten().collect()),
+            _ => "at most 16 addresses, or 0.0.0.0 for all",
+        };
+        Err(invalid("address", text, expected))
     }
 
     fn parse(&self, text: &str) -> Result<Option<AddressSpec>, String> {
-        let address = match text.trim().split_once("://") {
+        let address = match text.split_once("://") {
             Some((scheme, rest)) if self.schemes.contains(&scheme.to_lowercase().as_str()) => {
                 rest.trim_end_matches('/')
             }
-            _ => text.trim(),
+            _ => text,
         };
         let port = address.strip_prefix("localhost:").unwrap_or(address);
         match (normalize_word(address).as_str(), port.parse()) {
@@ -69,10 +89,68 @@ impl Listener {
     }
 }
 
-/// Resolves the address of an HTTP server that cannot be turned off.
+/// The items of a list that is separated by commas or spaces.
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+    let items = text.split(|it: char| it == ',' || it.is_whitespace());
+    items.filter(|item| !item.is_empty())
+}
+
+/// Removes repetitions, such as an interface that is also listed by its address.
+fn distinct(addresses: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+    let mut seen = BTreeSet::new();
+    let addresses = addresses.into_iter();
+    addresses.filter(|it| seen.insert(*it)).collect()
+}
+
+/// Formats the value of `http` or `dns`.
+pub(super) fn write_listeners(addresses: &[SocketAddr]) -> String {
+    match addresses {
+        [] => "off".into(),
+        _ => Vec::from_iter(addresses.iter().map(SocketAddr::to_string)).join(","),
+    }
+}
+
+/// Resolves the only address of an HTTP server that cannot be turned off.
 pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
-    HTTP.resolve(text)?
-        .ok_or_else(|| invalid("address", text, "ADDR[:PORT]"))
+    match HTTP.resolve(text)?[..] {
+        [address] => Ok(address),
+        _ => Err(invalid("address", text, "ADDR[:PORT]")),
+    }
+}
+
+/// The first address if `text` is a valid value of `http`, and otherwise all of `text`.
+pub(crate) fn client_address(text: &str) -> &str {
+    let first = items(text).next().filter(|_| HTTP.parse_all(text).is_ok());
+    first.unwrap_or(text)
+}
+
+/// Parses a network in CIDR notation, or a single IP address. Also returns the prefix length.
+pub(super) fn network(text: &str) -> Result<(Network, u8), String> {
+    let cidr = match text.parse().map(|ip: IpAddr| ip.to_canonical()) {
+        Ok(ip) if ip.is_unspecified() => {
+            return Err(invalid("network", text, &format!("{ip}/0 for all hosts")));
+        }
+        Ok(IpAddr::V4(ip)) => format!("{ip}/32"),
+        Ok(IpAddr::V6(ip)) => format!("{ip}/128"),
+        Err(_) => text.to_owned(),
+    };
+    let prefix = cidr.split_once('/').and_then(|it| it.1.parse().ok());
+    let expected = "one such as 172.17.0.0/16, or an IP address";
+    (cidr.parse().ok().zip(prefix)).ok_or_else(|| invalid("network", text, expected))
+}
+
+/// Parses host names without ports, and returns them in lower case.
+pub(super) fn host_names(text: &str) -> Result<Vec<String>, String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    let name = |item: &str| match item.trim().trim_end_matches('.') {
+        name if !name.is_empty() && name.chars().all(is_allowed) => Ok(name.to_ascii_lowercase()),
+        _ => Err(invalid(
+            "host name",
+            item,
+            "one such as n1.example.net, without a port",
+        )),
+    };
+    text.split(',').map(name).collect()
 }
 
 /// Resolves the interface names, host names and networks in `http` and `dns`.
@@ -114,6 +192,23 @@ pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), 
         return Err(invalid("address", text, "one that other members can reach"));
     }
     config.gossip.advertise = Some(spec);
+    Ok(())
+}
+
+/// Adds name servers that are separated by commas. A host name would need a name server itself.
+pub(super) fn add_recursors(config: &mut AgentConfig, text: &str) -> Result<(), String> {
+    for item in text.split(',').map(str::trim) {
+        let spec = item.replacen("localhost", "127.0.0.1", 1).parse().ok();
+        let address = spec
+            .filter(|spec: &AddressSpec| spec.ip().is_some())
+            .and_then(|spec| spec.listen_address(NAME_SERVER_PORT).ok())
+            .filter(|address| is_advertisable(*address));
+        let expected = "an IP address such as 192.0.2.53, optionally with a port";
+        let address = address.ok_or_else(|| invalid("name server", item, expected))?;
+        if !config.recursors.contains(&address) {
+            config.recursors.push(address);
+        }
+    }
     Ok(())
 }
 
@@ -209,7 +304,28 @@ mod tests {
 
     #[test]
     fn an_address_of_another_host_is_valid_until_it_is_resolved() {
-        assert_eq!(HTTP.literal("255.255.255.0/24"), Ok(None));
+        assert_eq!(HTTP.literal("255.255.255.0/24"), Ok(Vec::new()));
         assert!(HTTP.resolve("255.255.255.0/24").is_err());
+    }
+
+    #[test]
+    fn a_listener_takes_several_addresses() {
+        for (text, expected) in [
+            ("127.0.0.1 172.17.0.1", "127.0.0.1:8600,172.17.0.1:8600"),
+            (" 53, [::1]:54,", "127.0.0.1:53,[::1]:54"),
+            ("127.0.0.1,127.0.0.0/8", "127.0.0.1:8600"),
+            ("OFF", "off"),
+        ] {
+            assert_eq!(write_listeners(&DNS.resolve(text).unwrap()), expected);
+        }
+        for bad in ["", ",", "off,53", "53,10.0.5", &"53,".repeat(17)] {
+            assert!(DNS.literal(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_client_takes_the_first_address_of_a_list_but_keeps_a_path() {
+        assert_eq!(client_address("n1:80, 172.17.0.1"), "n1:80");
+        assert_eq!(client_address("http://proxy/a,b"), "http://proxy/a,b");
     }
 }

@@ -6,7 +6,7 @@ use super::error::{Location, SettingsError};
 use super::sources::RawSettings;
 use super::syntax;
 use crate::daemon::consul_format::Fields;
-use crate::daemon::consul_format::file::{self, Content, Entry, Mesh};
+use crate::daemon::consul_format::file::{self, Content, Entry, Purpose};
 
 /// Whether the file is one of Consul's.
 pub(super) fn describes(path: &Path, text: &str) -> bool {
@@ -34,7 +34,7 @@ pub(super) fn parse_json(path: &Path, text: &str) -> Result<Fields, SettingsErro
 pub(super) fn parse(
     path: &Path,
     text: &str,
-    mesh: Mesh,
+    purpose: Purpose,
 ) -> Result<(Vec<Entry>, Fields), SettingsError> {
     let mut fields = if is_json(text) || !has_hcl_name(path) {
         parse_json(path, text)?
@@ -43,7 +43,7 @@ pub(super) fn parse(
             SettingsError::at(&Location::Line(path.into(), error.line), error.problem)
         })?
     };
-    let entries = file::entries(&mut fields, mesh);
+    let entries = file::entries(&mut fields, purpose);
     Ok((
         entries.map_err(|problem| SettingsError::file(path.into(), &problem))?,
         fields,
@@ -58,7 +58,7 @@ pub(super) fn read(
     text: &str,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Entry>, SettingsError> {
-    let (entries, file) = parse(path, text, Mesh::Refuse)?;
+    let (entries, file) = parse(path, text, Purpose::Load)?;
     match file.unread().collect::<Vec<_>>()[..] {
         [] => {}
         ref keys if has_hcl_name(path) => warnings.push(format!(

@@ -12,11 +12,13 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, consul, services, suggest, syntax, targets};
+use super::{Phase, Profile, consul, services, suggest, syntax, targets, undecided};
 use crate::daemon::files::is_special;
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
+/// Maximum further lines of one value in an invalid file.
+const ARRAY_LINES_MAX: usize = 64;
 
 /// Reads and merges `paths` in order. A directory stands for its `*.toml`, `*.json` and `*.hcl`
 /// files. `overrides` replace what they set.
@@ -71,15 +73,24 @@ pub(super) fn read_only(
             let bytes = contents(&path, Phase::Startup).ok()?;
             let text = String::from_utf8_lossy(&bytes);
             // Lines are parsed one by one, so that a syntax error hides no other.
-            for text in text
+            let mut lines = text
                 .lines()
-                .take_while(|it| !it.trim_start().starts_with('['))
-            {
+                .take_while(|it| !it.trim_start().starts_with('['));
+            while let Some(line) = lines.next() {
+                let mut text = line.to_owned();
                 let name = text
                     .split_once('=')
                     .map(|it| it.0.trim_start_matches('\u{feff}').trim());
                 if name.is_some_and(|it| names.contains(&it)) {
-                    File { path: &path, text }.merge_into(&mut raw).ok()?;
+                    // An array may continue on further lines.
+                    for line in lines.clone().take(ARRAY_LINES_MAX) {
+                        if DeTable::parse(&text).is_ok() {
+                            break;
+                        }
+                        text = format!("{text}\n{line}");
+                    }
+                    let (path, text) = (&path, &text);
+                    File { path, text }.merge_into(&mut raw).ok()?;
                 }
             }
         }
@@ -124,7 +135,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<RawSettings, SettingsErro
 
 /// Lists a directory's files with one of `suffixes`, and the names of its other entries, both
 /// sorted. Hidden files, such as editors' lock files, are in neither list.
-pub(super) fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>, Vec<OsString>)> {
+fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>, Vec<OsString>)> {
     if !path.is_dir() {
         return Ok((vec![path.into()], Vec::new()));
     }
@@ -227,6 +238,10 @@ impl File<'_> {
         let mut entries: Vec<_> = table.get_ref().iter().collect();
         entries.sort_by_key(|(name, _)| name.span().start);
         for (name, value) in entries {
+            if name.get_ref() == undecided::KEY {
+                let problem = undecided::problem(value.get_ref());
+                return Err(SettingsError::at(&self.place(name.span()), problem));
+            }
             if targets::describes(name.get_ref()) {
                 let source = targets::Source {
                     kind: name.get_ref(),
@@ -299,6 +314,14 @@ impl File<'_> {
             (Kind::List(_), DeValue::Table(table)) if key.takes_pairs() => {
                 self.pairs(key, "", table)
             }
+            (_, DeValue::Array(items)) if key.takes_addresses() => {
+                let texts = items.iter().map(|item| Ok(self.scalar(key, item)?.text));
+                let texts = texts.collect::<Result<Vec<_>, SettingsError>>()?;
+                Ok(vec![Value {
+                    text: texts.join(","),
+                    place: self.place(value.span()),
+                }])
+            }
             _ => Ok(vec![self.scalar(key, value)?]),
         }
     }
@@ -310,7 +333,7 @@ impl File<'_> {
             (DeValue::Float(number), Kind::Number) => number.as_str().into(),
             (DeValue::Integer(_) | DeValue::Float(_), Kind::Text) => self.literal(value),
             (DeValue::Boolean(_), Kind::Choice(_)) => self.literal(value),
-            (DeValue::Boolean(false), _) if matches!(key.name, "http" | "dns") => "off".into(),
+            (DeValue::Boolean(false), _) if key.takes_addresses() => "off".into(),
             _ => return Err(self.wrong_type(key, value)),
         };
         Ok(Value {

@@ -64,7 +64,11 @@ impl FromArgMatches for Flags {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for key in keys::all() {
             if let Some(texts) = matches.get_many::<String>(key.name) {
-                self.0.insert(key.name, texts.cloned().collect());
+                let mut texts = Vec::from_iter(texts.cloned());
+                if key.takes_addresses() {
+                    texts = vec![texts.join(",")];
+                }
+                self.0.insert(key.name, texts);
             }
         }
         Ok(())
@@ -74,6 +78,7 @@ impl FromArgMatches for Flags {
 fn arg(key: &'static Key) -> Arg {
     let action = match key.kind {
         Kind::List(_) | Kind::OutsideFiles => ArgAction::Append,
+        _ if key.takes_addresses() => ArgAction::Append,
         _ => ArgAction::Set,
     };
     let arg = Arg::new(key.name)

@@ -1,25 +1,43 @@
 //! Converts the configuration of Serf or Consul to a rumord configuration file.
+//!
+//! The result never allows more than the original. A restriction is converted, or else
+//! [`Import::refuse`] keeps the result from starting.
 
 mod consul;
 mod definitions;
+mod duplicates;
 mod serf;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::addresses::is_cloud_auto_join;
 use super::consul::{has_hcl_name, parse};
 use super::error::SettingsError;
 use super::keys::{self, Kind};
-use super::{Phase, check_text, file};
-use crate::daemon::consul_format::file::{Entry, Mesh};
+use super::{Phase, check_text, file, undecided};
+use crate::daemon::consul_format::file::{Entry, Purpose};
+use crate::daemon::credentials::redact::redact;
 use crate::node::DEFAULT_GOSSIP_PORT;
 
 const DATA_DIR: &str = "/var/lib/rumord";
 const KEY_FILE: &str = "/etc/rumord/gossip.key";
 const TOKEN_FILE: &str = "/etc/rumord/tokens";
+const WRONG_TYPE: &str = "the value has the wrong type; correct it and import again";
+/// The settings whose defaults may allow more than a value that they reject.
+const RESTRICTING: [&str; 7] = [
+    "bind",
+    "dns",
+    "http",
+    "http_write_from",
+    "tls_cert",
+    "tls_client_ca",
+    "tls_key",
+];
 
 /// The merged options of all files, by lower-case name.
 type Options = BTreeMap<String, Value>;
@@ -51,6 +69,8 @@ struct Contents {
 pub(crate) struct Import {
     product: Product,
     settings: toml::Table,
+    /// What the operator must decide before a start, by option.
+    decisions: BTreeMap<String, String>,
     /// The options that were dropped or need the operator's attention, one line each.
     pub(crate) notes: Vec<String>,
 }
@@ -62,7 +82,24 @@ impl Import {
         let files = files.collect::<Result<Vec<_>, _>>()?.concat();
         let mut files = Vec::from_iter(files.iter().map(|path| (path.as_path(), read_file(path))));
         let product = product.unwrap_or_else(|| detect(&files));
-        files.retain(|(path, _)| product == Product::Consul || !has_hcl_name(path));
+        files.retain(|(path, contents)| {
+            let is_named = paths.iter().any(|it| it == path);
+            // Editors and macOS leave such files, which are not configuration.
+            let is_stray =
+                contents.is_err() && [".#", "._"].iter().any(|it| name_of(path).starts_with(it));
+            match product {
+                Product::Serf if has_hcl_name(path) => false,
+                Product::Serf => is_named || !is_stray,
+                Product::Consul => is_named || (has_suffix(&name_of(path)) && !is_stray),
+            }
+        });
+        if files.is_empty() && product == Product::Consul {
+            let problem = "Consul reads only *.json and *.hcl, in lower case; rename the files";
+            return Err(SettingsError::file(
+                paths.first().cloned().unwrap_or_default(),
+                problem,
+            ));
+        }
         let (mut entries, mut options) = (Vec::new(), Vec::new());
         for (path, contents) in files {
             let contents = contents?;
@@ -72,14 +109,28 @@ impl Import {
         let mut import = Import {
             product,
             settings: toml::Table::new(),
+            decisions: BTreeMap::new(),
             notes: Vec::new(),
         };
         match import.product {
-            Product::Serf => import.convert_serf(merge(options)),
-            Product::Consul => import.convert_consul(merge(consul::flatten(options))),
+            Product::Serf => {
+                // For Serf, an empty value does not replace an earlier one.
+                options.retain(|(_, value)| value != "");
+                import.convert_serf(merge(options));
+            }
+            Product::Consul => {
+                let options = merge(consul::flatten(options));
+                if consul::forbids_commands(&options) && entries.iter().any(|it| it.1.has_command())
+                {
+                    let decision = "checks could not run commands, but those in this file would; \
+                                    allow that, or remove them";
+                    import.refuse("enable_local_script_checks", decision);
+                }
+                import.convert_consul(options);
+            }
         }
         import.convert_definitions(entries);
-        if let Err(error) = check_text(&import.to_toml()) {
+        if let Err(error) = check_text(&import.settings.to_string()) {
             import
                 .notes
                 .push(format!("the result needs editing: {error}"));
@@ -91,20 +142,49 @@ impl Import {
         let Import {
             product, settings, ..
         } = self;
-        format!("# Converted from a {product:?} configuration.\n\n{settings}")
+        let decisions = undecided::render(&self.decisions);
+        format!("# Converted from a {product:?} configuration.\n\n{decisions}{settings}")
     }
 
     /// Naming a file that does not exist yet keeps the agent from starting unprotected.
     fn require_key(&mut self, option: &str) {
+        if self.settings.contains_key("key_file") {
+            return;
+        }
         self.set(option, "key_file", KEY_FILE);
         let remedy = format!("put one key from `rumord keygen` in {KEY_FILE} on all hosts");
-        self.note(option, &format!("keys are not copied; {remedy}"));
+        self.note(
+            option,
+            &format!("only a gossip key keeps other hosts out, and keys are not copied; {remedy}"),
+        );
     }
 
-    fn require_token(&mut self, option: &str) {
+    fn require_token(&mut self, option: &str, for_reads: bool) {
         self.set(option, "http_token_file", TOKEN_FILE);
-        let remedy = format!("put NAME:TOKEN in {TOKEN_FILE}, and set http_reads to protect reads");
-        self.note(option, &format!("the token is not copied; {remedy}"));
+        let mut remedy = format!("put NAME:TOKEN in {TOKEN_FILE}");
+        match for_reads {
+            true => self.set(option, "http_reads", "authenticated"),
+            false => remedy += ", and set http_reads to protect reads",
+        }
+        self.note(option, &format!("tokens are not copied; {remedy}"));
+    }
+
+    /// Keeps the result from starting until the operator has made `decision`.
+    fn refuse(&mut self, option: &str, decision: &str) {
+        if !self.decisions.contains_key(option) {
+            self.decisions.insert(option.into(), decision.into());
+            let note = format!("the result will not start until you decide: {decision}");
+            self.note(option, &note);
+        }
+    }
+
+    /// Removes an option that may restrict access, so a value of another type cannot be ignored.
+    fn take<T: DeserializeOwned>(&mut self, options: &mut Options, option: &str) -> Option<T> {
+        let value = serde_json::from_value(options.remove(option)?).ok();
+        if value.is_none() {
+            self.refuse(option, WRONG_TYPE);
+        }
+        value
     }
 
     /// Sets or appends to the setting `name`, if it accepts `text`.
@@ -112,10 +192,20 @@ impl Import {
         let key = keys::all()
             .find(|key| key.name == name)
             .expect("the name of a setting");
-        if let Err(problem) = key.check(text) {
-            return self.skip(option, &problem);
+        match key.check(text) {
+            Err(problem) if RESTRICTING.contains(&name) => {
+                return self.refuse(
+                    option,
+                    &format!("set {name} yourself: {}", redact(&problem)),
+                );
+            }
+            Err(problem) => return self.skip(option, &problem),
+            Ok(()) => {}
         }
-        let value = toml::Value::from(text);
+        let value = match key.takes_addresses() && text.contains(',') {
+            true => Vec::from_iter(text.split(',')).into(),
+            false => toml::Value::from(text),
+        };
         if !matches!(key.kind, Kind::List(_)) {
             self.settings.insert(name.into(), value);
             return;
@@ -186,9 +276,15 @@ impl Import {
     }
 }
 
+/// Unlike `--config`, both products read hidden files, which may hold their secrets.
 fn files_in(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
-    let (files, _) =
-        file::expand(path, &[".json", ".hcl"]).map_err(|error| file::unreadable(path, &error))?;
+    if !path.is_dir() {
+        return Ok(vec![path.into()]);
+    }
+    let listed = fs::read_dir(path).and_then(|all| all.map(|it| Ok(it?.path())).collect());
+    let mut files: Vec<PathBuf> = listed.map_err(|error| file::unreadable(path, &error))?;
+    files.retain(|file| has_suffix(&name_of(file).to_ascii_lowercase()) && !file.is_dir());
+    files.sort();
     if files.is_empty() {
         let problem = "directory has no *.json files and no *.hcl files; check the path";
         return Err(SettingsError::file(path.into(), problem));
@@ -196,12 +292,21 @@ fn files_in(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
     Ok(files)
 }
 
+fn name_of(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+fn has_suffix(name: &str) -> bool {
+    name.ends_with(".json") || name.ends_with(".hcl")
+}
+
 fn read_file(path: &Path) -> Result<Contents, SettingsError> {
     let bytes = file::contents(path, Phase::Startup)?;
     if bytes.trim_ascii().is_empty() {
         return Ok(Contents::default());
     }
-    let (entries, rest) = parse(path, file::decode(path, &bytes)?, Mesh::Omit)?;
+    let (entries, rest) = parse(path, file::decode(path, &bytes)?, Purpose::Import)?;
     let options = rest.into_unread().into_iter();
     let options = options
         .map(|(name, value)| (name.to_ascii_lowercase(), value))
@@ -222,11 +327,11 @@ fn detect(files: &[(&Path, Result<Contents, SettingsError>)]) -> Product {
     }
 }
 
-/// Lists and tags accumulate, other values replace earlier ones, and empty values count as unset.
+/// Lists and tags accumulate, and other values replace earlier ones.
 fn merge(all: Vec<(String, Value)>) -> Options {
     let mut options = Options::new();
     for (option, value) in all {
-        if value.is_null() || value == "" {
+        if value.is_null() {
             continue;
         }
         match (options.entry(option).or_default(), value) {

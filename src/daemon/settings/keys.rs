@@ -96,6 +96,12 @@ impl Key {
         self.value_name.contains('=')
     }
 
+    /// Whether the one value lists addresses. An array or a repeated flag supplies its items, but
+    /// unlike a [`Kind::List`], it is replaced by a later file.
+    pub(super) fn takes_addresses(&self) -> bool {
+        matches!(self.name, "http" | "dns")
+    }
+
     /// Validates `text` without regard to other settings.
     pub(super) fn check(&self, text: &str) -> Result<(), String> {
         (self.set)(&mut AgentConfig::preset(Profile::Lan), text)

@@ -21,6 +21,11 @@ impl AgentConfig {
     pub(crate) fn protects_reads(&self) -> bool {
         self.http_reads == HttpReads::Authenticated
     }
+
+    /// Whether a setting says who may write. Otherwise every client of a loopback address may.
+    pub(crate) fn identifies_writers(&self) -> bool {
+        self.http_security.authenticates() || !self.http_write_from.is_empty()
+    }
 }
 
 impl HttpSecurity {

@@ -80,20 +80,31 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 
 /// Gossip, HTTP and DNS all listen on TCP, so they need different ports.
 fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
-    let (bind, http, dns) = (Some(settings.bind()), settings.http, settings.dns);
-    for (names, pair) in [
-        (["bind", "http"], bind.zip(http)),
-        (["bind", "dns"], bind.zip(dns)),
-        (["http", "dns"], http.zip(dns)),
-    ] {
-        if let Some((one, _)) = pair.filter(|&(one, other)| overlaps(one, other)) {
-            let ([first, second], port) = (names, one.port());
-            let problem =
-                format!("{first} and {second} cannot both use port {port}; change one of them");
-            return Err(blame(raw, names, problem).into_conflict());
+    let mut all = vec![("bind", settings.bind())];
+    all.extend(settings.http.iter().map(|address| ("http", *address)));
+    all.extend(settings.dns.iter().map(|address| ("dns", *address)));
+    for (index, &(first, one)) in all.iter().enumerate() {
+        for &(second, other) in &all[index + 1..] {
+            let problem = if first == second && (includes(one, other) || includes(other, one)) {
+                format!("{first} has both {one} and {other}; keep only the wider one")
+            } else if overlaps(one, other) {
+                let port = one.port();
+                format!("{first} and {second} cannot both use port {port}; change one of them")
+            } else {
+                continue;
+            };
+            return Err(blame(raw, [first, second], problem).into_conflict());
         }
     }
     Ok(())
+}
+
+/// Whether `wide` is a wildcard that includes `other`. For HTTP and DNS, `[::]` includes IPv4.
+fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
+    wide.ip().is_unspecified()
+        && wide.port() == other.port()
+        && wide.port() != 0
+        && (wide.is_ipv6() || other.is_ipv4())
 }
 
 fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
@@ -113,18 +124,14 @@ fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
     Err(blame(raw, ["http_reads"; 2], problem.into()).into_conflict())
 }
 
-/// Writes on a non-loopback address require authentication.
+/// Writes on a non-loopback address require authentication or a list of networks.
 fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
-    match settings.http {
-        Some(http)
-            if settings.http_writes == HttpWrites::On
-                && !http.ip().is_loopback()
-                && !settings.http_security.authenticates() =>
-        {
+    match settings.http.iter().find(|it| !it.ip().is_loopback()) {
+        Some(http) if settings.http_writes == HttpWrites::On && !settings.identifies_writers() => {
             let problem = format!(
                 "http_writes = on would allow unauthenticated writes on {http}; set \
-                 http_token_file or tls_client_ca, bind http to a loopback address, or set \
-                 http_writes to auto"
+                 http_token_file or tls_client_ca, list networks in http_write_from, bind http to a \
+                 loopback address, or set http_writes to auto"
             );
             Err(blame(raw, ["http_writes", "http"], problem).into_conflict())
         }
@@ -145,7 +152,7 @@ fn security(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
 fn scheme(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let url = raw
         .last("http")
-        .filter(|url| url.text.to_ascii_lowercase().starts_with(HTTPS));
+        .filter(|url| url.text.to_ascii_lowercase().contains(HTTPS));
     match url {
         Some(Value { text, place }) if settings.http_security.certificate.is_none() => {
             let problem =

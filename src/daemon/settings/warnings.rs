@@ -19,11 +19,18 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
     warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
     if let Some(Value { place, .. }) = raw.last("dns")
         && config.protects_reads()
-        && config.dns.is_some_and(|dns| !dns.ip().is_loopback())
+        && config.dns.iter().any(|dns| !dns.ip().is_loopback())
     {
         warnings.push(format!(
             "{place}: http_reads does not apply to DNS, which reveals members and services to any \
              client; bind it to a loopback address or firewall it"
+        ));
+    }
+    if let Some(Value { place, .. }) = raw.last("dns_forward_from")
+        && config.recursors.is_empty()
+    {
+        warnings.push(format!(
+            "{place}: dns_forward_from has no effect without recursors; set them"
         ));
     }
     for Value { text, place } in raw.all("tag") {

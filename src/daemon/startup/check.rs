@@ -43,7 +43,7 @@ fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
 pub(in crate::daemon) struct Running {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) data_dir: Option<PathBuf>,
-    pub(in crate::daemon) listeners: [Option<SocketAddr>; 3],
+    pub(in crate::daemon) listeners: Vec<SocketAddr>,
 }
 
 impl Running {
@@ -68,27 +68,30 @@ impl Running {
         }
         problems(config).next().map_or(Ok(()), Err)?;
         // The sockets stay open together, so that they can conflict with each other.
-        let _http = self.unless_own(Handle::current().block_on(bind_http(config.http)))?;
-        let _dns = self.unless_own(Handle::current().block_on(bind_dns(config.dns)))?;
+        let runtime = Handle::current();
+        let http = |&address| self.unless_own(runtime.block_on(bind_http(address)));
+        let dns = |&address| self.unless_own(runtime.block_on(bind_dns(address)));
+        let _http: Vec<_> = config.http.iter().map(http).collect::<Result<_, _>>()?;
+        let _dns: Vec<_> = config.dns.iter().map(dns).collect::<Result<_, _>>()?;
         Ok(config
             .gossip
             .check(&config.join, |address, error| self.holds(address, error))?)
     }
 
-    fn unless_own<T>(&self, bound: Result<Option<T>, RunError>) -> Result<Option<T>, RunError> {
+    fn unless_own<T>(&self, bound: Result<T, RunError>) -> Result<Option<T>, RunError> {
         match bound {
             Err(RunError::HttpBind { address, source } | RunError::DnsBind { address, source })
                 if self.holds(address, &source) =>
             {
                 Ok(None)
             }
-            bound => bound,
+            bound => bound.map(Some),
         }
     }
 
     /// Whether this agent's own sockets explain the `error` of binding `address`.
     fn holds(&self, address: SocketAddr, error: &io::Error) -> bool {
-        let listeners = self.listeners.iter().flatten();
+        let listeners = self.listeners.iter();
         let own = Vec::from_iter(listeners.filter(|it| it.port() == address.port()));
         let is_covered = own
             .iter()

@@ -4,6 +4,7 @@ mod files;
 #[cfg(feature = "follower-tls")]
 mod follower;
 mod local;
+mod networks;
 mod scopes;
 mod secrets;
 mod slow;

@@ -37,8 +37,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crate::daemon::http",
         "problem budgets held work pattern render response_cache extract openapi table page state \
-         caller blocking access agent server middleware route routes status compat locks fuzz \
-         router serve",
+         caller blocking access anonymous agent server middleware route routes status compat locks \
+         fuzz router serve",
     ),
 ];
 

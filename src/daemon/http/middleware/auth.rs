@@ -1,6 +1,7 @@
-//! Authentication by bearer token or client certificate, including on loopback.
+//! Authentication by bearer token, client certificate or network, including on loopback.
 //!
-//! A token takes precedence: an invalid one is rejected even with a valid certificate.
+//! A token takes precedence: an invalid one is rejected even with a valid certificate. The
+//! network counts only for a client with neither.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use zeroize::Zeroizing;
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scopes;
+use crate::daemon::http::anonymous::Unlisted;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::ConnectionState;
 use crate::daemon::telemetry::counters::Refusal;
@@ -28,12 +30,18 @@ pub(super) struct Proof {
     /// Empty, and so invalid, if the `Authorization` header is malformed.
     token: Option<Zeroizing<Vec<u8>>>,
     certified: Option<String>,
+    /// What `http_write_from` grants, if it applies.
+    network: Option<Result<Scopes, Unlisted>>,
 }
 
 impl Proof {
     /// Removes the headers with tokens, so that no handler can leak them. With `in_query`, the
     /// `token` parameter counts too.
-    pub(super) fn take(request: &mut Request, in_query: bool) -> Self {
+    pub(super) fn take(
+        request: &mut Request,
+        in_query: bool,
+        network: Option<Result<Scopes, Unlisted>>,
+    ) -> Self {
         let mut lines = request.headers().get_all(header::AUTHORIZATION).iter();
         let token = match (lines.next(), lines.next()) {
             (None, _) => consul_token(request, in_query),
@@ -50,6 +58,7 @@ impl Proof {
         Proof {
             token: token.map(Zeroizing::new),
             certified: state.and_then(|state| state.principal().map(str::to_owned)),
+            network,
         }
     }
 
@@ -61,12 +70,25 @@ impl Proof {
                 (principal.to_owned(), scopes)
             }
             (Some(tokens), None, Some(name)) => (name.clone(), tokens.scopes_of_certificate(name)),
-            (Some(_), None, None) => return Err(no_token()),
             (None, _, Some(name)) => (name.clone(), Scopes::all()),
-            (None, _, None) if credentials.takes_certificates() => return Err(no_certificate()),
-            (None, _, None) => (String::new(), Scopes::all()),
+            (_, _, None) => (String::new(), self.anonymous_scopes(credentials)?),
         };
         Ok((Principal(principal), scopes))
+    }
+
+    fn anonymous_scopes(&self, credentials: &Credentials) -> Result<Scopes, Denial> {
+        let forbidden = |refusal, reason: &Unlisted| {
+            let problem = Problem::new(StatusCode::FORBIDDEN, reason.to_string());
+            Err((refusal, problem))
+        };
+        match &self.network {
+            Some(Ok(scopes)) => Ok(scopes.clone()),
+            Some(Err(reason @ Unlisted::Host)) => forbidden(Refusal::Host, reason),
+            _ if credentials.tokens().is_some() => Err(no_token()),
+            _ if credentials.takes_certificates() => Err(no_certificate()),
+            Some(Err(reason)) => forbidden(Refusal::Writes, reason),
+            None => Ok(Scopes::all()),
+        }
     }
 }
 

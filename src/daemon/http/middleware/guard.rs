@@ -3,22 +3,37 @@
 //! A loopback server is unreachable from other hosts, but not from a local browser. Checking `Host`
 //! prevents DNS rebinding, and checking `Origin` prevents cross-site writes.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::auth::Denial;
-use crate::daemon::http::access::{Hosts, is_loopback};
+use crate::daemon::checks::MARKER_HEADER;
+use crate::daemon::http::access::{Hosts, Peer, is_loopback, names_only};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::Writes;
 use crate::daemon::telemetry::counters::Refusal;
 
-/// Checks `Host`.
-pub(crate) async fn admit(State(app): State<Agent>, request: Request, next: Next) -> Response {
-    if let Err(problem) = check_host(app.hosts, &request) {
+/// Checks `Host`, and recognises health checks.
+pub(crate) async fn admit(
+    State(app): State<Agent>,
+    Extension(peer): Extension<Arc<Peer>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    // The whole connection is marked, because a check's body could pass for a second request.
+    if request.headers().contains_key(MARKER_HEADER) {
+        peer.is_check.store(true, Ordering::Relaxed);
+    }
+    if let Err(problem) = check_host(peer.hosts, &request)
+        && !app.access.is_for_alias(&request)
+    {
         app.metrics.counter(Refusal::Host).increment(1);
         return problem.into_response();
     }
@@ -28,10 +43,11 @@ pub(crate) async fn admit(State(app): State<Agent>, request: Request, next: Next
 /// Refuses a write that is disabled or cross-origin.
 pub(crate) async fn admit_write(
     State(app): State<Agent>,
+    Extension(peer): Extension<Arc<Peer>>,
     request: Request,
     next: Next,
 ) -> Response {
-    match check_write(&app, request.headers()) {
+    match check_write(&app, &peer, request.headers()) {
         Ok(()) => next.run(request).await,
         Err((refusal, problem)) => {
             app.metrics.counter(refusal).increment(1);
@@ -41,21 +57,7 @@ pub(crate) async fn admit_write(
 }
 
 pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem> {
-    if hosts == Hosts::Any {
-        return Ok(());
-    }
-    // Browsers always send Host, so a request without it (an HTTP/1.0 health check) is safe.
-    let named = request
-        .headers()
-        .get_all(header::HOST)
-        .iter()
-        .map(|host| host.to_str().ok());
-    let target = request
-        .uri()
-        .authority()
-        .map(|authority| Some(authority.as_str()));
-    let mut hosts = named.chain(target);
-    if hosts.all(|host| host.is_some_and(is_loopback_host)) {
+    if hosts == Hosts::Any || names_only(request, is_loopback_name) {
         return Ok(());
     }
     let detail = "the Host header must be localhost, 127.0.0.1 or [::1] because this agent \
@@ -63,10 +65,11 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 
-fn check_write(app: &Agent, headers: &HeaderMap) -> Result<(), Denial> {
+fn check_write(app: &Agent, peer: &Peer, headers: &HeaderMap) -> Result<(), Denial> {
     let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
-    if app.writes == Writes::Off {
-        let detail = "write requests are disabled on this address; see --http-writes";
+    if app.writes == Writes::Off || app.access.anonymous.is_read_only_for(peer) {
+        let detail = "write requests are disabled on this address; see --http-writes and \
+                      --http-write-from";
         return Err((Refusal::Writes, forbidden(detail)));
     }
     let scheme = match app.credentials.tls() {
@@ -95,24 +98,18 @@ fn is_cross_origin(headers: &HeaderMap, scheme: &str) -> bool {
     })
 }
 
-fn is_loopback_host(host: &str) -> bool {
-    let Ok(authority) = host.parse::<Authority>() else {
-        return false;
-    };
-    if authority.as_str().contains('@') {
-        return false;
-    }
-    let name = authority.host();
-    let bare = name
-        .strip_prefix('[')
-        .and_then(|name| name.strip_suffix(']'))
-        .unwrap_or(name);
-    name.eq_ignore_ascii_case("localhost") || bare.parse().is_ok_and(is_loopback)
+fn is_loopback_name(name: &str) -> bool {
+    name == "localhost" || name.parse().is_ok_and(is_loopback)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::http::access::bare_host;
+
+    fn is_loopback_host(host: &str) -> bool {
+        bare_host(host).is_some_and(|name| is_loopback_name(&name))
+    }
 
     #[test]
     fn loopback_hosts_are_recognised() {

@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::http::StatusCode;
@@ -17,6 +18,7 @@ use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
 use crate::daemon::history::Audit;
+use crate::daemon::http::access::Peer;
 use crate::daemon::http::agent::{Agent, AgentParts};
 use crate::daemon::http::caller::Revocation;
 use crate::daemon::http::problem::Problem;
@@ -89,14 +91,19 @@ impl Claim {
 /// Authenticates the client and requires the route's scope.
 pub(crate) async fn authorize(
     State(required): State<Requirement>,
+    Extension(peer): Extension<Arc<Peer>>,
     path: Result<Path<String>, PathRejection>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
+    let network = match required.is_read {
+        true => None,
+        false => required.app.access.anonymous.scopes_of(&peer, &request),
+    };
     let claim = Claim {
-        proof: Proof::take(&mut request, required.token_in_query),
+        proof: Proof::take(&mut request, required.token_in_query, network),
         lock: (required.scope == Scope::Locks).then_some(name),
         required,
     };

@@ -1,5 +1,6 @@
 //! The listener's limits, and connections that time out when their client pauses in a message.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::slots::ConnectionState;
 use crate::daemon::descriptors;
+use crate::daemon::http::access::{Hosts, Peer};
 use crate::daemon::http::state::App;
 use crate::daemon::telemetry::counters::Refusal;
 
@@ -38,9 +40,9 @@ pub(crate) fn connections_max(wanted: Option<usize>, has_tls: bool) -> usize {
     descriptors::shares().http.min(wanted.unwrap_or(default))
 }
 
-/// A TCP listener with connection limits.
+/// TCP listeners with shared connection limits.
 pub(crate) struct Listener {
-    pub(crate) socket: TcpListener,
+    pub(crate) sockets: Vec<(TcpListener, Hosts)>,
     pub(crate) connections_max: usize,
     pub(crate) pause_timeout: Duration,
     pub(crate) grace: Duration,
@@ -69,19 +71,46 @@ struct Stall {
 }
 
 impl Listener {
-    /// Takes connections from `listener`, at most `connections_max` at once.
-    pub(crate) fn new(listener: TcpListener, connections_max: usize) -> Self {
-        // The kernel would queue megabytes for each slow reader, and charge them to the container.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&listener).set_tcp_notsent_lowat(128 * 1024);
-        // This ends the idle connections of hosts that have vanished.
-        let _ = socket2::SockRef::from(&listener).set_keepalive(true);
+    /// Takes connections from `sockets`, at most `connections_max` at once.
+    pub(crate) fn new(
+        sockets: impl IntoIterator<Item = TcpListener>,
+        connections_max: usize,
+    ) -> Self {
+        let prepare = |socket: TcpListener| {
+            // The kernel would queue megabytes for each slow reader, and charge them to the container.
+            #[cfg(target_os = "linux")]
+            let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024);
+            // This ends the idle connections of hosts that have vanished.
+            let _ = socket2::SockRef::from(&socket).set_keepalive(true);
+            let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
+            (socket, hosts)
+        };
         Listener {
-            socket: listener,
+            sockets: sockets.into_iter().map(prepare).collect(),
             connections_max,
             pause_timeout: PAUSE_TIMEOUT,
             grace: GRACE,
         }
+    }
+
+    /// Accepts a connection. The sockets take turns, so that a flood on one does not block the others.
+    pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, Peer)> {
+        poll_fn(|context| {
+            for _ in 0..self.sockets.len() {
+                self.sockets.rotate_left(1);
+                let (socket, hosts) = &self.sockets[0];
+                if let Poll::Ready((stream, from)) = socket.poll_accept(context)? {
+                    let peer = Peer {
+                        ip: from.ip().to_canonical(),
+                        hosts: *hosts,
+                        is_check: false.into(),
+                    };
+                    return Poll::Ready(Ok((stream, peer)));
+                }
+            }
+            Poll::Pending
+        })
+        .await
     }
 
     /// Maximum concurrent blocking queries. Leaves connections free for health checks and commands.

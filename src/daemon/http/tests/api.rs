@@ -88,7 +88,7 @@ impl Api {
         let shutdown = async {
             let _ = stopped.await;
         };
-        let bounded = adjust(Listener::new(listener, 8));
+        let bounded = adjust(Listener::new([listener], 8));
         let views = Arc::default();
         let task = tokio::spawn(serve_on(bounded, state, Arc::clone(&views), shutdown));
         Api {

@@ -1,108 +1,72 @@
 //! Converts the options of a Consul agent.
 
-use std::net::Ipv6Addr;
+mod credentials;
+mod hosts;
+mod known;
+mod listeners;
 
 use serde_json::Value;
 
+use self::hosts::bracketed;
+pub(super) use self::known::{is_distinctive, is_restriction};
 use super::{DATA_DIR, Import, Options, serf};
 use crate::daemon::settings::values::on_or_off;
 
-const LOOPBACK: &str = "127.0.0.1";
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
 
 /// The blocks whose options are converted one by one.
-const SECTIONS: [&str; 6] = [
+const SECTIONS: [&str; 11] = [
     "acl",
     "addresses",
+    "auto_config",
+    "auto_encrypt",
     "dns_config",
-    "dns_config.service_ttl",
-    "node_meta",
+    "http_config",
     "ports",
+    "tls",
+    "tls.defaults",
+    "tls.https",
+    "tls.internal_rpc",
 ];
-
-/// The options outside those blocks that are converted, and that Serf lacks.
-const CONVERTED: [&str; 10] = [
-    "acl_datacenter",
-    "advertise_addr",
-    "bind_addr",
-    "client_addr",
-    "data_dir",
-    "datacenter",
-    "domain",
-    "encrypt",
-    "log_json",
-    "serf_lan",
-];
-
-/// The reasons for leaving out the options that start with one of these words.
-const UNSUPPORTED: [(&str, &str); 12] = [
-    (
-        "server bootstrap raft_ autopilot performance",
-        "there are no servers",
-    ),
-    ("ui", "the web page is always served on the HTTP port"),
-    (
-        "connect enable_central_service_config config_entries ports.grpc",
-        "there is no service mesh",
-    ),
-    ("acl", "scopes in http_token_file take the place of ACLs"),
-    (
-        "tls ca_ cert_file key_file verify_ auto_encrypt ports.https addresses.https",
-        "set tls_cert, tls_key and tls_client_ca to serve the HTTP port with TLS",
-    ),
-    (
-        "primary_datacenter retry_join_wan start_join_wan advertise_addr_wan serf_wan",
-        "a cluster is one datacenter",
-    ),
-    (
-        "enable_script_checks enable_local_script_checks",
-        "command checks are allowed in files, and never over HTTP",
-    ),
-    (
-        "recursor",
-        "other zones are refused; put a resolver such as dnsmasq in front",
-    ),
-    (
-        "dns_config.node_ttl dns_config.service_ttl",
-        "dns_ttl applies to all records",
-    ),
-    ("telemetry", "metrics are served at /metrics for Prometheus"),
-    ("log_file log_rotate", "logs go to stderr"),
-    (
-        "watches",
-        "run `consul watch` against the agent, or add a handler",
-    ),
-];
-
-/// Whether Consul has this option and Serf does not.
-pub(super) fn is_distinctive(option: &str) -> bool {
-    SECTIONS.contains(&option) || CONVERTED.contains(&option) || reason_to_skip(option).is_some()
-}
-
-fn reason_to_skip(option: &str) -> Option<&'static str> {
-    let fits = |starts: &str| starts.split(' ').any(|start| option.starts_with(start));
-    UNSUPPORTED.iter().find(|it| fits(it.0)).map(|it| it.1)
-}
+/// The blocks whose keys are data, and so keep their case.
+const MAPS: [&str; 2] = ["dns_config.service_ttl", "node_meta"];
 
 /// Replaces each section by its options, which are named like `ports.dns`.
 pub(super) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
-    let expand = |(name, value): (String, Value)| match (SECTIONS.contains(&name.as_str()), value) {
-        (true, Value::Array(blocks)) => {
-            flatten(blocks.into_iter().map(|it| (name.clone(), it)).collect())
+    let expand = |(name, value): (String, Value)| {
+        let is_map = MAPS.contains(&name.as_str());
+        let option = |key: String| match is_map {
+            true => format!("{name}.{key}"),
+            false => format!("{name}.{}", key.to_ascii_lowercase()),
+        };
+        match (is_map || SECTIONS.contains(&name.as_str()), value) {
+            (true, Value::Array(blocks)) => {
+                flatten(blocks.into_iter().map(|it| (name.clone(), it)).collect())
+            }
+            (true, Value::Object(block)) => flatten(
+                block
+                    .into_iter()
+                    .map(|(key, it)| (option(key), it))
+                    .collect(),
+            ),
+            (_, value) => vec![(name, value)],
         }
-        (true, Value::Object(block)) => flatten(
-            block
-                .into_iter()
-                .map(|(key, it)| (format!("{name}.{key}"), it))
-                .collect(),
-        ),
-        (_, value) => vec![(name, value)],
     };
     options.into_iter().flat_map(expand).collect()
 }
 
+/// Whether the options say that no command may run as a check. Their absence does not, because it is
+/// usual to allow commands with a flag.
+pub(super) fn forbids_commands(options: &Options) -> bool {
+    let switches = ["enable_script_checks", "enable_local_script_checks"];
+    let values = switches.map(|it| options.get(it).and_then(Value::as_bool));
+    values.contains(&Some(false)) && !values.contains(&Some(true))
+}
+
 impl Import {
     pub(super) fn convert_consul(&mut self, mut options: Options) {
+        // An empty `client_addr` turns the servers off. Other empty values select the default.
+        options.retain(|option, value| option == "client_addr" || !is_empty(value));
         // Files with only definitions can then be merged with any other settings.
         if options.is_empty() {
             return;
@@ -114,36 +78,9 @@ impl Import {
         ] {
             self.set(name, name, default);
         }
-        // The outer `None` is a missing option, and the inner one an address that is not converted.
-        let [client, http, dns, lan, bind, advertise] = [
-            "client_addr",
-            "addresses.http",
-            "addresses.dns",
-            "serf_lan",
-            "bind_addr",
-            "advertise_addr",
-        ]
-        .map(|option| {
-            options
-                .remove(option)
-                .map(|value| self.host(option, &value))
-        });
-        let [http_port, dns_port, port] = ["ports.http", "ports.dns", "ports.serf_lan"]
-            .map(|option| self.port(option, &options.remove(option)?));
-        self.set_listener(
-            "http",
-            http.or(client.clone()).flatten(),
-            http_port.unwrap_or(8500),
-        );
-        self.set_listener("dns", dns.or(client).flatten(), dns_port.unwrap_or(8600));
-        let bind = lan.or(bind).flatten();
-        let port = port.map_or(String::new(), |port| format!(":{port}"));
-        if bind.is_some() || !port.is_empty() {
-            self.set_address("bind_addr", "bind", &(bind.unwrap_or_default() + &port));
-        }
-        if let Some(host) = advertise.flatten() {
-            self.set("advertise_addr", "advertise", &host);
-        }
+        let access = self.convert_credentials(&mut options);
+        self.convert_listeners(&mut options, &access);
+        let port = self.convert_gossip(&mut options);
         self.set_ttl(&options);
         for (option, value) in options.iter().filter(|it| it.0 != DEFAULT_TTL) {
             self.convert_consul_option(option, value, &port);
@@ -195,21 +132,26 @@ impl Import {
                     "Consul's data is not read; repeat the registrations made over HTTP",
                 );
             }
-            ("acl.default_policy" | "acl_default_policy", _) if value == "deny" => {
-                self.require_token(option);
-                self.set(option, "http_reads", "authenticated");
-            }
-            ("encrypt", _) => self.require_key(option),
-            ("acl.enabled", Value::Bool(true)) | ("acl_datacenter", _) => {
-                self.require_token(option)
-            }
-            _ => {
-                let reason = reason_to_skip(option).or(serf::reason_to_skip(option));
-                self.skip(
+            ("discard_check_output", Value::Bool(false)) => {}
+            ("discard_check_output", _) => self.refuse(
+                option,
+                "the output of checks is visible to all readers; allow that, or keep secrets out \
+                 of it",
+            ),
+            ("serf_lan_allowed_cidrs", _) => self.refuse(
+                option,
+                "members are not filtered by address; set key_file, or restrict the gossip port \
+                 in the firewall",
+            ),
+            ("partition", _) if value == "default" => {}
+            _ => match known::reason_to_skip(option).or(serf::reason_to_skip(option)) {
+                Some(reason) => self.skip(option, reason),
+                None => self.refuse(
                     option,
-                    reason.unwrap_or("this option and value have no equivalent"),
-                );
-            }
+                    "this option or value is not converted, and may restrict access; replace it \
+                     if it does",
+                ),
+            },
         }
     }
 
@@ -224,67 +166,12 @@ impl Import {
             self.set(DEFAULT_TTL, "dns_ttl", ttl);
         }
     }
-
-    fn port(&mut self, option: &str, value: &Value) -> Option<i64> {
-        if !value.is_i64() {
-            self.skip(option, "expected a number");
-        }
-        value.as_i64()
-    }
-
-    /// One address in `value`, or the interface or network that its template selects.
-    fn host(&mut self, option: &str, value: &Value) -> Option<String> {
-        let text = value.as_str().unwrap_or_default();
-        let words = text
-            .split([' ', '"', '`', '{', '}', '|'])
-            .filter(|it| !it.is_empty());
-        let (host, rest) = match Vec::from_iter(words)[..] {
-            ref all if all.contains(&LOOPBACK) => (LOOPBACK, all.len() - 1),
-            ["GetInterfaceIP", host, ref rest @ ..]
-            | [
-                _,
-                "include",
-                "network" | "name",
-                host,
-                "attr",
-                "address",
-                ref rest @ ..,
-            ] => (host, rest.len()),
-            [host, ref rest @ ..] if !text.trim().starts_with('{') && !host.contains('/') => {
-                (host, rest.len())
-            }
-            _ => {
-                self.skip(
-                    option,
-                    "write an IP address, an interface or a network instead",
-                );
-                return None;
-            }
-        };
-        if rest > 0 {
-            self.note(option, &format!("only {host} is used"));
-        }
-        Some(bracketed(host))
-    }
-
-    /// Keeps Consul's port, so that its clients need no change.
-    fn set_listener(&mut self, name: &str, host: Option<String>, port: i64) {
-        let host = host.as_deref().unwrap_or(LOOPBACK);
-        if port <= 0 {
-            return self.set(name, name, "off");
-        }
-        self.set(name, name, &format!("{host}:{port}"));
-        if name == "http" && !host.starts_with("127.") && host != "[::1]" {
-            self.note(
-                name,
-                "on this address even local registrations need a token; set http_token_file, or \
-                 listen on 127.0.0.1",
-            );
-        }
-    }
 }
 
-fn bracketed(host: &str) -> String {
-    host.parse::<Ipv6Addr>()
-        .map_or(host.into(), |ip| format!("[{ip}]"))
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().all(is_empty),
+        Value::Object(fields) => fields.values().all(is_empty),
+        _ => value.is_null() || value == "",
+    }
 }

@@ -14,18 +14,11 @@ use crate::member::ServiceInstance;
 impl Import {
     pub(super) fn convert_definitions(&mut self, entries: Vec<(&Path, Entry)>) {
         let mut raw = RawSettings::default();
-        raw.add_usable(entries);
+        raw.add_usable(self.keep_last(entries));
         self.notes.extend(raw.skipped.messages());
         let (all, mut services) = (raw.definitions, Vec::new());
         for service in &all.services {
             let (id, checks) = (&service.instance.id, checks_of(service, &all));
-            let ServiceInstance { name, port, .. } = &service.instance;
-            if *id == format!("{name}-{port}") && all.service(name).is_some() {
-                self.note(
-                    &format!("service {name}"),
-                    &format!("kept beside {id}; if neither has an ID, Consul uses only the last"),
-                );
-            }
             if checks.is_empty() && all.with_skipped_checks.contains(&id.to_ascii_lowercase()) {
                 self.skip(
                     &format!("service {id}"),

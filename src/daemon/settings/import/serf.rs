@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{DATA_DIR, Import, Options};
+use super::{DATA_DIR, Import, Options, WRONG_TYPE, consul};
 
 /// The options that are converted, and that Consul lacks.
 pub(super) const DISTINCTIVE: [&str; 11] = [
@@ -65,7 +65,14 @@ impl Import {
                 );
             }
             ("encrypt_key" | "keyring_file", _) => self.require_key(option),
-            ("rpc_auth", _) => self.require_token(option),
+            ("rpc_auth", _) => self.require_token(option, true),
+            ("bind" | "interface", _) => self.refuse(option, WRONG_TYPE),
+            _ if consul::is_restriction(option) => {
+                self.refuse(
+                    option,
+                    "this restriction is Consul's; import with --from consul",
+                );
+            }
             _ => {
                 let unknown = "the option is unknown, or its value has the wrong type";
                 self.skip(option, reason_to_skip(option).unwrap_or(unknown));
@@ -80,7 +87,10 @@ impl Import {
             .get("bind")
             .and_then(toml::Value::as_str)
             .unwrap_or_default();
-        let port = bind.trim_start_matches("0.0.0.0").to_owned();
+        let port = bind
+            .trim_start_matches("0.0.0.0")
+            .trim_start_matches("[::]")
+            .to_owned();
         if port.is_empty() || port.rfind(':') == Some(0) {
             self.set("interface", "bind", &format!("{name}{port}"));
         } else {

@@ -219,10 +219,11 @@ pub(super) static KEYS: &[Key] = &[
         name: "http",
         value_name: "ADDR[:PORT]",
         heading: HTTP,
-        help: "Address of the HTTP API and web UI, or `off`. Port 0 selects a free port",
+        help: "Addresses of the HTTP API and web UI, separated by commas, or `off`. Port 0 selects \
+               a free port",
         kind: Kind::Text,
         example: "127.0.0.1:7481",
-        default: |settings| settings.http.map(|address| address.to_string()),
+        default: |settings| Some(addresses::write_listeners(&settings.http)),
         set: |settings, text| {
             settings.http = addresses::HTTP.literal(text)?;
             Ok(())
@@ -232,8 +233,9 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_writes",
         value_name: "WHEN",
         heading: HTTP,
-        help: "Allow changes through the HTTP API. `auto` allows them on a loopback address or \
-               with authentication; `on` also refuses to start if neither applies",
+        help: "Allow changes through the HTTP API. `auto` allows them on a loopback address, with \
+               authentication or from http_write_from; `on` also refuses to start if an address has \
+               none of these",
         kind: Kind::Choice(HttpWrites::WORDS),
         example: "auto",
         default: |settings| Some(settings.http_writes.as_str().into()),
@@ -260,13 +262,11 @@ pub(super) static KEYS: &[Key] = &[
         name: "dns",
         value_name: "ADDR[:PORT]",
         heading: DNS,
-        help: "Address of the DNS server (UDP and TCP), or `off`. The default port is 8600",
+        help: "Addresses of the DNS server (UDP and TCP), separated by commas, or `off`. The \
+               default port is 8600",
         kind: Kind::Text,
         example: "127.0.0.1:8600",
-        default: |settings| {
-            let address = settings.dns.map(|address| address.to_string());
-            Some(address.unwrap_or_else(|| "off".into()))
-        },
+        default: |settings| Some(addresses::write_listeners(&settings.dns)),
         set: |settings, text| {
             settings.dns = addresses::DNS.literal(text)?;
             Ok(())
@@ -318,6 +318,34 @@ pub(super) static KEYS: &[Key] = &[
                 return Err(invalid("TTL", text, "whole seconds up to 24h"));
             }
             settings.dns_policy.ttl = ttl;
+            Ok(())
+        },
+    },
+    Key {
+        name: "recursor",
+        value_name: "IP[:PORT]",
+        heading: DNS,
+        help: "Name server that resolves the host names of instances, and other zones for clients \
+               on loopback or in dns_forward_from. Several are tried in order",
+        kind: Kind::List("recursors"),
+        example: "192.0.2.53",
+        default: |_| None,
+        set: addresses::add_recursors,
+    },
+    Key {
+        name: "dns_forward_from",
+        value_name: "NETWORK",
+        heading: DNS,
+        help: "Network besides loopback whose queries for other zones are forwarded to the \
+               recursors",
+        kind: Kind::List("dns_forward_from"),
+        example: "172.17.0.0/16",
+        default: |_| None,
+        set: |settings, text| {
+            for item in text.split(',') {
+                let (network, _) = addresses::network(item.trim())?;
+                settings.dns_forward_from.push(network);
+            }
             Ok(())
         },
     },

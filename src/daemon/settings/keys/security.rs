@@ -1,5 +1,6 @@
 //! Settings for TLS and authentication on the HTTP API.
 
+use crate::daemon::settings::addresses::host_names;
 use crate::daemon::settings::choices::TlsClientAuth;
 use crate::daemon::settings::security::HttpReads;
 use crate::daemon::settings::values::put;
@@ -14,11 +15,36 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "FILE",
         heading: HEADING,
         help: "File of bearer tokens, one NAME:TOKEN per line, optionally followed by scopes, with \
-               mode 0600. When set, writes require authentication",
+               mode 0600. When set, writes require authentication, except from http_write_from",
         kind: Kind::Text,
         example: "/etc/rumord/http-tokens",
         default: |_| None,
         set: |settings, text| put(&mut settings.http_security.tokens, text),
+    },
+    Key {
+        name: "http_write_from",
+        value_name: "NETWORK [SCOPE...]",
+        heading: HEADING,
+        help: "Network whose clients may write without a token, optionally only within scopes. \
+               Once this is set, loopback must be listed too",
+        kind: Kind::List("http_write_from"),
+        example: "172.17.0.0/16 services",
+        default: |_| None,
+        set: |settings, text| settings.http_write_from.add(text),
+    },
+    Key {
+        name: "http_host",
+        value_name: "NAME",
+        heading: HEADING,
+        help: "Public host name under which clients in http_write_from reach this agent. Writes to \
+               other public names are refused, which prevents DNS rebinding",
+        kind: Kind::List("http_hosts"),
+        example: "n1.example.net",
+        default: |_| None,
+        set: |settings, text| {
+            settings.http_hosts.extend(host_names(text)?);
+            Ok(())
+        },
     },
     Key {
         name: "http_reads",

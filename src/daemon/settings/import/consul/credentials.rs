@@ -1,0 +1,141 @@
+//! Converts ACLs, gossip encryption and TLS.
+//!
+//! Consul's catalog is protected by its servers. Here every member can read and add to it, so
+//! whatever restricted the servers becomes a gossip key.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::daemon::settings::import::{Import, Options};
+
+/// The switches that make agents prove their identity to each other.
+const AGENT_TLS: [&str; 13] = [
+    "auto_config.enabled",
+    "auto_encrypt.allow_tls",
+    "auto_encrypt.tls",
+    "tls.defaults.verify_incoming",
+    "tls.defaults.verify_outgoing",
+    "tls.defaults.verify_server_hostname",
+    "tls.internal_rpc.verify_incoming",
+    "tls.internal_rpc.verify_outgoing",
+    "tls.internal_rpc.verify_server_hostname",
+    "verify_incoming",
+    "verify_incoming_rpc",
+    "verify_outgoing",
+    "verify_server_hostname",
+];
+
+/// What ACLs allow a client without a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Policy {
+    Allow,
+    /// The files leave it to the servers.
+    Unknown,
+    Deny,
+}
+
+/// The restrictions that the listeners must keep.
+pub(super) struct Credentials {
+    /// `None` without ACLs.
+    pub(super) acl: Option<Policy>,
+    /// Whether HTTPS clients need a certificate.
+    pub(super) verifies_clients: bool,
+}
+
+impl Import {
+    pub(super) fn convert_credentials(&mut self, options: &mut Options) -> Credentials {
+        let acl = self.convert_acl(options);
+        let mut verifies_clients = self.take(options, "verify_incoming_https") == Some(true);
+        for option in AGENT_TLS {
+            if self.take(options, option) == Some(true) {
+                verifies_clients |=
+                    ["verify_incoming", "tls.defaults.verify_incoming"].contains(&option);
+                self.require_key(option);
+            }
+        }
+        let for_https = self.take(options, "tls.https.verify_incoming");
+        if options.remove("encrypt").is_some() {
+            self.require_key("encrypt");
+        } else if has_stored_keyring(options) {
+            self.require_key("data_dir");
+        }
+        Credentials {
+            acl,
+            verifies_clients: for_https.unwrap_or(verifies_clients),
+        }
+    }
+
+    fn convert_acl(&mut self, options: &mut Options) -> Option<Policy> {
+        // The servers may enforce ACLs although this agent does not.
+        let is_sign = |(name, value): (&String, &Value)| match name.as_str() {
+            "acl_datacenter" | "acl.tokens" => true,
+            "acl.default_policy" | "acl_default_policy" => value != "allow",
+            "auto_config.enabled" => value != false,
+            name => name.starts_with("acl_") && name.ends_with("_token"),
+        };
+        let sign = options
+            .iter()
+            .find(|it| is_sign(*it))
+            .map(|it| it.0.clone());
+        let option = match self.take::<bool>(options, "acl.enabled") {
+            Some(is_enabled) => is_enabled.then(|| "acl.enabled".to_owned()),
+            None => sign,
+        }?;
+        let policies = ["acl.default_policy", "acl_default_policy"].map(|it| options.remove(it));
+        let policy = match policies.into_iter().flatten().next() {
+            None => Policy::Unknown,
+            Some(policy) if policy == "allow" => Policy::Allow,
+            Some(_) => Policy::Deny,
+        };
+        self.require_key(&option);
+        self.require_token(&option, policy != Policy::Allow);
+        Some(policy)
+    }
+
+    /// Converts the certificates of the HTTPS port. Returns whether clients need one.
+    pub(super) fn convert_https(&mut self, options: &mut Options, access: &Credentials) -> bool {
+        let mut find = |name: &str| {
+            let places = ["tls.https.", "tls.defaults.", ""];
+            let found = places.map(|it| self.take::<String>(options, &format!("{it}{name}")));
+            found.into_iter().flatten().next()
+        };
+        let [certificate, key, ca, version] =
+            ["cert_file", "key_file", "ca_file", "tls_min_version"].map(&mut find);
+        if let Some((certificate, key)) = certificate.zip(key) {
+            self.set("cert_file", "tls_cert", &certificate);
+            self.set("key_file", "tls_key", &key);
+        } else {
+            let decision = "the files name no certificate for HTTPS; set tls_cert and tls_key";
+            self.refuse("ports.https", decision);
+        }
+        if version.is_some_and(|it| it.ends_with('3')) {
+            let decision = "TLS 1.2 is accepted too; allow that, or put a proxy in front";
+            self.refuse("tls_min_version", decision);
+        }
+        if !access.verifies_clients {
+            return false;
+        }
+        match ca {
+            Some(ca) => self.set("ca_file", "tls_client_ca", &ca),
+            None => self.refuse(
+                "verify_incoming",
+                "clients needed a certificate; put their CAs in one file, and set tls_client_ca",
+            ),
+        }
+        if access.acl.is_some() {
+            self.refuse(
+                "acl.enabled",
+                "clients needed both a certificate and a token; give every token scopes, such as \
+                 admin, so that a certificate alone has no rights",
+            );
+        }
+        true
+    }
+}
+
+/// Consul goes on using a key that it was once given, for example by a flag.
+fn has_stored_keyring(options: &Options) -> bool {
+    let dir = options.get("data_dir").and_then(Value::as_str);
+    dir.is_some_and(|dir| Path::new(dir).join("serf/local.keyring").exists())
+}

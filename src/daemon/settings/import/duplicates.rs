@@ -1,0 +1,83 @@
+//! Resolves repeated IDs as Consul does.
+//!
+//! Consul registers the services in order, each with its checks, and then the other checks. Each
+//! replaces an earlier one with its ID. A replaced service leaves its checks to its successor.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::path::Path;
+
+use super::Import;
+use crate::daemon::checks::Check;
+use crate::daemon::consul_format::file::{Content, Entry, Id};
+
+impl Import {
+    pub(super) fn keep_last<'a>(
+        &mut self,
+        mut entries: Vec<(&'a Path, Entry)>,
+    ) -> Vec<(&'a Path, Entry)> {
+        entries.sort_by_key(|(_, entry)| matches!(entry.id, Some(Id::Check(_))));
+        self.remove_replaced_checks(&mut entries);
+        let (mut kept, mut positions) = (Vec::<(&Path, Entry)>::new(), BTreeMap::new());
+        for (path, mut entry) in entries {
+            let position = entry
+                .id
+                .clone()
+                .map(|id| *positions.entry(id).or_insert(kept.len()));
+            let Some((earlier_path, earlier)) = position.and_then(|it| kept.get_mut(it)) else {
+                kept.push((path, entry));
+                continue;
+            };
+            self.note_replacement(&entry.label, earlier_path, path);
+            if let (Some(old), Some(new)) = (checks_in(earlier), checks_in(&mut entry)) {
+                new.splice(..0, mem::take(old));
+                entry.checks_of = entry.checks_of.or(earlier.checks_of.take());
+            }
+            (*earlier_path, *earlier) = (path, entry);
+        }
+        kept
+    }
+
+    /// Gives the checks inside services explicit IDs, and removes those whose ID is used again.
+    fn remove_replaced_checks(&mut self, entries: &mut [(&Path, Entry)]) {
+        let mut later = BTreeMap::new();
+        for (path, entry) in entries.iter_mut().rev() {
+            if let Some(Id::Check(id)) = &entry.id {
+                later.entry(id.clone()).or_insert(*path);
+            }
+            let Ok(Content::Service(service)) = &mut entry.content else {
+                continue;
+            };
+            let ids = Vec::from_iter(service.identified_checks().map(|(id, _)| id));
+            let had_checks = !ids.is_empty();
+            for (id, mut check) in ids.into_iter().zip(mem::take(&mut service.checks)).rev() {
+                if let Some(winner) = later.get(&id) {
+                    self.note_replacement(&format!("check {id}"), path, winner);
+                } else {
+                    check.spec.id = Some(id.clone());
+                    later.insert(id, *path);
+                    service.checks.insert(0, check);
+                }
+            }
+            // Such a service has no checks in Consul either, so none were skipped.
+            if had_checks && service.checks.is_empty() {
+                entry.checks_of = None;
+            }
+        }
+    }
+
+    fn note_replacement(&mut self, label: &str, earlier: &Path, later: &Path) {
+        let (earlier, later) = (earlier.display(), later.display());
+        let note = format!(
+            "defined twice; as in Consul, the last definition, in {later}, replaces that in {earlier}"
+        );
+        self.note(label, &note);
+    }
+}
+
+fn checks_in(entry: &mut Entry) -> Option<&mut Vec<Check>> {
+    match &mut entry.content {
+        Ok(Content::Service(service)) => Some(&mut service.checks),
+        _ => None,
+    }
+}

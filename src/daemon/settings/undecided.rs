@@ -1,0 +1,38 @@
+//! The lines with which an import stops its result from starting until the operator has decided.
+
+use std::collections::BTreeMap;
+
+use toml::de::DeValue;
+
+pub(super) const KEY: &str = "undecided";
+
+const HEAD: &str = "\
+# These restrictions could not be converted, so the agent refuses to start. Decide on each, edit the
+# settings below, and delete its line.
+";
+
+/// Formats the decisions, by the option that they are about, as the first keys of a file.
+pub(super) fn render(decisions: &BTreeMap<String, String>) -> String {
+    let line = |(option, decision): (&String, &String)| {
+        let entry = toml::Table::from_iter([(option.clone(), decision.as_str().into())]);
+        format!("{KEY}.{entry}")
+    };
+    match String::from_iter(decisions.iter().map(line)) {
+        lines if lines.is_empty() => lines,
+        lines => format!("{HEAD}{lines}\n"),
+    }
+}
+
+/// The error for a file in which [`KEY`] has `value`.
+pub(super) fn problem(value: &DeValue<'_>) -> String {
+    let entries = value.as_table().into_iter().flatten();
+    let decisions = entries.zip(1..).map(|((option, decision), number)| {
+        let decision = decision.get_ref().as_str().unwrap_or_default();
+        format!(" ({number}) {}: {decision}.", option.get_ref())
+    });
+    format!(
+        "the import could not convert every restriction; decide on each, and delete its line \
+         that starts with {KEY}:{}",
+        String::from_iter(decisions)
+    )
+}

@@ -1,0 +1,287 @@
+//! The result of `rumord config import` keeps each restriction, or refuses to start.
+
+use support::tools::clean;
+use support::{Dir, binary, unstartable};
+
+/// Imports a directory. Returns the settings and the warnings.
+fn import(files: &[(&str, &str)]) -> (String, String) {
+    let dir = Dir::new();
+    for (name, text) in files {
+        dir.write(name, text);
+    }
+    let output = binary::run(&["config", "import", &dir.path("")], &[]);
+    let notes = String::from_utf8_lossy(&output.stderr).into_owned();
+    (clean(&output), notes)
+}
+
+fn convert(hcl: &str) -> String {
+    import(&[("consul.hcl", hcl)]).0
+}
+
+#[track_caller]
+fn assert_valid(text: &str) {
+    let dir = Dir::new();
+    let file = dir.write("rumord.toml", text);
+    clean(&binary::run(&["config", "check", &file], &[]));
+}
+
+const HTTPS: &str = r#"ports { http = -1 https = 8501 } cert_file = "c" key_file = "k""#;
+const KEY: &str = "key_file = \"/etc/rumord/gossip.key\"";
+const TOKENS: &str = "http_token_file = ";
+const READS: &str = "http_reads = \"authenticated\"";
+
+#[test]
+fn a_restriction_without_an_equivalent_stops_the_agent_until_its_line_is_deleted() {
+    let with_https = |rest: &str| format!("{HTTPS} {rest}");
+    let consul = [
+        ("bind_addr", r#"bind_addr = "{{ GetPrivateIP }}""#),
+        ("bind_addr", r#"bind_addr = "10.0.0.256""#),
+        (
+            "serf_lan",
+            r#"serf_lan = "{{ GetPublicIP }}" bind_addr = "::""#,
+        ),
+        ("client_addr", r#"client_addr = "{{ GetPrivateIPs }}""#),
+        ("addresses.http", r#"addresses { http = "unix:///run/c" }"#),
+        ("ports.http", r#"ports { http = "-1" }"#),
+        ("ports.https", "ports { http = -1 https = 8501 }"),
+        ("dns", r#"acl { enabled = true default_policy = "deny" }"#),
+        ("dns", r#"acl_token = "SECRET" client_addr = "0.0.0.0""#),
+        (
+            "serf_lan_allowed_cidrs",
+            r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"]"#,
+        ),
+        (
+            "http_config.block_endpoints",
+            r#"http_config { block_endpoints = ["/v1/agent"] }"#,
+        ),
+        (
+            "http_config.allow_write_http_from",
+            r#"http_config { allow_write_http_from = ["lan"] }"#,
+        ),
+        (
+            "http_config.allow_write_http_from",
+            r#"acl { enabled = true } http_config { allow_write_http_from = ["10.0.0.0/8"] }"#,
+        ),
+        (
+            "verify_incoming",
+            &with_https(r#"verify_incoming = true ca_path = "cas""#),
+        ),
+        (
+            "tls_min_version",
+            &with_https(r#"tls { https { tls_min_version = "TLSv1_3" } }"#),
+        ),
+        (
+            "acl.enabled",
+            &with_https(r#"verify_incoming_https = true ca_file = "a" acl { enabled = true }"#),
+        ),
+        ("discard_check_output", "discard_check_output = true"),
+        ("segment", r#"segment = "dmz""#),
+        ("cloud", r#"cloud { client_secret = "SECRET" }"#),
+        ("http_config.later", "http_config { later = false }"),
+        ("a\"b", r#""a\"b" = 1"#),
+        (
+            "enable_local_script_checks",
+            r#"enable_script_checks = false check { id = "c" args = ["true"] interval = "9s" }"#,
+        ),
+    ];
+    let serf = [
+        ("bind", r#"{"bind": "10.0.0.256:7946"}"#),
+        ("interface", r#"{"interface": ["eth0"]}"#),
+        ("encrypt", r#"{"role": "web", "encrypt": "SECRET"}"#),
+    ];
+    let consul = consul.map(|(option, text)| (option, "consul.hcl", text));
+    let serf = serf.map(|(option, text)| (option, "serf.json", text));
+    for (option, name, original) in consul.into_iter().chain(serf) {
+        let (text, notes) = import(&[(name, original)]);
+        assert!(notes.contains("will not start"), "{original}: {notes}");
+        let dir = Dir::new();
+        let error = unstartable(&["--config", &dir.write("rumord.toml", &text)]);
+        assert!(
+            error.contains(&format!(") {option}: ")),
+            "{original}: {error}"
+        );
+        assert!(!format!("{text}{notes}").contains("SECRET"), "{original}");
+        let decided = text.lines().filter(|line| !line.starts_with("undecided."));
+        assert_valid(&Vec::from_iter(decided).join("\n"));
+    }
+}
+
+/// Each case has an original, and texts that its valid result must and must not contain.
+fn assert_converted(cases: &[(&str, &[&str], &[&str])]) {
+    for (original, present, absent) in cases {
+        let text = convert(original);
+        assert_valid(&text);
+        assert!(
+            present.iter().all(|it| text.contains(it)),
+            "{original}:\n{text}"
+        );
+        assert!(
+            !absent.iter().any(|it| text.contains(it)),
+            "{original}:\n{text}"
+        );
+    }
+}
+
+#[test]
+fn credentials_are_required_only_where_the_original_required_them() {
+    let with_https = |rest: &str| format!("{HTTPS} ca_file = \"a\" {rest}");
+    let (ca, writers) = ("tls_client_ca = \"a\"", "http_write_from");
+    let cases: &[(&str, &[&str], &[&str])] = &[
+        (
+            r#"acl { enabled = true default_policy = "deny" } ports { dns = -1 }"#,
+            &[KEY, TOKENS, READS, "dns = \"off\""],
+            &[],
+        ),
+        (
+            r#"acl { tokens { agent = "t" } }"#,
+            &[KEY, TOKENS, READS],
+            &[],
+        ),
+        ("auto_config { enabled = true }", &[KEY, TOKENS, READS], &[]),
+        (
+            r#"acl { enabled = true default_policy = "allow" } client_addr = "0.0.0.0""#,
+            &[KEY, TOKENS],
+            &[READS, writers],
+        ),
+        (
+            r#"acl { enabled = false default_policy = "deny" }"#,
+            &[],
+            &[KEY, TOKENS],
+        ),
+        ("verify_outgoing = true", &[KEY], &[TOKENS]),
+        ("auto_encrypt { tls = true }", &[KEY], &[]),
+        (
+            "tls { internal_rpc { verify_incoming = true } }",
+            &[KEY],
+            &[],
+        ),
+        (
+            r#"verify_incoming = false encrypt = "" ca_file = "a""#,
+            &[],
+            &[KEY, ca],
+        ),
+        (
+            &with_https(""),
+            &["tls_cert = \"c\"", "127.0.0.1:8501"],
+            &[ca],
+        ),
+        (&with_https("verify_incoming_rpc = true"), &[KEY], &[ca]),
+        (
+            &with_https(
+                r#"verify_incoming = true verify_incoming_https = false client_addr = "::""#,
+            ),
+            &[ca, "[::]:8501"],
+            &[writers],
+        ),
+        (
+            &with_https("tls { defaults { verify_incoming = true } }"),
+            &[ca],
+            &[],
+        ),
+        (
+            &with_https(
+                "tls { defaults { verify_incoming = true } https { verify_incoming = false } }",
+            ),
+            &[KEY],
+            &[ca],
+        ),
+    ];
+    assert_converted(cases);
+}
+
+#[test]
+fn listeners_keep_their_addresses_and_rules() {
+    let writers = "http_write_from";
+    let cases: &[(&str, &[&str], &[&str])] = &[
+        (
+            r#"ports { https = 8501 } addresses { https = "0.0.0.0" }"#,
+            &["http = \"127.0.0.1:8500\""],
+            &["0.0.0.0"],
+        ),
+        ("Ports { HTTP = -1 }", &["http = \"off\""], &[]),
+        (
+            r#"client_addr = """#,
+            &["http = \"off\"", "dns = \"off\""],
+            &[],
+        ),
+        (
+            r#"client_addr = "0.0.0.0" recursors = ["192.0.2.53", "fd00::53"]"#,
+            &[
+                r#"http_write_from = ["127.0.0.0/8", "::1"]"#,
+                r#"["192.0.2.53", "fd00::53"]"#,
+            ],
+            &["dns_forward_from"],
+        ),
+        (
+            r#"client_addr = "192.0.2.1 127.0.0.1""#,
+            &[r#"dns = ["127.0.0.1:8600", "192.0.2.1:8600"]"#],
+            &[],
+        ),
+        (
+            r#"http_config { allow_write_http_from = ["10.0.0.0/8"] block_endpoints = ["/v1/kv"] }"#,
+            &[r#"http_write_from = ["10.0.0.0/8"]"#],
+            &[],
+        ),
+        (
+            r#"addresses { http = "unix:///run/c 127.0.0.1" }"#,
+            &[],
+            &[writers],
+        ),
+        (
+            r#"serf_lan_allowed_cidrs = [] segment = "" ui_config { enabled = true } retry_max = 3
+               limits { rpc_rate = 9 } advertise_addr = "{{ GetPublicIP }}" ports { serf_wan = -1 }"#,
+            &[],
+            &[KEY],
+        ),
+    ];
+    assert_converted(cases);
+}
+
+#[test]
+fn an_undecided_address_stays_on_loopback() {
+    let text = convert(r#"bind_addr = "{{ GetPrivateIP }}""#);
+    assert!(text.contains("bind = \"127.0.0.1\""), "{text}");
+}
+
+#[test]
+fn the_files_are_those_that_the_original_reads() {
+    let (text, _) = import(&[
+        (".secret.json", r#"{"encrypt": "SECRET"}"#),
+        ("._a.json", "\0\u{5}"),
+        ("a.json", r#"{"addresses": {"http": "0.0.0.0"}}"#),
+        ("b.json", r#"{"addresses": {"http": ""}}"#),
+        ("c.JSON", r#"{"client_addr": "0.0.0.0"}"#),
+    ]);
+    assert!(text.contains(KEY) && !text.contains("0.0.0.0"), "{text}");
+}
+
+#[test]
+fn a_key_in_consuls_data_directory_is_a_restriction() {
+    let data = Dir::new();
+    let original = format!("data_dir = {:?}", data.path(""));
+    assert!(!convert(&original).contains(KEY));
+    std::fs::create_dir(data.path("serf")).unwrap();
+    data.secret("serf/local.keyring", "[]");
+    assert!(convert(&original).contains(KEY));
+}
+
+#[test]
+fn serfs_password_protects_reads_too() {
+    let (text, _) = import(&[("serf.json", r#"{"rpc_auth": "SECRET"}"#)]);
+    assert!(text.contains(TOKENS) && text.contains(READS), "{text}");
+}
+
+#[test]
+fn a_replaced_definition_is_named_with_both_files() {
+    let files = [
+        ("a.hcl", r#"service { name = "web" port = 81 }"#),
+        ("b.json", r#"{"service": {"name": "web", "port": 82}}"#),
+    ];
+    let (text, notes) = import(&files);
+    assert!(
+        text.contains("port = 82") && !text.contains("port = 81"),
+        "{text}"
+    );
+    let expected = ["service web: defined twice", "a.hcl", "b.json"];
+    assert!(expected.iter().all(|it| notes.contains(it)), "{notes}");
+}
