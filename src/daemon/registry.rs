@@ -8,6 +8,10 @@
 //! One task owns the state. An addition that changes the saved registrations is written before it
 //! is applied, so nothing is ever rolled back. Any other change takes effect at once, even if the
 //! disk is full or hangs, so that an instance can always be drained.
+//!
+//! Changes that share a [key](keys) take effect in their order of arrival, so a change waits behind
+//! the additions of its keys that are being written. A drain that can apply does not wait. It becomes
+//! the last step of each of those additions as well, so that none of them undoes it.
 
 mod authority;
 mod changes;
@@ -18,6 +22,7 @@ mod error;
 mod files;
 mod handle;
 mod handover;
+mod keys;
 mod mailbox;
 mod overflow;
 mod owner;

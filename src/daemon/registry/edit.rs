@@ -1,7 +1,12 @@
 //! A requested change of the registry, and its precondition.
 
+use std::sync::Arc;
+
+use tokio::sync::OwnedSemaphorePermit;
+
 use super::changes::Author;
 use super::error::RegistryError;
+use super::keys::Keys;
 use super::state::State;
 use crate::node::{DescribeError, Described, Expected, RegisterError};
 
@@ -19,15 +24,37 @@ impl Precondition {
         digests: Vec::new(),
         expected: Expected::Any,
     };
+
+    pub(super) fn is_none(&self) -> bool {
+        matches!(self.expected, Expected::Any)
+    }
 }
 
-type Apply = Box<dyn Fn(&mut State) -> Result<(), RegistryError> + Send + Sync>;
+type Apply = Arc<dyn Fn(&mut State) -> Result<(), RegistryError> + Send + Sync>;
+
+/// A request's share of its mailbox. The agent's own requests have none.
+pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
+
+/// How an edit depends on the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It is refused unless it can be saved.
+    Addition,
+    /// It needs the disk only if it must wait for an addition.
+    Update,
+    /// It waits for an addition only if it cannot apply before that. Repeating it must be harmless.
+    Drain,
+}
 
 /// A change that takes effect only if it can be applied and published.
 pub(super) struct Edit {
+    pub(super) kind: Kind,
+    pub(super) keys: Keys,
     /// The ID of the instance that the request is about, with its precondition.
     pub(super) subject: Option<(String, Precondition)>,
-    pub(super) apply: Apply,
+    apply: Apply,
+    /// The drains that have overtaken this edit.
+    overtakers: Vec<(Apply, Share)>,
     /// `None` unless a client has asked for it.
     pub(super) author: Option<Author>,
 }
@@ -41,20 +68,39 @@ pub(crate) struct Edited {
 
 impl Edit {
     pub(super) fn new(
+        kind: Kind,
+        keys: Keys,
         author: Option<Author>,
         apply: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Self {
         Edit {
+            kind,
+            keys,
             subject: None,
             author,
-            apply: Box::new(apply),
+            apply: Arc::new(apply),
+            overtakers: Vec::new(),
         }
+    }
+
+    pub(super) fn about(mut self, id: String, precondition: Precondition) -> Self {
+        self.subject = Some((id, precondition));
+        self
+    }
+
+    /// Makes `drain` the last step of this edit.
+    pub(super) fn end_with(&mut self, drain: &Edit, share: Share) {
+        self.overtakers.push((Arc::clone(&drain.apply), share));
     }
 
     /// The state after this edit, and the condition that the node has yet to check.
     pub(super) fn preview(&self, state: &State) -> Result<(State, Expected), RegistryError> {
         let mut next = state.clone();
         (self.apply)(&mut next)?;
+        for (drain, _) in &self.overtakers {
+            // An error means that it does not apply to the result of this edit.
+            let _ = drain(&mut next);
+        }
         next.check_budget(state)?;
         let Some((id, Precondition { digests, expected })) = &self.subject else {
             return Ok((next, Expected::Any));

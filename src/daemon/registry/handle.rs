@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::changes::Author;
 use super::definition::{Definition, Definitions, standalone_id};
-use super::edit::{Edit, Edited, Precondition};
+use super::edit::{Edit, Edited, Kind, Precondition};
 use super::error::RegistryError;
-use super::mailbox::{Mailbox, Reply, Request};
+use super::keys::{self, Key, Keys};
+use super::mailbox::{Inbox, Mailbox, Reply, Report, Request};
 use super::owner::{self, Publication};
 use super::restore::Restored;
 use super::state::{Origin, State};
@@ -51,10 +52,9 @@ impl Registry {
         restored: Restored,
         publish: impl Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync + 'static,
     ) -> Self {
-        let (additions, added) = Mailbox::new(ADDITIONS_BYTES_MAX);
-        let (updates, updated) = Mailbox::new(UPDATES_BYTES_MAX);
+        let (inbox, [additions, updates]) = Inbox::new([ADDITIONS_BYTES_MAX, UPDATES_BYTES_MAX]);
         let is_persistent = restored.files.is_some();
-        tokio::spawn(owner::run(restored, Box::new(publish), [added, updated]));
+        tokio::spawn(owner::run(restored, Box::new(publish), inbox));
         Registry {
             is_persistent,
             additions,
@@ -115,8 +115,11 @@ impl Registry {
         options: Registration,
     ) -> Result<Edited, RegistryError> {
         let (bytes, scopes) = (definition_bytes(&definition), self.scopes.clone());
-        let subject = Some((definition.instance.id.clone(), options.precondition));
-        let edit = Edit::new(self.author.clone(), move |state| {
+        let (id, keys) = (
+            definition.instance.id.clone(),
+            keys::of_instance(&definition),
+        );
+        let edit = self.edit(Kind::Addition, keys, move |state| {
             state.may_register(&scopes, &definition)?;
             let old = state
                 .instances
@@ -130,7 +133,8 @@ impl Registry {
                 .unwrap_or(kept.map_or(Origin::Transient, |it| it.origin));
             state.register(&definition, origin, options.keep_checks)
         });
-        self.add(bytes, Edit { subject, ..edit }).await
+        self.submit(Some(bytes), edit.about(id, options.precondition))
+            .await
     }
 
     /// Removes an instance and its checks. The outcome is `Absent` if there was none.
@@ -139,15 +143,19 @@ impl Registry {
         id: &str,
         precondition: Precondition,
     ) -> Result<Edited, RegistryError> {
-        let (bytes, id, scopes) = (id.len(), id.to_owned(), self.scopes.clone());
-        let subject = Some((id.clone(), precondition));
-        let edit = Edit::new(self.author.clone(), move |state| {
-            state.may_change(&scopes, Some(&id))?;
-            state.deregister(&id);
+        let (owned, scopes) = (id.to_owned(), self.scopes.clone());
+        // A precondition refers to the result of all earlier changes.
+        let kind = match precondition.is_none() {
+            true => Kind::Drain,
+            false => Kind::Update,
+        };
+        let edit = self.edit(kind, [Key::instance(id)], move |state| {
+            state.may_change(&scopes, Some(&owned))?;
+            state.deregister(&owned);
             Ok(())
         });
-        let request = |reply| Request::Update(Edit { subject, ..edit }, reply);
-        self.updates.ask(Some(bytes), request).await
+        self.submit(Some(id.len()), edit.about(id.to_owned(), precondition))
+            .await
     }
 
     /// Adds or replaces a check of the instance `service`, or of the node. Its ID defaults to its name.
@@ -158,23 +166,26 @@ impl Registry {
         origin: Origin,
     ) -> Result<(), RegistryError> {
         let bytes = check.size + service.as_ref().map_or(0, String::len);
-        let scopes = self.scopes.clone();
-        let edit = Edit::new(self.author.clone(), move |state| {
+        let (scopes, keys) = (
+            self.scopes.clone(),
+            keys::of_check(service.as_deref(), &check),
+        );
+        let edit = self.edit(Kind::Addition, keys, move |state| {
             state.may_put_check(&scopes, service.as_deref(), &check)?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
         });
-        self.add(bytes, edit).await.map(drop)
+        self.submit(Some(bytes), edit).await.map(drop)
     }
 
     /// Removes a check, if it exists.
     pub(crate) async fn remove_check(&self, id: &str) -> Result<(), RegistryError> {
-        let (id, scopes) = (id.to_owned(), self.scopes.clone());
-        self.edit(Some(id.len()), move |state| {
-            state.may_change_check(&scopes, &id)?;
-            state.remove_check(&id);
+        let (owned, scopes) = (id.to_owned(), self.scopes.clone());
+        let edit = self.edit(Kind::Drain, [Key::check(id)], move |state| {
+            state.may_change_check(&scopes, &owned)?;
+            state.remove_check(&owned);
             Ok(())
-        })
-        .await
+        });
+        self.submit(Some(id.len()), edit).await.map(drop)
     }
 
     /// Puts the instance `service`, or the node, into maintenance. No `reason` ends it.
@@ -185,22 +196,34 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let scopes = self.scopes.clone();
         let bytes = service.iter().chain(&reason).map(String::len).sum();
-        self.edit(Some(bytes), move |state| {
+        let key = service.as_deref().map(Key::instance);
+        let edit = self.edit(Kind::Drain, key, move |state| {
             state.may_set_maintenance(&scopes, service.as_deref())?;
             match &service {
                 Some(id) => state.instance_mut(id)?.maintenance.clone_from(&reason),
                 None => state.set_node_maintenance(reason.clone()),
             }
             Ok(())
-        })
-        .await
+        });
+        self.submit(Some(bytes), edit).await.map(drop)
     }
 
     /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
     /// before this returns if the disk works.
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
         let bytes = id.len() + outcome.output.len();
-        let request = |reply| Request::Report(id.to_owned(), outcome, self.scopes.clone(), reply);
+        let (owned, scopes) = (id.to_owned(), self.scopes.clone());
+        let report: Report = Arc::new(move |state| {
+            state.may_change_check(&scopes, &owned)?;
+            match state.checks.get(&owned) {
+                Some(check) if check.is_ttl() => Ok(state.record(&owned, outcome.clone())),
+                Some(_) => Err(RegistryError::NotTtl(owned.clone())),
+                None => Err(RegistryError::UnknownCheck(owned.clone())),
+            }
+        });
+        let apply = Arc::clone(&report);
+        let edit = self.edit(Kind::Drain, [Key::check(id)], move |it| apply(it).map(drop));
+        let request = |reply| Request::Report(edit, report, reply);
         self.updates.ask(Some(bytes), request).await
     }
 
@@ -221,14 +244,15 @@ impl Registry {
         old: Definitions,
         new: Definitions,
     ) -> Result<(), RegistryError> {
-        self.edit(None, move |state| state.configure(&old, &new))
-            .await
+        let keys = [&old, &new].map(keys::of_settings).into_iter().flatten();
+        let edit = self.edit(Kind::Update, keys, move |state| state.configure(&old, &new));
+        self.submit(None, edit).await.map(drop)
     }
 
     /// Saves the differences between `tags` and the configured tags for the next start.
     pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
         let bytes = tags_bytes(&tags);
-        let edit = Edit::new(self.author.clone(), move |state| {
+        let edit = self.edit(Kind::Addition, [Key::Tags], move |state| {
             let configured = &state.configured_tags;
             state.tag_overrides = (tags.keys().chain(configured.keys()))
                 .filter(|key| {
@@ -238,34 +262,36 @@ impl Registry {
                 .collect();
             Ok(())
         });
-        self.add(bytes, edit).await.map(drop)
+        self.submit(Some(bytes), edit).await.map(drop)
     }
 
     /// Records the reloaded tags. A tag that has changed in the settings loses its saved value.
     pub(crate) async fn reload_tags(&self, tags: Tags) -> Result<(), RegistryError> {
-        self.edit(None, move |state| {
+        let edit = self.edit(Kind::Update, [Key::Tags], move |state| {
             state
                 .tag_overrides
                 .retain(|key, _| state.configured_tags.get(key) == tags.get(key));
             state.configured_tags.clone_from(&tags);
             Ok(())
-        })
-        .await
+        });
+        self.submit(None, edit).await.map(drop)
     }
 
-    async fn edit(
+    fn edit(
         &self,
-        bytes: Option<usize>,
-        edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
-    ) -> Result<(), RegistryError> {
-        let request = |reply| Request::Update(Edit::new(self.author.clone(), edit), reply);
-        self.updates.ask(bytes, request).await.map(drop)
+        kind: Kind,
+        keys: impl IntoIterator<Item = Key>,
+        apply: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
+    ) -> Edit {
+        Edit::new(kind, Keys::from_iter(keys), self.author.clone(), apply)
     }
 
-    async fn add(&self, bytes: usize, edit: Edit) -> Result<Edited, RegistryError> {
-        self.additions
-            .ask(Some(bytes), |reply| Request::Add(edit, reply))
-            .await
+    async fn submit(&self, bytes: Option<usize>, edit: Edit) -> Result<Edited, RegistryError> {
+        let mailbox = match edit.kind {
+            Kind::Addition => &self.additions,
+            Kind::Update | Kind::Drain => &self.updates,
+        };
+        mailbox.ask(bytes, |reply| Request::Edit(edit, reply)).await
     }
 }
 

@@ -1,16 +1,16 @@
 //! The requests that wait for the registry's owner. They outlive a client that gives up.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::edit::{Edit, Edited};
+use super::edit::{Edit, Edited, Kind, Share};
 use super::error::RegistryError;
+use super::keys::Key;
 use super::state::State;
-use crate::daemon::checks::Outcome;
-use crate::daemon::credentials::scope::Scopes;
 use crate::member::ServiceSet;
 use crate::node::{RegisterError, Stopped};
 
@@ -20,35 +20,112 @@ const REQUEST_BYTES: usize = 1024;
 const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) enum Request {
-    /// An edit that is refused unless it can be saved.
-    Add(Edit, Reply<Edited>),
-    /// An edit that applies whatever the state of the disk.
-    Update(Edit, Reply<Edited>),
-    /// A report for the TTL check with this ID.
-    Report(String, Outcome, Scopes, Reply<()>),
+    Edit(Edit, Reply<Edited>),
+    /// A TTL report. It is so frequent that it changes the state in place, unless it meets an addition.
+    Report(Edit, Report, Reply<()>),
     List(Reply<Arc<ServiceSet>>),
     Read(Box<dyn FnOnce(&State) + Send>),
     Flush(Reply<Saving>),
 }
 
+impl Request {
+    fn edit(&self) -> Option<&Edit> {
+        match self {
+            Request::Edit(edit, _) | Request::Report(edit, ..) => Some(edit),
+            Request::List(_) | Request::Read(_) | Request::Flush(_) => None,
+        }
+    }
+
+    fn is_addition(&self) -> bool {
+        self.edit().is_some_and(|it| it.kind == Kind::Addition)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.edit().into_iter().flat_map(|it| &it.keys)
+    }
+}
+
+/// Records a TTL report, and returns whether that has changed the check's state.
+pub(super) type Report = Arc<dyn Fn(&mut State) -> Result<bool, RegistryError> + Send + Sync>;
+
 /// Closes when a write has ended.
 pub(super) type Saving = watch::Receiver<()>;
 
-/// The way back to the sender. It holds the request's share of the mailbox.
+type Respond<T> = Box<dyn FnOnce(Result<T, RegistryError>, Option<Saving>) + Send + Sync>;
+
+/// The way back to the sender.
 pub(super) struct Reply<T> {
-    sender: oneshot::Sender<(Result<T, RegistryError>, Option<Saving>)>,
-    _share: Option<OwnedSemaphorePermit>,
+    respond: Respond<T>,
+    pub(super) share: Share,
 }
 
 impl<T> Reply<T> {
     /// The sender waits a moment for `saving` before it returns `result`.
     pub(super) fn send(self, result: Result<T, RegistryError>, saving: Option<Saving>) {
-        // The sender may have stopped waiting.
-        let _ = self.sender.send((result, saving));
+        (self.respond)(result, saving);
     }
 }
 
-/// A queue that is bounded in bytes. Clones share it.
+impl Reply<()> {
+    /// The same reply for a result that the sender does not need.
+    pub(super) fn discarding<T>(self) -> Reply<T> {
+        let Reply { respond, share } = self;
+        Reply {
+            respond: Box::new(|result, saving| respond(result.map(drop), saving)),
+            share,
+        }
+    }
+}
+
+/// The owner's end of all mailboxes.
+pub(super) struct Inbox {
+    requests: mpsc::UnboundedReceiver<Request>,
+    queued: VecDeque<Request>,
+    was_last_addition: bool,
+}
+
+impl Inbox {
+    /// An inbox, and a mailbox for each of the `capacities`, in bytes.
+    pub(super) fn new<const N: usize>(capacities: [u32; N]) -> (Self, [Mailbox; N]) {
+        let (sender, requests) = mpsc::unbounded_channel();
+        let mailboxes = capacities.map(|capacity| Mailbox {
+            requests: sender.clone(),
+            free: Arc::new(Semaphore::new(capacity as usize)),
+            capacity,
+        });
+        let inbox = Inbox {
+            requests,
+            queued: VecDeque::new(),
+            was_last_addition: false,
+        };
+        (inbox, mailboxes)
+    }
+
+    /// The oldest request, or `None` once all mailboxes are gone. Additions take turns with the other
+    /// requests, so that a flood of them delays only changes of the same keys. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Option<Request> {
+        if self.queued.is_empty() {
+            self.queued.push_back(self.requests.recv().await?);
+        }
+        let arrived = std::iter::from_fn(|| self.requests.try_recv().ok());
+        self.queued.extend(arrived);
+        let overtaker = self.was_last_addition.then(|| self.overtaker()).flatten();
+        let request = self.queued.remove(overtaker.unwrap_or(0))?;
+        self.was_last_addition = request.is_addition();
+        Some(request)
+    }
+
+    /// The position of the first request that is no addition and shares no key with an earlier one.
+    fn overtaker(&self) -> Option<usize> {
+        let mut earlier = BTreeSet::new();
+        self.queued.iter().position(|request| {
+            let known = request.keys().filter(|&key| !earlier.insert(key)).count();
+            known == 0 && !request.is_addition()
+        })
+    }
+}
+
+/// A share of the inbox that is bounded in bytes. Clones share it.
 #[derive(Clone)]
 pub(super) struct Mailbox {
     requests: mpsc::UnboundedSender<Request>,
@@ -57,22 +134,9 @@ pub(super) struct Mailbox {
 }
 
 impl Mailbox {
-    pub(super) fn new(capacity: u32) -> (Self, mpsc::UnboundedReceiver<Request>) {
-        let (requests, receiver) = mpsc::unbounded_channel();
-        let free = Arc::new(Semaphore::new(capacity as usize));
-        (
-            Mailbox {
-                requests,
-                free,
-                capacity,
-            },
-            receiver,
-        )
-    }
-
     /// Sends a request with `bytes` of content. One that exceeds the capacity must be alone. The
     /// agent's own requests have no size, and are never refused.
-    pub(super) async fn ask<T>(
+    pub(super) async fn ask<T: Send + 'static>(
         &self,
         bytes: Option<usize>,
         request: impl FnOnce(Reply<T>) -> Request,
@@ -81,13 +145,16 @@ impl Mailbox {
             let cost = u32::try_from(REQUEST_BYTES + bytes).unwrap_or(u32::MAX);
             Arc::clone(&self.free).try_acquire_many_owned(cost.min(self.capacity))
         };
-        let _share = bytes
+        let share = bytes
             .map(admit)
             .transpose()
-            .map_err(|_| RegistryError::Busy)?;
+            .map_err(|_| RegistryError::Busy)?
+            .map(Arc::new);
         let (sender, reply) = oneshot::channel();
+        // The sender may have stopped waiting.
+        let respond = Box::new(|result, saving| drop(sender.send((result, saving))));
         // If the owner has stopped, `reply` reports that.
-        let _ = self.requests.send(request(Reply { sender, _share }));
+        let _ = self.requests.send(request(Reply { respond, share }));
         let (result, saving) = reply.await.map_err(|_| RegisterError::from(Stopped))?;
         if let Some(mut saving) = saving
             && timeout(SAVE_TIMEOUT, saving.changed()).await.is_err()

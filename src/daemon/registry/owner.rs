@@ -4,20 +4,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::changes;
-use super::edit::{Edit, Edited};
+use super::edit::{Edit, Edited, Kind};
 use super::error::RegistryError;
-use super::mailbox::{Reply, Request, Saving};
+use super::mailbox::{Inbox, Reply, Report, Request, Saving};
 use super::restore::Restored;
 use super::runners::{Run, Runners};
 use super::saved::Saved;
 use super::saver::{SAVE_DELAY, Saver};
 use super::state::{Output, State};
-use crate::daemon::checks::{CheckSlots, Outcome};
-use crate::daemon::credentials::scope::Scopes;
+use crate::daemon::checks::CheckSlots;
 use crate::daemon::descriptors;
 use crate::member::{CHECKS_MAX, ServiceChange, ServiceSet};
 use crate::node::{Described, Expected, RegisterError, Stopped};
@@ -38,12 +37,8 @@ struct Owner {
     saver: Option<Saver>,
 }
 
-/// Serves the mailboxes in turn until they close. The node must have started with `restored`.
-pub(super) async fn run(
-    restored: Restored,
-    publish: Publish,
-    [mut additions, mut updates]: [UnboundedReceiver<Request>; 2],
-) {
+/// Serves the inbox until it closes. The node must have started with `restored`.
+pub(super) async fn run(restored: Restored, publish: Publish, mut inbox: Inbox) {
     let (sender, mut results) = mpsc::channel(CHECKS_MAX);
     let mut owner = Owner {
         state: restored.state,
@@ -57,11 +52,10 @@ pub(super) async fn run(
     loop {
         let (deadline, mut runs) = (owner.state.next_deadline(), Vec::new());
         tokio::select! {
-            request = updates.recv() => match request {
+            request = inbox.next() => match request {
                 Some(request) => owner.handle(request).await,
                 None => return,
             },
-            Some(request) = additions.recv() => owner.handle(request).await,
             Some(written) = async { owner.saver.as_mut()?.write(&owner.state).await } => {
                 for (edit, reply) in written {
                     owner.apply_written(&edit, reply).await;
@@ -77,30 +71,13 @@ pub(super) async fn run(
 
 impl Owner {
     async fn handle(&mut self, request: Request) {
-        let is_addition = matches!(request, Request::Add(..));
         match request {
-            Request::Add(edit, reply) | Request::Update(edit, reply) => {
-                let (next, expected) = match edit.preview(&self.state) {
-                    Ok(previewed) => previewed,
-                    Err(error) => return reply.send(Err(error), None),
-                };
-                let needs_disk = self.saver.is_some()
-                    && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
-                if let Some(saver) = self.saver.as_mut().filter(|_| is_addition && needs_disk) {
-                    // Only the node can compare versions of its metadata.
-                    if matches!(expected, Expected::OneOf(_))
-                        && let Err(error) = (self.publish)(Vec::new(), expected).await
-                    {
-                        return reply.send(Err(error.into()), None);
-                    }
-                    return saver.add(edit, reply);
-                }
-                let result = self.apply(&edit, next, expected).await;
-                let saving = self.note_change(needs_disk && result.is_ok());
-                reply.send(result, saving);
+            Request::Edit(edit, reply) => self.edit(edit, reply).await,
+            Request::Report(edit, _, reply) if self.is_behind(&edit) => {
+                self.edit(edit, reply.discarding()).await;
             }
-            Request::Report(id, outcome, scopes, reply) => {
-                let changed = self.report(id, outcome, &scopes).await;
+            Request::Report(_, report, reply) => {
+                let changed = self.report(report).await;
                 let saving = self.note_change(matches!(changed, Ok(true)));
                 reply.send(changed.map(drop), saving);
             }
@@ -116,6 +93,44 @@ impl Owner {
                 }
             }
         }
+    }
+
+    /// Whether an earlier edit of the same keys waits for the disk.
+    fn is_behind(&mut self, edit: &Edit) -> bool {
+        self.saver.as_mut().is_some_and(|it| it.holds(&edit.keys))
+    }
+
+    async fn edit(&mut self, edit: Edit, reply: Reply<Edited>) {
+        let (is_behind, preview) = (self.is_behind(&edit), edit.preview(&self.state));
+        let may_overtake = edit.kind == Kind::Drain && preview.is_ok();
+        if let Some(saver) = self.saver.as_mut().filter(|_| is_behind && !may_overtake) {
+            return saver.add(edit, reply);
+        }
+        let (next, expected) = match preview {
+            Ok(previewed) => previewed,
+            Err(error) => return reply.send(Err(error), None),
+        };
+        let needs_disk = self.saver.is_some()
+            && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
+        let is_addition = edit.kind == Kind::Addition;
+        if let Some(saver) = self.saver.as_mut().filter(|_| is_addition && needs_disk) {
+            // Only the node can compare versions of its metadata.
+            if matches!(expected, Expected::OneOf(_))
+                && let Err(error) = (self.publish)(Vec::new(), expected).await
+            {
+                return reply.send(Err(error.into()), None);
+            }
+            return saver.add(edit, reply);
+        }
+        let mut result = self.apply(&edit, next, expected).await;
+        if let (Ok(edited), Some(saver)) = (&mut result, self.saver.as_mut().filter(|_| is_behind))
+        {
+            saver.note_overtaker(&edit, &reply.share);
+            // It changes the result of those edits, even if it has found nothing to change yet.
+            edited.described.outcome = MetadataOutcome::Changed;
+        }
+        let saving = self.note_change((needs_disk || is_behind) && result.is_ok());
+        reply.send(result, saving);
     }
 
     /// Schedules a save. Returns an urgent one, for a reply to wait for.
@@ -172,18 +187,8 @@ impl Owner {
     }
 
     /// Returns whether the report has changed the check's state.
-    async fn report(
-        &mut self,
-        id: String,
-        outcome: Outcome,
-        scopes: &Scopes,
-    ) -> Result<bool, RegistryError> {
-        self.state.may_change_check(scopes, &id)?;
-        let changed = match self.state.checks.get(&id) {
-            Some(check) if check.is_ttl() => self.state.record(&id, outcome),
-            Some(_) => return Err(RegistryError::NotTtl(id)),
-            None => return Err(RegistryError::UnknownCheck(id)),
-        };
+    async fn report(&mut self, report: Report) -> Result<bool, RegistryError> {
+        let changed = report(&mut self.state)?;
         if changed {
             self.publish_changes().await?;
         }

@@ -8,9 +8,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::edit::{Edit, Edited};
+use super::edit::{Edit, Edited, Share};
 use super::error::RegistryError;
 use super::files::Files;
+use super::keys::Keys;
 use super::mailbox::{Reply, Saving};
 use super::saved::Saved;
 use super::state::State;
@@ -68,6 +69,27 @@ impl Saver {
     pub(super) fn add(&mut self, edit: Edit, reply: Reply<Edited>) {
         self.next.additions.push((edit, reply));
         self.schedule(Duration::ZERO);
+    }
+
+    /// Whether an edit with one of `keys` waits for a write.
+    pub(super) fn holds(&mut self, keys: &Keys) -> bool {
+        self.held(keys).next().is_some()
+    }
+
+    /// Makes `drain` the last step of the edits that it has overtaken.
+    pub(super) fn note_overtaker(&mut self, drain: &Edit, share: &Share) {
+        for edit in self.held(&drain.keys) {
+            edit.end_with(drain, share.clone());
+        }
+    }
+
+    fn held(&mut self, keys: &Keys) -> impl Iterator<Item = &mut Edit> {
+        let batches = self.running.iter_mut().map(|it| &mut it.batch);
+        let additions = batches
+            .chain([&mut self.next])
+            .flat_map(|it| &mut it.additions);
+        let edits = additions.map(|(edit, _)| edit);
+        edits.filter(|edit| !edit.keys.is_disjoint(keys))
     }
 
     /// Makes the next write, and returns the additions that it has made durable. Cancel-safe.

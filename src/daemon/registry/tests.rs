@@ -1,5 +1,7 @@
 //! What the registry publishes and writes for a change.
 
+mod order;
+
 use std::fs;
 use std::sync::{Arc, Mutex};
 
