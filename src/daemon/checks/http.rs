@@ -103,8 +103,11 @@ impl HttpCheck {
             let url = request.url.join(location.as_bytes());
             let url = url.ok_or_else(|| failure(format!("{code} with an invalid Location")))?;
             redirect(&mut request, code, url);
-            // A run has a slot for only one connection, so the rest of this page is not kept.
-            Page::read(response, deadline).await;
+            // A run has a slot for only one connection, so the rest of this page is not kept. Most
+            // of the timeout must remain for the final response.
+            let now = Instant::now();
+            let share = deadline.duration_since(now) / (2 * REDIRECTS_MAX as u32);
+            Page::read(response, now + share).await;
         }
         Err(failure(format!("stopped after {REDIRECTS_MAX} redirects")))
     }

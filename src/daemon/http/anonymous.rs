@@ -22,32 +22,23 @@ const PRIVATE_DOMAINS: [&str; 3] = ["internal", "local", "localhost"];
 #[derive(Default)]
 pub(crate) struct Rules {
     pub(crate) anonymous: Anonymous,
-    /// The names under which the agent's DNS server gives out its HTTP address.
-    aliases: Vec<String>,
+    /// The setting `http_hosts`.
+    hosts: Vec<String>,
 }
 
 impl Rules {
     pub(crate) fn of(settings: &AgentConfig) -> Self {
-        let mut aliases = Vec::new();
-        if !settings.dns.is_empty() && zone_of(settings) == "consul" {
-            let cluster = settings.cluster.to_ascii_lowercase();
-            aliases.push("consul.service.consul".to_owned());
-            aliases.push(format!("consul.service.{cluster}.consul"));
-        }
         Rules {
             anonymous: Anonymous::of(settings),
-            aliases,
+            hosts: settings.http_hosts.clone(),
         }
     }
 
-    /// Whether `request` names the agent by an alias. That is never enough for a browser's write.
-    pub(crate) fn is_for_alias(&self, request: &Request) -> bool {
-        let is_alias = |host: &str| {
-            self.aliases
-                .iter()
-                .any(|it| it == host.trim_end_matches('.'))
-        };
-        !request.headers().contains_key(header::ORIGIN) && names_only(request, is_alias)
+    /// Whether a loopback address serves `request` because its host is listed. That is never enough for
+    /// a browser's write.
+    pub(crate) fn is_for_listed_host(&self, request: &Request) -> bool {
+        let is_listed = |host: &str| self.hosts.iter().any(|it| it == host.trim_end_matches('.'));
+        !request.headers().contains_key(header::ORIGIN) && names_only(request, is_listed)
     }
 }
 

@@ -13,13 +13,11 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::state::{LocalCheck, State};
-use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Page, Status};
+use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Status};
 use crate::daemon::descriptors;
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
-/// Maximum unfinished responses of one check, so that an endless page leaves room for others.
-const PAGES_MAX: usize = 16;
 /// Steps of the golden ratio spread any number of consecutive phases evenly.
 const PHASE_STEP: f64 = 0.618_033_988_749_895;
 
@@ -52,13 +50,13 @@ struct Runner {
 struct Shared {
     slots: CheckSlots,
     /// A permit for each response that is being drained.
-    pages: Arc<Semaphore>,
+    pages: Semaphore,
     results: mpsc::Sender<Run>,
 }
 
 impl Runners {
     pub(super) fn new(slots: CheckSlots, results: mpsc::Sender<Run>) -> Self {
-        let pages = Arc::new(Semaphore::new(descriptors::shares().pages));
+        let pages = Semaphore::new(descriptors::shares().pages);
         let shared = Shared {
             slots,
             pages,
@@ -158,7 +156,6 @@ impl Task {
             history: History::Unknown,
         };
         let mut failures: u32 = 0;
-        let mut drains = JoinSet::new();
         let mut ticks = interval_at(Instant::now() + interval.mul_f64(phase), interval);
         // The phase is kept after a delay.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -182,9 +179,6 @@ impl Task {
                     Err(_) => run.await,
                 }
             };
-            if let Some(page) = page {
-                self.drain(page, &mut drains);
-            }
             let failed = outcome.status == Status::Critical;
             failures = if failed {
                 failures.saturating_add(1)
@@ -200,19 +194,13 @@ impl Task {
             if self.shared.results.send(run).await.is_err() {
                 return;
             }
-        }
-    }
-
-    /// Discards `page` in the background, where it delays neither the result nor the next run.
-    fn drain(&self, page: Page, drains: &mut JoinSet<()>) {
-        while drains.try_join_next().is_some() {}
-        if drains.len() < PAGES_MAX
-            && let Ok(permit) = Arc::clone(&self.shared.pages).try_acquire_owned()
-        {
-            drains.spawn(async move {
-                page.drain().await;
-                drop(permit);
-            });
+            // The service may handle only one request at a time, so the next run waits for the page.
+            if let Some(page) = page
+                && let Ok(_permit) = self.shared.pages.try_acquire()
+            {
+                Box::pin(page.drain()).await;
+                ticks.reset();
+            }
         }
     }
 }

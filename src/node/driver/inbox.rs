@@ -1,7 +1,7 @@
 //! The queue of requests from the handles.
 //!
-//! Requests run in their order of arrival, except that any request may overtake those that run in turn:
-//! the writers of tags, and a departure, which must follow them. These alternate with the others.
+//! Requests run in their order of arrival, except that those that run in turn can be overtaken by the
+//! others, with which they alternate. They are the writers of tags, and a departure, which must follow them.
 //!
 //! A writer that edits the tags on its own task holds up its successors for its [`Turn`]. It may never be
 //! polled again, so the turn is not a lock: after its time, it passes to the next request that waits.

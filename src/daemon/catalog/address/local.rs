@@ -15,8 +15,8 @@ pub(crate) fn get(instance: &ServiceInstance) -> Option<&str> {
     Some(text.map_or(address, String::as_str))
 }
 
-/// Stores `text` as the address of `instance`, whose meta must be complete. As in Consul, a wildcard
-/// makes the instance invalid.
+/// Stores `text` as the address of `instance`, whose meta must be complete. A wildcard makes the instance
+/// invalid.
 pub(crate) fn set(instance: &mut ServiceInstance, text: String) {
     let bare = text
         .strip_prefix('[')

@@ -29,17 +29,13 @@ pub(super) enum Failure {
     Io(#[from] io::Error),
 }
 
-/// Waits up to `patience` for the first response. Each call has its own random port and ID.
-pub(super) async fn exchange(
-    recursor: SocketAddr,
-    query: &Query,
-    patience: Duration,
-) -> Result<Response, Failure> {
+/// Waits up to [`TIMEOUT`] for the first response. Each call has its own random port and ID.
+pub(super) async fn exchange(recursor: SocketAddr, query: &Query) -> Result<Response, Failure> {
     let id = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))? as u16;
     let bytes = query.encode(id);
     let bytes = bytes.ok_or_else(|| io::Error::other("the query cannot be encoded"))?;
     let accept = |reply: &[u8]| Some(query.accept(id, reply)?.map_err(Failure::Code));
-    let response = timeout(patience, over_udp(recursor, &bytes, accept)).await;
+    let response = timeout(TIMEOUT, over_udp(recursor, &bytes, accept)).await;
     let response = response.unwrap_or(Err(Failure::Timeout))?;
     if !response.is_truncated() {
         return Ok(response);

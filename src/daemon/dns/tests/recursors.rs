@@ -8,7 +8,7 @@ use tokio::net::UdpSocket;
 
 use super::aliases::{answers, with_instances};
 use super::mock::{self, Mock, reply};
-use super::serving::{SOON, Server, loopback, receive, send, start_on};
+use super::serving::{Server, loopback, receive, send, start_on};
 use super::*;
 use crate::daemon::dns::responder::{Responder, Step};
 use crate::daemon::dns::{Options, Policy, Served, Sockets, relay_untrusted};
@@ -370,31 +370,25 @@ async fn errors_pass_to_the_next_recursor_but_nxdomain_is_final() {
 }
 
 #[tokio::test]
-async fn a_silent_recursor_is_passed_quickly_but_stays_first() {
-    let is_up = Arc::new(AtomicBool::new(false));
-    let state = Arc::clone(&is_up);
-    let private = Mock::start(
-        move |query, transport| match state.load(Ordering::Relaxed) {
-            true => mock::usual(query, transport),
+async fn a_recursor_that_ignores_one_name_still_decides_the_others() {
+    let is_resent = AtomicBool::new(false);
+    // It ignores `silent.example`, and answers other names only when they are sent again.
+    let private = Mock::start(move |query, transport| {
+        let replies = mock::usual(query, transport);
+        match !replies.is_empty() && is_resent.swap(true, Ordering::Relaxed) {
+            true => replies,
             false => Vec::new(),
-        },
-    )
+        }
+    })
     .await;
     let public = Mock::start(|query, _| vec![reply(query, Rcode::NXDOMAIN, &[])]).await;
     let server = start(&[private.address, public.address]).await;
-    // The first query is sent twice within the full timeout. The second gets too little for that.
-    for sent in [2, 3] {
-        assert_eq!(
-            server.ask("a.example", Rtype::A).await.code(),
-            OptRcode::NXDOMAIN
-        );
-        assert_eq!(private.queries().len(), sent);
+    for (name, code) in [
+        ("silent.example", OptRcode::NXDOMAIN),
+        ("a.example", OptRcode::NOERROR),
+    ] {
+        assert_eq!(server.ask(name, Rtype::A).await.code(), code, "{name}");
     }
-    is_up.store(true, Ordering::Relaxed);
-    // A busy machine may miss the short timeout.
-    let recovered =
-        async { while server.ask("a.example", Rtype::A).await.code() != OptRcode::NOERROR {} };
-    tokio::time::timeout(SOON, recovered).await.unwrap();
 }
 
 #[tokio::test]

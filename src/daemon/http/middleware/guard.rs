@@ -32,7 +32,7 @@ pub(crate) async fn admit(
         peer.is_check.store(true, Ordering::Relaxed);
     }
     if let Err(problem) = check_host(peer.hosts, &request)
-        && !app.access.is_for_alias(&request)
+        && !app.access.is_for_listed_host(&request)
     {
         app.metrics.counter(Refusal::Host).increment(1);
         return problem.into_response();
@@ -61,7 +61,7 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
         return Ok(());
     }
     let detail = "the Host header must be localhost, 127.0.0.1 or [::1] because this agent \
-                  listens on loopback";
+                  listens on loopback; add other names to its http_hosts";
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 

@@ -357,6 +357,10 @@ impl ServiceBody {
         };
         let mut definition = spec.validate(CheckSpec::validate).map_err(bad_request)?;
         definition.instance.enable_tag_override = self.enable_tag_override;
+        if definition.instance.address.as_deref() != Some(address::PLACEHOLDER) {
+            // The body of a GET has the previous address there too.
+            definition.instance.meta.remove(address::META_KEY);
+        }
         if let Some(text) = kept {
             address::local::set(&mut definition.instance, text);
         }

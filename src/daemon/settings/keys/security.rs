@@ -36,8 +36,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_host",
         value_name: "NAME",
         heading: HEADING,
-        help: "Public host name under which clients in http_write_from reach this agent. Writes to \
-               other public names are refused, which prevents DNS rebinding",
+        help: "Host name under which clients reach this agent on loopback, or write from \
+               http_write_from. Other public names are refused, which prevents DNS rebinding",
         kind: Kind::List("http_hosts"),
         example: "n1.example.net",
         default: |_| None,

@@ -149,15 +149,20 @@ fn overlapping_addresses_are_a_conflict() {
 }
 
 #[test]
-fn loopback_accepts_the_name_that_the_agents_dns_gives_it() {
+fn loopback_accepts_a_name_only_if_it_is_listed() {
     if !has("curl", "curl") {
         return;
     }
-    let (dns, host) = (own_address().to_string(), "Host: consul.service.consul");
-    let agent = Agent::start("n1", &["--dns", &dns, "--dns-zone", "consul"]);
+    let host = "Host: consul.service.consul";
+    let agent = Agent::start("n1", &["--http-host", "consul.service.consul"]);
     assert_answer(&register(&agent, "127.0.0.1", &[host]), "200", "");
     let rebound = [host, "Origin: http://consul.service.consul"];
     assert_answer(&register(&agent, "127.0.0.1", &rebound), "403", "Host");
-    let other_zone = Agent::start("n2", &["--dns", &dns]);
-    assert_answer(&register(&other_zone, "127.0.0.1", &[host]), "403", "Host");
+    let dns = own_address().to_string();
+    let unlisted = Agent::start("n2", &["--dns", &dns, "--dns-zone", "consul"]);
+    assert_answer(
+        &register(&unlisted, "127.0.0.1", &[host]),
+        "403",
+        "http_hosts",
+    );
 }

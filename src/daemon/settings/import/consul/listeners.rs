@@ -77,6 +77,7 @@ impl Import {
         };
         self.set_listener("http", &http);
         self.set_listener("dns", &dns);
+        self.allow_own_name(options, &http, &dns);
         self.convert_http_rules(options, &http, authenticates);
         self.convert_dns_rules(options, &dns, access.acl);
     }
@@ -108,6 +109,16 @@ impl Import {
         hosts.sort_by_key(|host| !hosts::is_loopback(host));
         let addresses = hosts.iter().map(|host| format!("{host}:{port}"));
         self.set(option, name, &Vec::from_iter(addresses).join(","));
+    }
+
+    /// If HTTP is served only on loopback, DNS gives out that address, which checks the `Host` header.
+    fn allow_own_name(&mut self, options: &Options, http: &Listener, dns: &Listener) {
+        let zone = options.get("domain").and_then(|it| it.as_str());
+        let is_consul = |zone: &str| zone.trim_end_matches('.').eq_ignore_ascii_case("consul");
+        let is_local = !http.items.is_empty() && http.remote_hosts().next().is_none();
+        if is_local && !dns.items.is_empty() && zone.is_none_or(is_consul) {
+            self.set(&http.option, "http_host", "consul.service.consul");
+        }
     }
 
     fn convert_http_rules(&mut self, options: &mut Options, http: &Listener, authenticates: bool) {

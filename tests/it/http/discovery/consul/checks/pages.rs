@@ -63,7 +63,7 @@ fn a_page_that_is_written_in_pieces_is_read_to_its_end() {
 }
 
 #[test]
-fn a_stalled_page_delays_neither_its_result_nor_the_next_run() {
+fn a_stalled_page_delays_the_next_run_but_not_its_result() {
     let agent = Agent::start("n1", &[]);
     let api = Api::of(&agent);
     let (url, streams) = serve(100, |mut stream| {
@@ -72,15 +72,20 @@ fn a_stalled_page_delays_neither_its_result_nor_the_next_run() {
             .unwrap();
         stream
     });
-    api.register(
-        "web",
-        &json!({"HTTP": url, "Interval": "1s", "Timeout": "1h"}),
-    );
+    let (other, runs) = serve(3, |mut stream| stream.write_all(b"HTTP/1.1 204 X\r\n\r\n"));
+    let check = |url| json!({"HTTP": url, "Interval": "1s", "Timeout": "1h"});
+    api.register("web", &check(url));
     api.wait_for("web", "passing");
-    let open = [(); 3].map(|()| streams.recv_timeout(BOUND).unwrap());
-    api.put("service/deregister/web", &json!(null));
-    for mut stream in open {
-        stream.set_read_timeout(Some(BOUND)).unwrap();
-        assert_eq!(stream.read(&mut [0]).unwrap(), 0, "closed with its check");
+    let first = streams.recv_timeout(BOUND).unwrap();
+    // Another check counts the intervals.
+    api.register("clock", &check(other));
+    for _ in 0..3 {
+        runs.recv_timeout(BOUND).unwrap().unwrap();
     }
+    assert!(streams.try_recv().is_err(), "the runs overlap");
+    drop(first);
+    let mut second = streams.recv_timeout(BOUND).unwrap();
+    api.put("service/deregister/web", &json!(null));
+    second.set_read_timeout(Some(BOUND)).unwrap();
+    assert_eq!(second.read(&mut [0]).unwrap(), 0, "closed with its check");
 }
