@@ -50,9 +50,9 @@ impl LocalAgent {
         };
         let message = "these settings turn the HTTP API off; set http in them, or omit --config";
         // Writes without a token usually need loopback.
-        let is_remote = |it: &SocketAddr| !it.ip().is_loopback() && !it.ip().is_unspecified();
+        let rank = |it: &SocketAddr| (!it.ip().is_loopback(), !it.ip().is_unspecified());
         Ok(LocalAgent {
-            address: (config.http.into_iter().min_by_key(is_remote))
+            address: (config.http.into_iter().min_by_key(rank))
                 .ok_or_else(|| Failure::new(EXIT_CONFIG, message))?,
             files: unit.with_sources(config.http_security),
         })

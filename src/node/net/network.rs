@@ -21,6 +21,12 @@ impl Network {
         };
         equal_bits >= self.prefix
     }
+
+    /// Whether all addresses of `other` are in this network.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn includes(&self, other: &Network) -> bool {
+        self.prefix <= other.prefix && self.contains(other.ip)
+    }
 }
 
 impl FromStr for Network {

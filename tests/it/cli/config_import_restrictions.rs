@@ -45,6 +45,19 @@ fn a_restriction_without_an_equivalent_stops_the_agent_until_its_line_is_deleted
         ("ports.http", r#"ports { http = "-1" }"#),
         ("ports.https", "ports { http = -1 https = 8501 }"),
         ("dns", r#"acl { enabled = true default_policy = "deny" }"#),
+        (
+            "dns",
+            r#"acl { enabled = true tokens { agent = "SECRET" } }"#,
+        ),
+        (
+            "dns",
+            r#"acl { enabled = true } server = true primary_datacenter = "other""#,
+        ),
+        ("data_dir", r#"data_dir = "/dev/null""#),
+        (
+            "tls_cipher_suites",
+            &with_https(r#"tls_cipher_suites = "a""#),
+        ),
         ("dns", r#"acl_token = "SECRET" client_addr = "0.0.0.0""#),
         (
             "serf_lan_allowed_cidrs",
@@ -133,11 +146,15 @@ fn credentials_are_required_only_where_the_original_required_them() {
             &[],
         ),
         (
-            r#"acl { tokens { agent = "t" } }"#,
+            r#"acl { tokens { agent = "t" } } ports { dns = -1 }"#,
             &[KEY, TOKENS, READS],
             &[],
         ),
-        ("auto_config { enabled = true }", &[KEY, TOKENS, READS], &[]),
+        (
+            "auto_config { enabled = true } ports { dns = -1 }",
+            &[KEY, TOKENS, READS],
+            &[],
+        ),
         (
             r#"acl { enabled = true default_policy = "allow" } client_addr = "0.0.0.0""#,
             &[KEY, TOKENS],
@@ -198,7 +215,13 @@ fn listeners_keep_their_addresses_and_rules() {
             &["http = \"127.0.0.1:8500\""],
             &["0.0.0.0"],
         ),
-        ("Ports { HTTP = -1 }", &["http = \"off\""], &[]),
+        ("Ports { HTTP = -1 }", &["http = \"off\""], &["http_hosts"]),
+        (
+            r#"check_deregister_interval_min = "1s" datacenter = "a""#,
+            &[r#"http_hosts = ["consul.service.consul"]"#],
+            &[],
+        ),
+        (r#"domain = "example.net""#, &[], &["http_hosts"]),
         (
             r#"client_addr = """#,
             &["http = \"off\"", "dns = \"off\""],
@@ -284,4 +307,12 @@ fn a_replaced_definition_is_named_with_both_files() {
     );
     let expected = ["service web: defined twice", "a.hcl", "b.json"];
     assert!(expected.iter().all(|it| notes.contains(it)), "{notes}");
+}
+
+#[test]
+fn an_id_that_differs_only_in_case_is_renamed_with_a_warning() {
+    let services = r#"service { name = "Web" port = 81 } service { name = "web" port = 82 }"#;
+    let (text, notes) = import(&[("a.hcl", services)]);
+    assert!(text.contains("id = \"web-82\""), "{text}");
+    assert!(notes.contains("its ID is web-82"), "{notes}");
 }

@@ -19,6 +19,13 @@ impl Import {
         let (all, mut services) = (raw.definitions, Vec::new());
         for service in &all.services {
             let (id, checks) = (&service.instance.id, checks_of(service, &all));
+            let ServiceInstance { name, port, .. } = &service.instance;
+            if *id == format!("{name}-{port}")
+                && all.service(name).is_some_and(|it| it.instance.id != *name)
+            {
+                let note = format!("its ID is {id}, because IDs ignore case and {name} is taken");
+                self.note(&format!("service {name}"), &note);
+            }
             if checks.is_empty() && all.with_skipped_checks.contains(&id.to_ascii_lowercase()) {
                 self.skip(
                     &format!("service {id}"),

@@ -67,10 +67,11 @@ impl Import {
     }
 
     fn note_replacement(&mut self, label: &str, earlier: &Path, later: &Path) {
-        let (earlier, later) = (earlier.display(), later.display());
-        let note = format!(
-            "defined twice; as in Consul, the last definition, in {later}, replaces that in {earlier}"
-        );
+        let places = match earlier == later {
+            true => earlier.display().to_string(),
+            false => format!("{} and {}", earlier.display(), later.display()),
+        };
+        let note = format!("defined twice, in {places}; the last one is used, as in Consul");
         self.note(label, &note);
     }
 }

@@ -3,6 +3,7 @@
 //! Consul's catalog is protected by its servers. Here every member can read and add to it, so
 //! whatever restricted the servers becomes a gossip key.
 
+use std::io;
 use std::path::Path;
 
 use serde_json::Value;
@@ -30,8 +31,9 @@ const AGENT_TLS: [&str; 13] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Policy {
     Allow,
-    /// The files leave it to the servers.
-    Unknown,
+    /// A server's files name no policy, and Consul's default is to allow.
+    Default,
+    /// Also if the files leave it to other servers.
     Deny,
 }
 
@@ -57,8 +59,15 @@ impl Import {
         let for_https = self.take(options, "tls.https.verify_incoming");
         if options.remove("encrypt").is_some() {
             self.require_key("encrypt");
-        } else if has_stored_keyring(options) {
-            self.require_key("data_dir");
+        } else if !self.settings.contains_key("key_file") {
+            match has_stored_keyring(options) {
+                Ok(true) => self.require_key("data_dir"),
+                Ok(false) => {}
+                Err(error) => self.refuse(
+                    "data_dir",
+                    &format!("it may hold a gossip key ({error}); import as root, or set key_file"),
+                ),
+            }
         }
         Credentials {
             acl,
@@ -83,10 +92,14 @@ impl Import {
             None => sign,
         }?;
         let policies = ["acl.default_policy", "acl_default_policy"].map(|it| options.remove(it));
+        let primaries = ["primary_datacenter", "acl_datacenter"].map(|it| options.get(it));
+        let is_own = |primary| Some(primary) == options.get("datacenter");
+        let is_authority = options.get("server") == Some(&Value::Bool(true))
+            && primaries.into_iter().flatten().all(is_own);
         let policy = match policies.into_iter().flatten().next() {
-            None => Policy::Unknown,
             Some(policy) if policy == "allow" => Policy::Allow,
-            Some(_) => Policy::Deny,
+            None if is_authority => Policy::Default,
+            _ => Policy::Deny,
         };
         self.require_key(&option);
         self.require_token(&option, policy != Policy::Allow);
@@ -100,8 +113,14 @@ impl Import {
             let found = places.map(|it| self.take::<String>(options, &format!("{it}{name}")));
             found.into_iter().flatten().next()
         };
-        let [certificate, key, ca, version] =
-            ["cert_file", "key_file", "ca_file", "tls_min_version"].map(&mut find);
+        let [certificate, key, ca, version, ciphers] = [
+            "cert_file",
+            "key_file",
+            "ca_file",
+            "tls_min_version",
+            "tls_cipher_suites",
+        ]
+        .map(&mut find);
         if let Some((certificate, key)) = certificate.zip(key) {
             self.set("cert_file", "tls_cert", &certificate);
             self.set("key_file", "tls_key", &key);
@@ -112,6 +131,11 @@ impl Import {
         if version.is_some_and(|it| it.ends_with('3')) {
             let decision = "TLS 1.2 is accepted too; allow that, or put a proxy in front";
             self.refuse("tls_min_version", decision);
+        }
+        if ciphers.is_some() {
+            let decision = "all AEAD suites with forward secrecy are accepted; allow that, or put a \
+                            proxy in front";
+            self.refuse("tls_cipher_suites", decision);
         }
         if !access.verifies_clients {
             return false;
@@ -135,7 +159,9 @@ impl Import {
 }
 
 /// Consul goes on using a key that it was once given, for example by a flag.
-fn has_stored_keyring(options: &Options) -> bool {
+fn has_stored_keyring(options: &Options) -> io::Result<bool> {
     let dir = options.get("data_dir").and_then(Value::as_str);
-    dir.is_some_and(|dir| Path::new(dir).join("serf/local.keyring").exists())
+    dir.map_or(Ok(false), |dir| {
+        Path::new(dir).join("serf/local.keyring").try_exists()
+    })
 }

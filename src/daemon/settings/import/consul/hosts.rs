@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use crate::node::Network;
+use crate::node::{AddressSpec, Network};
 
 pub(super) const LOOPBACK: &str = "127.0.0.1";
+const PRIVATE_NETWORKS: &str = "10.0.0.0/8 100.64.0.0/10 172.16.0.0/12 192.168.0.0/16 fc00::/7";
 
 /// One item of an address option.
 #[derive(Debug, PartialEq)]
@@ -61,10 +62,16 @@ fn selection(pipeline: &str) -> Option<String> {
     let (kind, value) = match Vec::from_iter(stages.iter().map(Vec::as_slice))[..] {
         [["GetInterfaceIP" | "GetInterfaceIPs", name]] => ("name", *name),
         [
-            ["GetAllInterfaces" | "GetPrivateInterfaces"],
+            ["GetAllInterfaces"],
             ["include", kind, value],
             ["attr" | "join", "address"],
         ] => (*kind, *value),
+        // An interface or a wider network may have a public address too.
+        [
+            ["GetPrivateInterfaces"],
+            ["include", "network", network],
+            ["attr" | "join", "address"],
+        ] if is_private(network) => ("network", *network),
         _ => return None,
     };
     match (kind, value) {
@@ -76,6 +83,11 @@ fn selection(pipeline: &str) -> Option<String> {
         ("flag" | "flags", "loopback") => Some(LOOPBACK.into()),
         _ => None,
     }
+}
+
+fn is_private(network: &str) -> bool {
+    let mut private = PRIVATE_NETWORKS.split(' ').flat_map(str::parse::<Network>);
+    (network.parse()).is_ok_and(|network| private.any(|it| it.includes(&network)))
 }
 
 /// Whether `text` is a plain name, and not a regular expression or a variable.
@@ -99,15 +111,10 @@ pub(super) fn bracketed(host: &str) -> String {
 
 /// The address of this machine that `host` names, and its network if that is a private one.
 pub(super) fn local_network(host: &str) -> Option<(IpAddr, Option<String>)> {
-    let (literal, network) = (ip_of(host), host.parse::<Network>().ok());
-    let is_named = |it: &if_addrs::Interface| {
-        it.name == host || Some(it.ip()) == literal || network.is_some_and(|n| n.contains(it.ip()))
-    };
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-    match interfaces
-        .filter(is_named)
-        .min_by_key(|it| it.ip().is_ipv6())
-    {
+    let address = host.parse::<AddressSpec>().ok()?.listen_address(0).ok()?;
+    let ip = Some(address.ip()).filter(|ip| !ip.is_unspecified())?;
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    match interfaces.into_iter().find(|it| it.ip() == ip) {
         Some(if_addrs::Interface {
             addr: if_addrs::IfAddr::V4(own),
             ..
@@ -115,10 +122,7 @@ pub(super) fn local_network(host: &str) -> Option<(IpAddr, Option<String>)> {
             let network = format!("{}/{}", own.ip & own.netmask, own.prefixlen);
             Some((own.ip.into(), (own.prefixlen < 32).then_some(network)))
         }
-        Some(interface) => Some((interface.ip(), None)),
-        None => literal
-            .filter(|ip| !ip.is_unspecified())
-            .map(|ip| (ip, None)),
+        _ => Some((ip, None)),
     }
 }
 
@@ -130,7 +134,12 @@ mod tests {
     fn a_template_is_converted_only_if_its_text_tells_the_address() {
         let all =
             |stages: &str| format!("{{{{ GetAllInterfaces | {stages} | attr \"address\" }}}}");
+        let private = |filter: &str| all(&format!("include {filter}")).replace("All", "Private");
         for (text, expected) in [
+            (private("network 10.1.0.0/16"), "10.1.0.0/16"),
+            (private("network 10.0.0.0/7"), "?"),
+            (private("network 198.51.100.0/24"), "?"),
+            (private("name eth0"), "?"),
             (
                 "127.0.0.1  172.17.0.1 ::1".into(),
                 "127.0.0.1 172.17.0.1 [::1]",

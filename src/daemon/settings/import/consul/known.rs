@@ -65,7 +65,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ),
     (
         "advertise_addr_* advertise_addrs advertise_reconnect_timeout alt_domain atlas_* \
-         auto_reload_config cache check_output_max_size check_update_interval default_query_time \
+         auto_reload_config cache check_* default_query_time \
          disable_anonymous_signature disable_host_node_id disable_http_unprintable_char_filter \
          disable_keyring_file disable_kv_key_validation disable_update_check discovery_max_stale \
          enable_agent_tls_for_checks enable_debug experiments gossip_lan license_path locality \

@@ -175,14 +175,9 @@ impl Import {
 
     fn convert_dns_rules(&mut self, options: &mut Options, dns: &Listener, acl: Option<Policy>) {
         let is_remote = dns.remote_hosts().next().is_some();
-        let was_restricted = match acl {
-            Some(Policy::Deny) => !dns.items.is_empty(),
-            Some(Policy::Unknown) => is_remote,
-            Some(Policy::Allow) | None => false,
-        };
-        if was_restricted {
-            let decision = "ACLs limited DNS answers, but here every client of DNS sees all members \
-                            and services; allow that, or set dns to off";
+        if !dns.items.is_empty() && acl == Some(Policy::Deny) {
+            let decision = "ACLs may have limited DNS answers, but here every client of DNS sees all \
+                            members and services; allow that, or set dns to off";
             self.refuse("dns", decision);
         }
         let lists = ["recursor", "recursors"].map(|option| options.remove(option));
