@@ -105,18 +105,23 @@ fn a_restriction_without_an_equivalent_stops_the_agent_until_its_line_is_deleted
     let consul = consul.map(|(option, text)| (option, "consul.hcl", text));
     let serf = serf.map(|(option, text)| (option, "serf.json", text));
     for (option, name, original) in consul.into_iter().chain(serf) {
-        let (text, notes) = import(&[(name, original)]);
-        assert!(notes.contains("will not start"), "{original}: {notes}");
-        let dir = Dir::new();
-        let error = unstartable(&["--config", &dir.write("rumord.toml", &text)]);
-        assert!(
-            error.contains(&format!(") {option}: ")),
-            "{original}: {error}"
-        );
-        assert!(!format!("{text}{notes}").contains("SECRET"), "{original}");
-        let decided = text.lines().filter(|line| !line.starts_with("undecided."));
-        assert_valid(&Vec::from_iter(decided).join("\n"));
+        assert_undecided(option, name, original);
     }
+}
+
+/// The import of the file `name` stops the agent because of `option`, and is otherwise valid.
+fn assert_undecided(option: &str, name: &str, original: &str) {
+    let (text, notes) = import(&[(name, original)]);
+    assert!(notes.contains("will not start"), "{original}: {notes}");
+    let dir = Dir::new();
+    let error = unstartable(&["--config", &dir.write("rumord.toml", &text)]);
+    assert!(
+        error.contains(&format!(") {option}: ")),
+        "{original}: {error}"
+    );
+    assert!(!format!("{text}{notes}").contains("SECRET"), "{original}");
+    let decided = text.lines().filter(|line| !line.starts_with("undecided."));
+    assert_valid(&Vec::from_iter(decided).join("\n"));
 }
 
 /// Each case has an original, and texts that its valid result must and must not contain.
