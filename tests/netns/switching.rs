@@ -42,7 +42,7 @@ fn start_consul(site: &DockerHost, program: &Path, config: &Dir) -> (Process, Di
     (process, data)
 }
 
-/// What the host, its container and its neighbour can do without credentials.
+/// The operations that the host, its container and its neighbour can perform without credentials.
 fn abilities(site: &DockerHost, gossip_port: u16) -> Vec<String> {
     let mut found = Vec::new();
     for (name, client, ip) in [

@@ -47,7 +47,7 @@ pub(super) struct Draft {
     trim: bool,
 }
 
-/// What a draft needs from the recursors.
+/// The kind of recursor lookup that completes a draft response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Need {
     /// The whole response.

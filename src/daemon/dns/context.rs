@@ -31,7 +31,7 @@ pub(super) enum Transport {
     Tcp,
 }
 
-/// What the recursors may be asked on behalf of a client.
+/// The recursor lookups that a client may cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Recursion {
     /// Nothing, because there are none.

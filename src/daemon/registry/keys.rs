@@ -1,4 +1,4 @@
-//! What a change is about. Changes that share a key take effect in their order of arrival.
+//! The keys of registry changes. Changes that share a key take effect in their order of arrival.
 
 use std::collections::BTreeSet;
 

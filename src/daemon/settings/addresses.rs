@@ -326,6 +326,6 @@ mod tests {
     #[test]
     fn a_client_takes_the_first_address_of_a_list_but_keeps_a_path() {
         assert_eq!(client_address("n1:80, 172.17.0.1"), "n1:80");
-        assert_eq!(client_address("http://proxy/a,b"), "http://proxy/a,b");
+        assert_eq!(client_address("http://n1/a,b"), "http://n1/a,b");
     }
 }

@@ -69,7 +69,7 @@ struct Contents {
 pub(crate) struct Import {
     product: Product,
     settings: toml::Table,
-    /// What the operator must decide before a start, by option.
+    /// The decisions that the operator must make before a start, by option.
     decisions: BTreeMap<String, String>,
     /// The options that were dropped or need the operator's attention, one line each.
     pub(crate) notes: Vec<String>,

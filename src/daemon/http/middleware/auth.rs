@@ -30,7 +30,7 @@ pub(super) struct Proof {
     /// Empty, and so invalid, if the `Authorization` header is malformed.
     token: Option<Zeroizing<Vec<u8>>>,
     certified: Option<String>,
-    /// What `http_write_from` grants, if it applies.
+    /// The scopes that `http_write_from` grants, if that setting applies.
     network: Option<Result<Scopes, Unlisted>>,
 }
 

@@ -27,7 +27,7 @@ const AGENT_TLS: [&str; 13] = [
     "verify_server_hostname",
 ];
 
-/// What ACLs allow a client without a token.
+/// The ACL policy for clients without a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Policy {
     Allow,
