@@ -50,10 +50,10 @@ fn slow_a_minute_of_all_loads_disturbs_nothing() {
         let (keys, data) = (key_file(&dir, "keys", &[&keygen()]), dir.path("data"));
         let limited = ["sh", "-c", r#"ulimit -S -n 1024 && exec "$@""#, "sh"];
         let flags = ["--key-file", &keys, "--data-dir", &data];
-        // The peers stand for other hosts, so they get a processor before the agent and its clients.
-        // Otherwise the load can delay their acks until they are rightly suspected.
-        let wrapper = [&cpu::BACKGROUND[..], &limited].concat();
-        let agent = Starting::spawn_by(&wrapper, "n1", &flags).ready();
+        let agent = Starting::spawn_by(&limited, "n1", &flags).ready();
+        // Three hosts and all clients share these processors. A protocol thread that had to wait for
+        // the other hosts' work would send its acks late, and be rightly suspected.
+        cpu::background_workers(&agent);
         http::store_large_events(&agent);
         let flags = ["--key-file", &keys, "--join", &agent.gossip];
         let peers = ["n2", "n3"].map(|name| Agent::start(name, &flags));

@@ -3,15 +3,14 @@
 //! Most tests only wait, so many more run at once than there are cores (see `.cargo/config.toml`).
 //! Those that compute must not starve the agents of the others.
 
+use std::fs;
 use std::sync::{Condvar, Mutex};
 
-use rustix::process::setpriority_process;
+use rustix::process::{Pid, setpriority_process};
 
-use crate::watchdog;
+use crate::{Agent, watchdog};
 
 const BACKGROUND_NICENESS: i32 = 10;
-/// The command prefix that runs a program at the priority of [`background`].
-pub const BACKGROUND: [&str; 3] = ["nice", "-n", "10"];
 
 /// A counting semaphore that limits how many tests of a kind run at once.
 pub struct Slots {
@@ -69,4 +68,21 @@ pub fn background() {
     watchdog::watch();
     // On Linux this affects one thread. It fails only if the priority is lower already.
     let _ = setpriority_process(None, BACKGROUND_NICENESS);
+}
+
+/// Like [`background`], for the threads of `agent` that serve clients, and those that they start.
+/// Its protocol thread keeps the priority of its peers'.
+pub fn background_workers(agent: &Agent) {
+    let threads = fs::read_dir(format!("/proc/{}/task", agent.pid())).expect("list the threads");
+    for thread in threads.flatten() {
+        let name = fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
+        let id = thread.file_name().to_string_lossy().parse().ok();
+        if let Some(id) = id
+            .and_then(Pid::from_raw)
+            .filter(|_| name != "rumord-protocol\n")
+        {
+            // The thread may have ended.
+            let _ = setpriority_process(Some(id), BACKGROUND_NICENESS);
+        }
+    }
 }
