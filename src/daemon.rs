@@ -79,8 +79,8 @@ pub use self::{
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     agent::{Ending, run_configured},
-    process::reload::socket::REQUEST as RELOAD_REQUEST,
     process::signals::Restarts,
+    process::socket,
     process::supervisor::is_supervised,
     startup::check::problems as start_problems,
     subprocess::reap_orphans,

@@ -66,6 +66,7 @@ kinds! {
     "warning" {
         ReloadFailed = "reload-failed",
         DefinitionSkipped = "definition-skipped",
+        JoinCommandFailing = "join-command-failing",
         CertificateExpiring = "certificate-expiring",
         KeyMismatch = "key-mismatch",
         ClockSkew = "clock-skew",

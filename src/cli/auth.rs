@@ -7,8 +7,7 @@ use rustls::ClientConfig;
 
 use super::{EXIT_CONFIG, EXIT_USAGE, Failure};
 use crate::daemon::credentials::secret::Secret;
-use crate::daemon::credentials::{CredentialError, tls, tokens};
-use crate::daemon::settings::HttpSecurity;
+use crate::daemon::credentials::{CredentialError, Login, tls, tokens};
 
 /// The help section of the flags that all client commands share.
 pub(super) const HEADING: &str = "Connection options";
@@ -37,24 +36,23 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    /// Reads the token from the given file, or else from that of the `server`.
+    /// Reads the token from the given file, or else takes that of the `server`.
     ///
     /// # Errors
     /// The file is unreadable or contains no token.
-    pub(super) fn token(&self, server: Option<&HttpSecurity>) -> Result<Option<Secret>, Failure> {
+    pub(super) fn token(&self, server: Option<&Login>) -> Result<Option<Secret>, Failure> {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
         // A token would take precedence over the certificate that the user has chosen.
         let server =
             server.filter(|_| flag_or_variable(&self.client_cert, CERT_VARIABLE).is_none());
-        let of_server = || tokens::of_operator(server?.tokens.as_ref().filter(|it| it.is_file())?);
+        let of_server = || server?.token.clone();
         Ok(token
             .map_err(|error| config_error(&error))?
             .or_else(of_server))
     }
 
     /// Whether the files can be read again, which a pipe or a terminal does not allow.
-    #[cfg(feature = "locks")]
     pub(super) fn can_reread(&self) -> bool {
         let files = [
             (&self.token_file, TOKEN_VARIABLE),
@@ -72,7 +70,7 @@ impl Auth {
     ///
     /// # Errors
     /// A file is unusable, or only one of the certificate and its key is set.
-    pub(super) fn tls(&self, server: Option<&HttpSecurity>) -> Result<ClientConfig, Failure> {
+    pub(super) fn tls(&self, server: Option<&Login>) -> Result<ClientConfig, Failure> {
         let ca = flag_or_variable(&self.ca_file, CA_VARIABLE);
         let certificate = flag_or_variable(&self.client_cert, CERT_VARIABLE);
         let key = flag_or_variable(&self.client_key, KEY_VARIABLE);

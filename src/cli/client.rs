@@ -159,14 +159,14 @@ impl Target {
             (None, Some(local)) => local.url(),
             _ => select_base(self.url()?),
         };
-        let files = local.as_ref().map(|local| &local.files);
+        let login = local.as_ref().map(|local| &local.login);
         // The token of an agent with TLS is never sent without it.
-        let files = files.filter(|it| it.certificate.is_none() || base.starts_with(HTTPS));
+        let login = login.filter(|it| !it.has_tls() || base.starts_with(HTTPS));
         let tls = match base.starts_with(HTTPS) {
-            true => Some(self.auth.tls(files)?),
+            true => Some(self.auth.tls(login)?),
             false => None,
         };
-        let token = self.auth.token(files)?.map(Arc::new);
+        let token = self.auth.token(login)?.map(Arc::new);
         Ok(Client {
             token,
             ..Client::with_tls(base, tls)
@@ -174,7 +174,6 @@ impl Target {
     }
 
     /// Whether [`Target::client`] can be called again.
-    #[cfg(feature = "locks")]
     pub(super) fn can_reread(&self) -> bool {
         self.auth.can_reread() && self.config.iter().all(|it| it.is_file() || it.is_dir())
     }

@@ -19,7 +19,7 @@ use crate::time::doubled;
 
 const PATH: &str = "/v1/events";
 /// Request timeout.
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT: Duration = Duration::from_secs(15);
 /// Retries are safe because they share an idempotency key.
 const TRIES_MAX: u32 = 4;
 /// Delay before the first retry. It doubles each time.

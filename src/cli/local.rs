@@ -1,22 +1,32 @@
-//! Takes the connection to the local agent from its settings.
+//! Finds the connection to the local agent. The running agent is asked first, because its settings
+//! may have been edited since it read them.
 
 use std::env;
 use std::ffi::OsString;
 use std::fs::File;
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
 
 use super::output::print_stderr;
-use super::unit::Unit;
+use super::unit::{Unit, are_same_files};
 use super::{EXIT_CONFIG, Failure};
-use crate::daemon::settings::{AgentConfig, Flags, HttpSecurity, Phase};
+use crate::daemon::credentials::Login;
+use crate::daemon::settings::{AgentConfig, Flags, Phase};
+use crate::daemon::socket::{self, Location};
 
 /// The configuration file of the packages.
 const PACKAGED: &str = "/etc/rumord/rumord.toml";
+/// Maximum wait for an agent's location. After that, its settings are used.
+const LOCATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct LocalAgent {
     address: SocketAddr,
-    pub(super) files: HttpSecurity,
+    pub(super) login: Login,
 }
 
 impl LocalAgent {
@@ -36,30 +46,31 @@ impl LocalAgent {
         Self::read(&[path]).map_err(warn).ok()
     }
 
-    /// Reads `paths`, with the flags and variables of the service if they are its files.
+    /// The agent that runs with `paths`, or else the one that they describe.
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
-        let config = if unit.reads(paths) {
-            load(&unit.flags(), |name| {
-                unit.variable(name).map(OsString::from)
-            })?
-        } else {
-            // In a command's environment, this variable is the address of some agent.
-            let variable = |name: &str| env::var_os(name).filter(|_| name != "RUMORD_HTTP");
-            load(&Flags::of_config(paths), variable)?
+        let (addresses, login) = match running(paths, &unit) {
+            Some(location) => (location.http, location.login),
+            None => {
+                let config = described(paths, &unit)?;
+                (
+                    config.http,
+                    Login::read(&unit.with_sources(config.http_security)),
+                )
+            }
         };
         let message = "these settings turn the HTTP API off; set http in them, or omit --config";
         // Writes without a token usually need loopback.
         let rank = |it: &SocketAddr| (!it.ip().is_loopback(), !it.ip().is_unspecified());
         Ok(LocalAgent {
-            address: (config.http.into_iter().min_by_key(rank))
+            address: (addresses.into_iter().min_by_key(rank))
                 .ok_or_else(|| Failure::new(EXIT_CONFIG, message))?,
-            files: unit.with_sources(config.http_security),
+            login,
         })
     }
 
     pub(super) fn url(&self) -> String {
-        let scheme = if self.files.certificate.is_some() {
+        let scheme = if self.login.has_tls() {
             "https"
         } else {
             "http"
@@ -69,6 +80,46 @@ impl LocalAgent {
             false => format!("{scheme}://{}", self.address),
         }
     }
+}
+
+/// Sends `request` to the agent's socket at `path`, and waits up to `wait` for the reply.
+pub(super) fn ask<T: DeserializeOwned>(
+    path: &Path,
+    request: &[u8],
+    wait: Duration,
+) -> io::Result<T> {
+    let mut stream = UnixStream::connect(path)?;
+    stream.set_read_timeout(Some(wait))?;
+    stream.write_all(request)?;
+    let mut reply = Vec::new();
+    stream.read_to_end(&mut reply)?;
+    Ok(serde_json::from_slice(&reply)?)
+}
+
+/// The location of the agent that runs with `paths`, if this user may ask for it.
+fn running(paths: &[PathBuf], unit: &Unit) -> Option<Location> {
+    let sockets = [
+        unit.variable(socket::VARIABLE)
+            .filter(|_| unit.reads(paths))
+            .map(PathBuf::from),
+        env::var_os(socket::VARIABLE).map(PathBuf::from),
+        socket::default_path(paths),
+    ];
+    let locate = |path: PathBuf| ask::<Location>(&path, socket::LOCATE, LOCATE_TIMEOUT).ok();
+    let mut found = sockets.into_iter().flatten().filter_map(locate);
+    found.find(|location| are_same_files(&location.config, paths))
+}
+
+/// Reads `paths`, with the flags and variables of the service if they are its files.
+fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
+    if unit.reads(paths) {
+        return load(&unit.flags(), |name| {
+            unit.variable(name).map(OsString::from)
+        });
+    }
+    // In a command's environment, this variable is the address of some agent.
+    let variable = |name: &str| env::var_os(name).filter(|_| name != "RUMORD_HTTP");
+    load(&Flags::of_config(paths), variable)
 }
 
 /// The agent keeps running after a bad edit, so its commands must too.

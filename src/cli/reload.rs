@@ -1,8 +1,7 @@
 //! `rumord reload`: reloads the agent's configuration and reports the result.
 
-use std::io::{self, Read, Write};
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
@@ -11,9 +10,9 @@ use serde_json::{Value, json};
 use super::api::read;
 use super::client::{Request, Target};
 use super::output::{Format, escape, print_stderr, show};
-use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
+use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, local};
 use crate::api::Reload;
-use crate::daemon::RELOAD_REQUEST;
+use crate::daemon::socket;
 
 /// Maximum wait for the result. A changed key file makes the agent query all members.
 const RESULT_WAIT: Duration = Duration::from_secs(60);
@@ -40,7 +39,7 @@ pub(super) struct Arguments {
 /// Reloads the agent and waits for the result.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = match &arguments.socket {
-        Some(path) => over_socket(path).map_err(|error| {
+        Some(path) => local::ask(path, socket::RELOAD, RESULT_WAIT).map_err(|error| {
             let cause = match error.kind() {
                 io::ErrorKind::WouldBlock => "in time; check the agent's log".to_owned(),
                 io::ErrorKind::UnexpectedEof => {
@@ -79,13 +78,4 @@ fn over_http(target: &Target) -> Result<Value, Failure> {
         return Err(Failure::new(EXIT_FAILED, message));
     }
     Ok(answer.done()?.body)
-}
-
-fn over_socket(path: &Path) -> io::Result<Value> {
-    let mut stream = UnixStream::connect(path)?;
-    stream.set_read_timeout(Some(RESULT_WAIT))?;
-    stream.write_all(RELOAD_REQUEST)?;
-    let mut reply = Vec::new();
-    stream.read_to_end(&mut reply)?;
-    Ok(serde_json::from_slice(&reply)?)
 }

@@ -52,7 +52,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let result: LeaveResult = read(&answer.body)?;
     let (acknowledged, expected) = (result.acknowledged, result.expected);
     progress.set_message("waiting for the agent to return");
-    await_return(&client, before.generation, arguments.timeout)?;
+    await_return(
+        &arguments.target,
+        client,
+        before.generation,
+        arguments.timeout,
+    )?;
     drop(progress);
     show(arguments.format, &answer.body, |_| {
         let warning = handover_warning(&result).map_or_else(String::new, |it| it + "\n");
@@ -60,15 +65,25 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })
 }
 
-/// Waits until the agent is ready with a generation after `previous`.
-fn await_return(client: &Client, previous: u64, timeout: Duration) -> Result<(), Failure> {
+/// Waits until the agent is ready with a generation after `previous`. It may return with another
+/// address, token or certificate.
+fn await_return(
+    target: &Target,
+    mut client: Client,
+    previous: u64,
+    timeout: Duration,
+) -> Result<(), Failure> {
     let start = Instant::now();
     loop {
         let state = match client.get::<AgentInfo<'_>>("/v1/self") {
             Ok(info) if info.generation <= previous => "it has not stopped".to_owned(),
             Ok(info) if info.readiness == "ready" => return Ok(()),
             Ok(info) => format!("its state is {}", escape(&info.readiness)),
-            Err(failure) => failure.message,
+            Err(failure) => {
+                let renewed = target.can_reread().then(|| target.client().ok());
+                client = renewed.flatten().unwrap_or(client);
+                failure.message
+            }
         };
         if start.elapsed() >= timeout {
             let message = format!("timed out waiting for the agent ({state}); check its log");

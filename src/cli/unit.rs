@@ -81,13 +81,7 @@ impl Unit {
 
     /// Whether `paths` are the service's configuration files.
     pub(super) fn reads(&self, paths: &[PathBuf]) -> bool {
-        let flags = self.flags();
-        let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.into());
-        let own = flags
-            .config_paths()
-            .iter()
-            .map(|path| resolve(path.as_ref()));
-        own.eq(paths.iter().map(|path| resolve(path)))
+        are_same_files(self.flags().config_paths(), paths)
     }
 
     /// The path at which the service sees each credential, and the file that it is copied from.
@@ -158,6 +152,12 @@ impl Unit {
         // `setpriv` explains its own failures, whereas `test` is silent.
         (output.status.code() == Some(1) && output.stderr.is_empty()).then_some(user)
     }
+}
+
+pub(super) fn are_same_files(some: &[impl AsRef<Path>], others: &[PathBuf]) -> bool {
+    let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    let some = some.iter().map(|path| resolve(path.as_ref()));
+    some.eq(others.iter().map(|path| resolve(path)))
 }
 
 fn uncommented(text: &str) -> impl Iterator<Item = &str> {

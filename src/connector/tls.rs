@@ -1,5 +1,6 @@
 //! TLS for outgoing connections.
 
+pub(crate) mod issuer;
 #[cfg(feature = "daemon")]
 mod system;
 pub(crate) mod verifier;

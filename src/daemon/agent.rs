@@ -8,24 +8,26 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
 use self::shutdown::Serving;
 use super::catalog::Views;
+use super::credentials::Credentials;
 use super::descriptors;
 use super::dns;
 use super::handlers::{Callers, Recipient};
 use super::history::History;
 use super::http::{self, Membership, State};
 use super::process::ready::{self, Ready};
-use super::process::reload::{self, Inbox, Reloader, Reread};
+use super::process::reload::{Inbox, Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
+use super::process::socket;
 use super::process::supervisor::{self, Supervisor};
 use super::registry::{Registry, Restored};
-use super::seeds::{self, Sources};
+use super::seeds;
 use super::settings::{AgentConfig, Loader, Settings};
 use super::startup::check::Running;
 use super::startup::{self, Addresses, Listeners, RunError};
@@ -72,7 +74,7 @@ pub(crate) async fn run_configured(
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
-    let (seeds, _following) = follow_seeds(&node, &settings);
+    let seeds = seeds::Follower::start(&node, &settings);
     // Started at once, so that the first queries find their handlers.
     let callers = Callers::start_on(&node, &settings.recipients, store.clone());
     node.sample_on_demand().await;
@@ -87,17 +89,14 @@ pub(crate) async fn run_configured(
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
-    let running = Running {
-        reread,
-        data_dir: settings.data_dir.clone(),
-        listeners: [&[node.snapshot().node.bound][..], &bound.http, &bound.dns].concat(),
-    };
+    let running = Running::new(reread, &settings, node.snapshot().node.bound, &bound);
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
-    let mut reloading = serve_reload_socket(&requests, &reloads);
+    let mut reloading = serve_sockets(&requests, &settings, &bound, (&reloads, &credentials));
     let (history, _background) = start_background(&node, &views, &state);
     let subsystems = http::Subsystems {
         history,
+        reported: vec![seeds.problem()],
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
@@ -138,23 +137,23 @@ pub(crate) async fn run_configured(
     outcome
 }
 
-/// Keeps the node's join list up to date until the set is dropped.
-fn follow_seeds(node: &Node, settings: &AgentConfig) -> (watch::Sender<Sources>, JoinSet<()>) {
-    let (sender, sources) = watch::channel(Sources::of(settings));
-    let mut tasks = JoinSet::new();
-    tasks.spawn(seeds::follow(node.clone(), sources));
-    (sender, tasks)
-}
-
-/// Serves the reload socket until the set is dropped, if the process is nothing but an agent.
-fn serve_reload_socket(requests: &Requests, reloads: &http::Reloads) -> JoinSet<()> {
-    let mut tasks = JoinSet::new();
-    if requests.allows_restarts()
-        && let Some(listener) = reload::socket::listen()
-    {
-        tasks.spawn(reload::socket::serve(listener, reloads.clone()));
+/// Serves local commands until the set is dropped, if the process is nothing but an agent.
+fn serve_sockets(
+    requests: &Requests,
+    settings: &AgentConfig,
+    bound: &Addresses,
+    (reloads, credentials): (&http::Reloads, &Arc<Credentials>),
+) -> JoinSet<()> {
+    if !requests.allows_restarts() {
+        return JoinSet::new();
     }
-    tasks
+    let server = socket::Server {
+        reloads: reloads.clone(),
+        credentials: Arc::clone(credentials),
+        config: settings.origin.paths.clone(),
+        http: bound.http.clone(),
+    };
+    server.start(settings)
 }
 
 /// Runs the tasks for the history, catalog and metrics until the set is dropped.

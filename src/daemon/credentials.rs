@@ -11,6 +11,8 @@ pub(crate) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;
 #[cfg(feature = "daemon")]
+mod login;
+#[cfg(feature = "daemon")]
 pub(crate) mod redact;
 #[cfg(feature = "daemon")]
 pub(crate) mod scope;
@@ -28,6 +30,8 @@ pub(crate) mod tokens;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+#[cfg(feature = "daemon")]
+pub(crate) use self::login::Login;
 #[cfg(feature = "daemon")]
 pub use self::server::Credentials;
 

@@ -105,7 +105,7 @@ impl History {
                         Plans::of(it, &Incidents::default()).explain(Symptom::Interruptions)
                     })
                 });
-                let expiry = credentials.expiry().and_then(|it| it.finding());
+                let expiry = credentials.expiry().finding();
                 if let Some(problem) = expiry.as_ref().filter(|_| expiry != warned) {
                     tracing::warn!("{problem}");
                 }

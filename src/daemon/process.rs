@@ -3,4 +3,5 @@
 pub mod ready;
 pub(super) mod reload;
 pub(super) mod signals;
+pub(crate) mod socket;
 pub(super) mod supervisor;

@@ -4,30 +4,32 @@
 //! request can start a program.
 
 mod command;
+mod schedule;
 
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::command::Failure;
+use self::schedule::{SOON, Schedule};
 use super::settings::AgentConfig;
+use crate::api::{Finding, FindingKind};
 use crate::node::{Node, Stopped};
 
-/// The pauses between runs without and with peers, as for DNS lookups.
-const RUN_SOON: Duration = Duration::from_secs(5);
-const RUN_LATER: Duration = Duration::from_secs(30);
 /// The time limit of one run.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings from which the join list is made.
-#[derive(Clone)]
-pub(super) struct Sources {
+#[derive(Clone, PartialEq)]
+struct Sources {
     addresses: Vec<String>,
     command: Option<String>,
 }
 
 impl Sources {
-    pub(super) fn of(config: &AgentConfig) -> Self {
+    fn of(config: &AgentConfig) -> Self {
         Sources {
             addresses: config.join.clone(),
             command: config.join_command.clone(),
@@ -35,23 +37,44 @@ impl Sources {
     }
 }
 
-/// Updates the join list of `node`, which started with the addresses in `sources`.
-pub(super) async fn follow(node: Node, mut sources: watch::Receiver<Sources>) {
-    let current = sources.borrow_and_update().clone();
-    let mut seeds = Seeds {
-        node,
-        list: current.addresses.clone(),
-        sources: current,
-        printed: Vec::new(),
-        problem: None,
-    };
-    loop {
-        // A reload cancels the running command, which kills it.
-        tokio::select! {
-            Err(_) = seeds.refresh() => return,
-            changed = sources.changed() => if changed.is_err() { return },
+/// Keeps a node's join list up to date until it is dropped.
+pub(super) struct Follower {
+    sources: watch::Sender<Sources>,
+    problem: watch::Receiver<Option<Finding>>,
+    _task: JoinSet<()>,
+}
+
+impl Follower {
+    /// `node` must have started with the addresses in `config`.
+    pub(super) fn start(node: &Node, config: &AgentConfig) -> Self {
+        let seeds = Seeds {
+            node: node.clone(),
+            sources: Sources::of(config),
+            printed: Vec::new(),
+            list: config.join.clone(),
+            problem: watch::Sender::new(None),
+        };
+        let (problem, mut task) = (seeds.problem.subscribe(), JoinSet::new());
+        let (sources, changes) = watch::channel(seeds.sources.clone());
+        task.spawn(seeds.follow(changes));
+        Follower {
+            sources,
+            problem,
+            _task: task,
         }
-        seeds.reload(sources.borrow_and_update().clone());
+    }
+
+    /// Applies new settings. A failing command runs again even if they are the same.
+    pub(super) fn reload(&self, config: &AgentConfig) {
+        let new = Sources::of(config);
+        if *self.sources.borrow() != new || self.problem.borrow().is_some() {
+            self.sources.send_replace(new);
+        }
+    }
+
+    /// The failure of the command's latest run.
+    pub(super) fn problem(&self) -> watch::Receiver<Option<Finding>> {
+        self.problem.clone()
     }
 }
 
@@ -62,55 +85,91 @@ struct Seeds {
     printed: Vec<String>,
     /// The list that the node has.
     list: Vec<String>,
-    /// The problem that was logged last, until a run prints addresses again.
-    problem: Option<String>,
+    /// The latest problem, until a run prints addresses again.
+    problem: watch::Sender<Option<Finding>>,
 }
 
 impl Seeds {
-    fn reload(&mut self, sources: Sources) {
-        if sources.command != self.sources.command {
-            (self.printed, self.problem) = (Vec::new(), None);
+    async fn follow(mut self, mut changes: watch::Receiver<Sources>) {
+        loop {
+            // A reload cancels the running command, which kills it.
+            tokio::select! {
+                Err(_) = self.refresh() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+            }
+            let sources = changes.borrow_and_update().clone();
+            if sources.command != self.sources.command {
+                self.printed.clear();
+                self.problem.send_replace(None);
+            }
+            self.sources = sources;
         }
-        self.sources = sources;
     }
 
     /// Applies the sources, and then runs the command, if any, again and again.
     async fn refresh(&mut self) -> Result<(), Stopped> {
         self.update_node().await?;
+        let mut schedule = Schedule::default();
         while let Some(command) = &self.sources.command {
             let result = command::addresses(command, TIMEOUT).await;
             self.record(result);
             self.update_node().await?;
-            tokio::time::sleep(RUN_SOON).await;
-            if self.node.snapshot().has_peers() {
-                tokio::time::sleep(RUN_LATER - RUN_SOON).await;
-            }
+            self.pause(&mut schedule).await;
         }
         Ok(())
+    }
+
+    /// Waits after a run until the next one is due, or peers are lost.
+    async fn pause(&self, schedule: &mut Schedule) {
+        let random = getrandom::u32().unwrap_or_default();
+        let (ran, jitter) = (Instant::now(), f64::from(random) / f64::from(u32::MAX));
+        // The join needs this time too, so the run counts as one with peers if it has found them.
+        tokio::time::sleep(SOON).await;
+        let mut are_lost = schedule.on_peers(self.count_peers());
+        schedule.on_run(self.problem.borrow().is_none());
+        while let (false, Some(left)) =
+            (are_lost, schedule.pause(jitter).checked_sub(ran.elapsed()))
+        {
+            tokio::time::sleep(left.min(SOON)).await;
+            are_lost = schedule.on_peers(self.count_peers());
+        }
+    }
+
+    fn count_peers(&self) -> usize {
+        let snapshot = self.node.snapshot();
+        let members = snapshot.members.iter();
+        members
+            .filter(|it| !it.local && it.status.is_active())
+            .count()
     }
 
     fn record(&mut self, result: Result<Vec<String>, Failure>) {
         match result {
             Ok(printed) => {
                 if printed.is_empty() {
-                    self.warn("printed no addresses; running it again later".into(), "");
-                } else if self.problem.take().is_some() {
+                    self.report("printed no addresses", "running it again later", "");
+                } else if self.problem.send_replace(None).is_some() {
                     tracing::info!(addresses = printed.len(), "join_command works again");
                 }
                 self.printed = printed;
             }
             Err(Failure { cause, detail }) => {
-                self.warn(format!("{cause}; keeping its previous addresses"), &detail);
+                self.report(&cause, "keeping its previous addresses", &detail);
             }
         }
     }
 
-    /// Logs a problem once. The detail may vary between runs.
-    fn warn(&mut self, problem: String, detail: &str) {
-        if self.problem.as_ref() != Some(&problem) {
+    /// Lists a problem, and logs it once. The `detail` may vary between runs, and may hold secrets.
+    fn report(&self, cause: &str, consequence: &str, detail: &str) {
+        let problem = Some(Finding::new(
+            FindingKind::JoinCommandFailing,
+            "The join command is failing",
+            format!("join_command {cause}"),
+            "see its output in the agent's log, correct it and run `rumord reload`",
+        ));
+        if self.problem.send_replace(problem.clone()) != problem {
             let detail = (!detail.is_empty()).then_some(detail);
-            tracing::warn!(detail, "join_command {problem}");
-            self.problem = Some(problem);
+            tracing::warn!(detail, "join_command {cause}; {consequence}");
         }
     }
 

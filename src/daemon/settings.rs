@@ -6,6 +6,7 @@
 //! individual protocol settings, whichever source they come from.
 
 mod addresses;
+mod bulk;
 mod choices;
 mod compat;
 mod consul;
@@ -126,6 +127,16 @@ pub(crate) struct AgentConfig {
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
     pub(crate) skipped: Skipped,
+    pub(crate) origin: Origin,
+}
+
+/// The sources from which settings were loaded.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Origin {
+    /// The absolute paths of `--config`.
+    pub(crate) paths: Vec<PathBuf>,
+    /// Whether a flag or a variable sets `http`.
+    pub(crate) overrides_http: bool,
 }
 
 /// Loads the configuration again from the sources used at startup.
@@ -183,6 +194,7 @@ impl AgentConfig {
             event_retention_size: None,
             warnings: Vec::new(),
             skipped: Skipped::default(),
+            origin: Origin::default(),
         }
     }
 
@@ -205,8 +217,12 @@ impl AgentConfig {
     ) -> Result<Self, SettingsError> {
         let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
         let paths = overrides.all("config").iter().map(|path| &path.text);
-        let raw = file::read(paths, phase, &overrides)?;
+        let raw = file::read(paths.clone(), phase, &overrides)?;
         let mut config = raw.apply()?.with_default_data_dir(&env);
+        config.origin = Origin {
+            paths: paths.flat_map(std::path::absolute).collect(),
+            overrides_http: overrides.last("http").is_some(),
+        };
         addresses::resolve_listeners(&mut config, &raw)?;
         let mut config = config.validated(&raw)?;
         if raw.last("name").is_none() {

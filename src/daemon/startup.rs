@@ -125,8 +125,10 @@ pub(super) fn restore_services(
     });
     let definitions = valid_definitions(settings)?;
     let dir = data_dir.map_or(Path::new(""), |dir| dir.path);
-    Restored::load(&settings.tags, &definitions, data_dir)
-        .map_err(|error| unusable_services(dir, &error))
+    let (mut restored, metadata) = Restored::load(&settings.tags, &definitions, data_dir)
+        .map_err(|error| unusable_services(dir, &error))?;
+    restored.failures = store.failure_report();
+    Ok((restored, metadata))
 }
 
 fn unusable_services(dir: &Path, error: &io::Error) -> RunError {

@@ -7,7 +7,7 @@
 //!
 //! A dedicated thread writes members and events with group commit. The protocol waits for the disk
 //! only when it raises its generation. While writes fail, membership continues in memory and is
-//! saved once the disk recovers. A crash loses the last few milliseconds of member events, and up
+//! saved once the disk recovers. A write that takes ten seconds has failed. A crash loses the last few milliseconds of member events, and up
 //! to ten seconds of routine entries that no handler takes. Log ids are never reused: after a crash
 //! they continue in the new generation's range.
 //!
@@ -47,6 +47,7 @@ mod rows;
 mod stamps;
 #[cfg(feature = "daemon")]
 mod standalone;
+mod watchdog;
 mod winner_rows;
 mod writer;
 
@@ -57,7 +58,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 use tokio::sync::oneshot;
@@ -76,6 +77,8 @@ pub use error::StoreError;
 pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Verdict};
 #[cfg(feature = "status")]
 pub(in crate::daemon) use {inbox::FailingCalls, pages::Unreadable};
+#[cfg(feature = "daemon")]
+pub(in crate::daemon) use {standalone::FailureReport, watchdog::WRITE_TIMEOUT};
 
 use batch::{Incoming, Job, Task, Waiting};
 use error::WriteError;
@@ -91,6 +94,10 @@ use writer::{Medium, Writer};
 const REQUESTS_MAX: usize = 4096;
 /// Timeout for saving a raised generation and for the final write at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before the request to close is offered to a full queue again.
+const QUEUE_PAUSE: Duration = Duration::from_millis(10);
+/// The stored next event id of a database on which no node has run.
+const NO_EVENT_ID: u64 = 0;
 
 /// An open store. The data directory stays locked until it is dropped.
 pub struct SqliteStore {
@@ -152,7 +159,7 @@ impl SqliteStore {
             path: path.clone(),
             reason: error.to_string(),
         };
-        let (mut connection, restored, stored_at) = match found {
+        let (mut connection, mut restored, stored_at) = match found {
             Some(found) => {
                 let (stored, mut restored) = (&found.identity.cluster, found.restored);
                 check_cluster(stored, cluster, &path, || {
@@ -173,9 +180,12 @@ impl SqliteStore {
         };
         rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
         let has_crashed = last.is_some() && restored.next_event_id.is_none();
+        let shutdown_mark = (!has_crashed).then(|| restored.next_event_id.unwrap_or(NO_EVENT_ID));
+        restored.next_event_id.take_if(|id| *id == NO_EVENT_ID);
         let medium = Medium::File(path.clone());
         let mut store =
             Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
+        store.shared.progress().shutdown_mark = shutdown_mark;
         store.previous_generation = last.map(|last| Generation(last.generation));
         store.stored_at = stored_at;
         store.has_crashed = has_crashed;
@@ -239,9 +249,7 @@ impl SqliteStore {
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
-        let thread = std::thread::Builder::new()
-            .name("store".into())
-            .spawn(move || writer.run(&received))?;
+        let thread = writer.spawn(received)?;
         Ok(SqliteStore {
             previous_generation: None,
             has_crashed: false,
@@ -336,13 +344,17 @@ impl SqliteStore {
 
     /// Queues a task for the writer, unless the queue is full.
     fn submit(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
-        let request = Request::Task(Box::new((task, waiting)));
-        let sent = self
-            .requests
-            .as_ref()
-            .map(|requests| requests.try_send(request));
-        match sent {
-            Some(Err(TrySendError::Full(Request::Task(task)))) => Err(task.1),
+        let watchdog = &self.shared.watchdog;
+        let ticket = watchdog.admit(waiting);
+        if task.needs_caller() && !watchdog.is_waiting(ticket) {
+            return Ok(());
+        }
+        let request = Request::Task(Box::new(task), ticket);
+        let Some(Err(error)) = self.requests.as_ref().map(|it| it.try_send(request)) else {
+            return Ok(());
+        };
+        match (error, watchdog.release(&[ticket]).pop().flatten()) {
+            (TrySendError::Full(_), Some(waiting)) => Err(waiting),
             // If the writer has stopped, the caller sees its reply channel close.
             _ => Ok(()),
         }
@@ -364,9 +376,18 @@ impl SqliteStore {
     /// Waits up to five seconds for the disk.
     pub fn close(&self) {
         let (done, wait) = sync_channel(1);
-        if self.request(Request::Close { done })
-            && wait.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout)
-        {
+        let (deadline, mut request) = (Instant::now() + TIMEOUT, Request::Close { done });
+        let left = || deadline.saturating_duration_since(Instant::now());
+        // A hanging disk leaves the queue full.
+        let is_sent = loop {
+            match self.requests.as_ref().map(|it| it.try_send(request)) {
+                Some(Err(TrySendError::Full(_))) if left().is_zero() => break false,
+                Some(Err(TrySendError::Full(refused))) => request = refused,
+                _ => break true,
+            }
+            std::thread::sleep(QUEUE_PAUSE);
+        };
+        if !is_sent || wait.recv_timeout(left()) == Err(RecvTimeoutError::Timeout) {
             self.give_up();
             tracing::warn!("timed out flushing the store at shutdown");
         }
@@ -406,10 +427,7 @@ impl SqliteStore {
         &self,
         write: impl FnOnce(&rusqlite::Transaction) -> rusqlite::Result<()> + Send + 'static,
     ) {
-        let job: Job = Box::new(move |transaction, _| {
-            write(transaction)?;
-            Ok(Box::new(|| ()))
-        });
+        let job: Job = Box::new(move |transaction, _| write(transaction));
         let _ = self.submit(Task::Job(job), Waiting::Nobody);
     }
 
@@ -544,11 +562,15 @@ impl Store for SqliteStore {
     }
 
     fn condition(&self) -> StoreCondition {
+        let watchdog = &self.shared.watchdog;
+        let overdue = watchdog
+            .is_overdue()
+            .then(|| WriteError::Overdue.to_string());
         let progress = self.shared.progress();
         let head = self.events.get().map_or(0, EventLog::head);
         StoreCondition {
-            failure: progress.failure().cloned(),
-            failures: progress.failures,
+            failure: overdue.or_else(|| progress.failure().cloned()),
+            failures: progress.failures + watchdog.overdue_writes(),
             unsaved_events: head.saturating_sub(progress.written),
             unsaved_arrivals: self.shared.count_arrivals(),
             keys: progress.keys,
@@ -557,10 +579,11 @@ impl Store for SqliteStore {
 }
 
 impl Drop for SqliteStore {
-    /// Waits for the writer before releasing the lock, unless [`Self::give_up`] was called.
+    /// Waits for the writer before releasing the lock, unless [`Self::give_up`] was called or a write
+    /// is overdue.
     fn drop(&mut self) {
         self.requests = None;
-        let stuck = self.stuck.load(Ordering::Relaxed);
+        let stuck = self.stuck.load(Ordering::Relaxed) || self.shared.watchdog.is_overdue();
         if let Some(writer) = self.writer.take().filter(|_| !stuck) {
             // The thread has already printed any panic.
             let _ = writer.join();

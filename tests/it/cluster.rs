@@ -28,5 +28,6 @@ mod seeds;
 mod separation;
 mod serf_handlers;
 mod services;
+mod slow_disk;
 mod store;
 mod wrong_key;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use crate::cli::unit::Unit;
 use crate::daemon::credentials::expiry::Expiry;
 use crate::daemon::credentials::file::exposure;
+use crate::daemon::credentials::tls::client_ca_problem;
 use crate::daemon::keyring::key_file::foreign_start_problem;
 use crate::daemon::settings::{AgentConfig, Flags, SettingsError, Skipped, is_location_variable};
 use crate::daemon::start_problems;
@@ -39,8 +40,9 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), Sett
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
-    let expiry = Expiry::of(&unit.with_sources(config.http_security)).and_then(|it| it.finding());
-    warnings.extend(expiry.map(|it| it.to_string()));
+    let files = unit.with_sources(config.http_security);
+    warnings.extend(Expiry::of(&files).finding().map(|it| it.to_string()));
+    warnings.extend(client_ca_problem(&files).map(|it| it.to_string()));
     Ok((warnings, config.skipped))
 }
 

@@ -37,6 +37,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         | Kind::StoreFailing => ("state", "state"),
         Kind::ReloadFailed => ("reload", "reload"),
         Kind::DefinitionSkipped => ("definitions", "definitions"),
+        Kind::JoinCommandFailing => ("join", kind.as_str()),
         Kind::KeyMismatch => ("key", "key"),
         Kind::ClockSkew => ("clock", "clock"),
         Kind::Partition | Kind::MemberDead => ("member", "dead"),

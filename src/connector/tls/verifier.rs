@@ -14,12 +14,12 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 use webpki::RawPublicKeyEntity;
-use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::{DB, rfc5280, rfc5912};
 use x509_cert::der::{Decode, Encode, SliceReader};
-use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
 use x509_cert::{Certificate, Version};
+
+use super::issuer::may_issue;
 
 /// The encoding of a 2,048-bit modulus alone has this length.
 const RSA_KEY_BYTES_MIN: usize = 256;
@@ -62,24 +62,6 @@ impl TrustStore {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.fingerprints.is_empty()
-    }
-}
-
-/// Whether a trusted certificate also vouches for those that it has signed. The Web PKI's rules
-/// assume that of every trust anchor.
-pub(crate) fn may_issue(der: &CertificateDer<'_>) -> bool {
-    let Ok(certificate) = CertificateInner::<Raw>::from_der(der) else {
-        return false;
-    };
-    let fields = certificate.tbs_certificate();
-    match (
-        fields.get_extension::<BasicConstraints>(),
-        fields.get_extension::<KeyUsage>(),
-    ) {
-        (Ok(Some((_, constraints))), _) => constraints.ca,
-        (Ok(None), Ok(Some((_, usage)))) => usage.key_cert_sign(),
-        // A root of version 1 has no way to say that it is a CA.
-        _ => fields.version() == Version::V1 && fields.issuer() == fields.subject(),
     }
 }
 

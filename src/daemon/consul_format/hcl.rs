@@ -3,6 +3,8 @@
 //! Consul reads HCL 1. The available parsers read HCL 2, in which line breaks are significant, keys
 //! cannot repeat and strings are templates.
 
+use std::cell::Cell;
+
 use serde_json::{Map, Value};
 use winnow::ascii::{line_ending, multispace1};
 use winnow::combinator::{alt, cut_err, delimited, eof, fail, opt, preceded, repeat, terminated};
@@ -14,8 +16,30 @@ use winnow::{ModalResult, Parser};
 const BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting of blocks and lists, which bounds the recursion.
 const DEPTH_MAX: usize = 64;
+/// Maximum blocks and labels. Each takes most of a kilobyte, for as little as two bytes of text.
+const BLOCKS_MAX: usize = 50_000;
 
 type Parsed<T> = ModalResult<T, ContextError<&'static str>>;
+
+/// The depth of a value, and the number of blocks in its file so far.
+#[derive(Clone, Copy)]
+struct Nesting<'a> {
+    depth: usize,
+    blocks: &'a Cell<usize>,
+}
+
+impl Nesting<'_> {
+    fn in_list(self) -> Self {
+        let depth = self.depth + 1;
+        Nesting { depth, ..self }
+    }
+
+    fn in_blocks(self, count: usize) -> Self {
+        self.blocks.set(self.blocks.get() + count);
+        let depth = self.depth + count;
+        Nesting { depth, ..self }
+    }
+}
 
 /// A problem and its line, counted from 1.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,7 +54,11 @@ pub(super) fn parse(text: &str) -> Result<Map<String, Value>, HclError> {
         return Err(HclError { line: 1, problem });
     }
     let text = text.trim_start_matches('\u{feff}');
-    let mut file = terminated(|input: &mut &str| fields(input, 0), eof);
+    let top = Nesting {
+        depth: 0,
+        blocks: &Cell::new(0),
+    };
+    let mut file = terminated(|input: &mut &str| fields(input, top), eof);
     file.parse(text).map_err(|error| {
         let usual = &"expected KEY = VALUE, with text in double quotes";
         let problem = error.inner().context().next().unwrap_or(usual);
@@ -42,12 +70,12 @@ pub(super) fn parse(text: &str) -> Result<Map<String, Value>, HclError> {
     })
 }
 
-fn fields(input: &mut &str, depth: usize) -> Parsed<Map<String, Value>> {
+fn fields(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Map<String, Value>> {
     let mut fields = Map::new();
     while let Some(key) = delimited(gap, opt(key), gap).parse_next(input)? {
         assign(
             fields.entry(key).or_insert(Value::Null),
-            assigned(input, depth)?,
+            assigned(input, nesting)?,
         );
         (gap, opt(',')).parse_next(input)?;
     }
@@ -55,40 +83,48 @@ fn fields(input: &mut &str, depth: usize) -> Parsed<Map<String, Value>> {
 }
 
 /// The part after a key: `= VALUE`, or a block. Each label of a block is a further level.
-fn assigned(input: &mut &str, depth: usize) -> Parsed<Value> {
+fn assigned(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Value> {
     if opt(('=', gap)).parse_next(input)?.is_some() {
-        return value(input, depth);
+        return value(input, nesting);
     }
     let labels: Vec<_> = repeat(0..=DEPTH_MAX, terminated(key, gap)).parse_next(input)?;
     if !input.starts_with('{') {
         return fail(input);
     }
-    let block = value(input, depth + labels.len())?;
+    let block = value(input, nesting.in_blocks(labels.len()))?;
     Ok(labels
         .into_iter()
         .rfold(block, |inner, label| Value::from_iter([(label, inner)])))
 }
 
-fn value(input: &mut &str, depth: usize) -> Parsed<Value> {
-    if depth > DEPTH_MAX {
+fn value(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Value> {
+    if nesting.blocks.get() > BLOCKS_MAX {
+        return fail
+            .context("a file has at most 50,000 blocks and labels; split it")
+            .parse_next(input);
+    }
+    if nesting.depth > DEPTH_MAX {
         return fail
             .context("blocks and lists are nested too deeply")
             .parse_next(input);
     }
-    let block = terminated(|input: &mut &str| fields(input, depth + 1), '}');
+    let block = terminated(|input: &mut &str| fields(input, nesting.in_blocks(1)), '}');
     alt((
         preceded('{', cut_err(block)).map(Value::Object),
-        preceded('[', cut_err(|input: &mut &str| list(input, depth + 1))),
+        preceded(
+            '[',
+            cut_err(|input: &mut &str| list(input, nesting.in_list())),
+        ),
         alt((string, heredoc)).map(Value::String),
         word.verify_map(literal),
     ))
     .parse_next(input)
 }
 
-fn list(input: &mut &str, depth: usize) -> Parsed<Value> {
+fn list(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Value> {
     let mut items = Vec::new();
     while preceded(gap, opt(']')).parse_next(input)?.is_none() {
-        items.push(value(input, depth)?);
+        items.push(value(input, nesting)?);
         (gap, opt(',')).parse_next(input)?;
     }
     Ok(Value::Array(items))
@@ -239,6 +275,11 @@ mod tests {
         for open in ["[", "{ a ", "{ a b "] {
             let text = format!("a = {}", open.repeat(10_000));
             assert!(error(&text).contains("nest"), "{open}: {}", error(&text));
+        }
+        for block in [format!("{}{{}}", "a ".repeat(60)), "a{b=1}".into()] {
+            let count = BYTES_MAX / block.len();
+            assert!(error(&block.repeat(count)).contains("50,000 blocks"));
+            assert!(parse(&block.repeat(count / 20)).is_ok());
         }
         assert!(error(&" ".repeat(BYTES_MAX + 1)).contains("split it"));
     }

@@ -12,7 +12,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::connector::tls::verifier::may_issue;
+use crate::connector::tls::issuer::may_issue;
 
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
@@ -47,6 +47,12 @@ impl ClientVerifier {
             listed,
             is_mandatory,
         })
+    }
+
+    /// Whether a CA is listed, or a certificate that passes by itself.
+    pub(super) fn admits_anybody(&self) -> bool {
+        let passes = |der| self.verify_client_cert(der, &[], UnixTime::now()).is_ok();
+        self.by_authorities.is_some() || self.listed.iter().any(passes)
     }
 }
 

@@ -13,31 +13,59 @@ use crate::daemon::files::is_special;
 
 /// The warning covers the last fifth of the validity, by when automatic renewal is overdue.
 const NOTICE_SHARE: u32 = 5;
-const NOTICE_MIN: Duration = Duration::from_secs(2 * 3600);
 const NOTICE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Expiry {
-    pub(crate) at: SystemTime,
+/// The certificates that clients depend on: the server's chain, and the client CA that lasts longest.
+#[derive(Default, Debug)]
+pub(crate) struct Expiry(Vec<Validity>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Validity {
+    until: SystemTime,
     from: SystemTime,
     notice: Duration,
     file: PathBuf,
 }
 
 impl Expiry {
-    /// The first expiry that stops clients: that of any certificate in the server's chain, or that
-    /// of the last client CA.
-    pub(crate) fn of(files: &HttpSecurity) -> Option<Self> {
+    pub(crate) fn of(files: &HttpSecurity) -> Self {
         // The next client CA may be installed before its time.
-        let client_cas = Self::all_in(files.client_ca.as_ref())
+        let client_ca = Validity::all_in(files.client_ca.as_ref())
             .max()
-            .map(|it| Expiry {
+            .map(|it| Validity {
                 from: SystemTime::UNIX_EPOCH,
                 ..it
             });
-        Self::all_in(files.certificate.as_ref())
-            .chain(client_cas)
-            .min()
+        let mut all = Vec::from_iter(Validity::all_in(files.certificate.as_ref()).chain(client_ca));
+        all.sort();
+        Expiry(all)
+    }
+
+    /// The first expiry, or `None` without TLS.
+    pub(crate) fn at(&self) -> Option<SystemTime> {
+        self.0.first().map(|it| it.until)
+    }
+
+    /// The most urgent problem of any of the certificates.
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        self.finding_at(SystemTime::now())
+    }
+
+    fn finding_at(&self, now: SystemTime) -> Option<Finding> {
+        let findings = self.0.iter().filter_map(|it| it.finding(now));
+        findings.min_by_key(Finding::kind)
+    }
+}
+
+impl Validity {
+    fn new(from: SystemTime, until: SystemTime, file: PathBuf) -> Self {
+        let length = until.duration_since(from).unwrap_or_default();
+        Validity {
+            until,
+            from,
+            notice: NOTICE_MAX.min(length / NOTICE_SHARE),
+            file,
+        }
     }
 
     fn all_in(file: Option<&PathBuf>) -> impl Iterator<Item = Self> {
@@ -48,29 +76,25 @@ impl Expiry {
         found.into_iter().flatten().filter_map(move |der| {
             let certificate = CertificateInner::<Raw>::from_der(&der).ok()?;
             let validity = certificate.tbs_certificate().validity();
-            let [start, end] =
-                [validity.not_before, validity.not_after].map(|it| it.to_unix_duration());
-            Some(Expiry {
-                at: SystemTime::UNIX_EPOCH + end,
-                from: SystemTime::UNIX_EPOCH + start,
-                notice: (end.saturating_sub(start) / NOTICE_SHARE).clamp(NOTICE_MIN, NOTICE_MAX),
-                file: file?.clone(),
-            })
+            let [from, until] = [validity.not_before, validity.not_after]
+                .map(|it| SystemTime::UNIX_EPOCH + it.to_unix_duration());
+            Some(Validity::new(from, until, file?.clone()))
         })
     }
 
     /// The problem, before the validity begins and once the expiry is near.
-    pub(crate) fn finding(&self) -> Option<Finding> {
-        if self.from > SystemTime::now() {
+    fn finding(&self, now: SystemTime) -> Option<Finding> {
+        let file = self.file.display();
+        if self.from > now {
             let from = humantime::format_rfc3339_seconds(self.from);
             return Some(Finding::new(
                 FindingKind::CertificateExpired,
                 "An HTTP certificate is not yet valid",
-                format!("{} is valid from {from}", self.file.display()),
+                format!("{file} is valid from {from}"),
                 "check the clocks of this host and of the issuer",
             ));
         }
-        let (kind, title) = match self.at.duration_since(SystemTime::now()) {
+        let (kind, title) = match self.until.duration_since(now) {
             Ok(left) if left > self.notice => return None,
             Ok(_) => (
                 FindingKind::CertificateExpiring,
@@ -81,16 +105,45 @@ impl Expiry {
                 "An HTTP certificate has expired",
             ),
         };
-        let (file, at) = (
-            self.file.display(),
-            humantime::format_rfc3339_seconds(self.at),
-        );
-        let remedy = "renew it, then reload the agent (SIGHUP)";
+        let until = humantime::format_rfc3339_seconds(self.until);
         Some(Finding::new(
             kind,
             title,
-            format!("{file} is valid until {at}"),
-            remedy,
+            format!("{file} is valid until {until}"),
+            "renew it, then reload the agent (SIGHUP)",
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: u64 = 24 * 60;
+
+    /// The title of the problem at minute `now`, for certificates with these first and last minutes.
+    fn title(periods: &[(u64, u64)], now: u64) -> String {
+        let time = |minute: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(minute * 60);
+        let validity =
+            |&(from, until): &(u64, u64)| Validity::new(time(from), time(until), "a".into());
+        let finding = Expiry(periods.iter().map(validity).collect()).finding_at(time(now));
+        finding.map(|it| it.title).unwrap_or_default()
+    }
+
+    #[test]
+    fn the_notice_is_a_share_of_the_validity() {
+        assert_eq!(title(&[(0, 60)], 47), "");
+        assert!(title(&[(0, 60)], 49).ends_with("expires soon"));
+        assert!(title(&[(0, 60)], 61).ends_with("has expired"));
+        assert_eq!(title(&[(0, 365 * DAY)], 350 * DAY), "");
+    }
+
+    #[test]
+    fn every_certificate_of_the_chain_counts() {
+        let (now, leaf) = (100 * DAY, (100 * DAY, 101 * DAY));
+        assert_eq!(title(&[leaf, (0, 900 * DAY)], now), "");
+        assert!(title(&[leaf, (0, 103 * DAY)], now).ends_with("expires soon"));
+        assert!(title(&[leaf, (now + 1, 900 * DAY)], now).ends_with("not yet valid"));
+        assert!(title(&[(0, now + 1), (now + 1, 900 * DAY)], now).ends_with("not yet valid"));
     }
 }

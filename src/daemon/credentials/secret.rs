@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use super::CredentialError;
@@ -10,6 +11,7 @@ use super::CredentialError;
 pub(crate) const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// A secret string, zeroed on drop.
+#[derive(Clone)]
 pub(crate) struct Secret(Zeroizing<String>);
 
 impl Secret {
@@ -20,6 +22,18 @@ impl Secret {
     /// The text itself.
     pub(crate) fn reveal(&self) -> &str {
         &self.0
+    }
+}
+
+impl Serialize for Secret {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.reveal())
+    }
+}
+
+impl<'de> Deserialize<'de> for Secret {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Secret(String::deserialize(deserializer)?.into()))
     }
 }
 

@@ -4,12 +4,13 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::ServerConfig;
 use tokio::sync::Notify;
 
 use super::expiry::Expiry;
 use super::file::NOT_REGULAR;
+use super::login::{Login, read_chain};
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
 use super::{CredentialError, tls};
@@ -19,7 +20,8 @@ use crate::daemon::files::is_special;
 pub(crate) struct Contents {
     tokens: Result<Option<Arc<Tokens>>, CredentialError>,
     tls: Result<Option<Arc<ServerConfig>>, CredentialError>,
-    expiry: Option<Expiry>,
+    expiry: Expiry,
+    chain: Option<Vec<Vec<u8>>>,
 }
 
 /// The current tokens and TLS configuration. The default has neither.
@@ -28,7 +30,9 @@ pub struct Credentials {
     files: HttpSecurity,
     tokens: ArcSwapOption<Tokens>,
     tls: ArcSwapOption<ServerConfig>,
-    expiry: ArcSwapOption<Expiry>,
+    expiry: ArcSwap<Expiry>,
+    /// The certificates of `tls`.
+    chain: ArcSwap<Option<Vec<Vec<u8>>>>,
     /// Whether reads need authentication too.
     pub(crate) protect_reads: bool,
     /// Wakes the waiting requests when the tokens have been replaced.
@@ -58,7 +62,8 @@ impl Credentials {
             files: files.clone(),
             tokens: ArcSwapOption::new(tokens),
             tls: ArcSwapOption::new(tls),
-            expiry: ArcSwapOption::from_pointee(Expiry::of(files)),
+            expiry: ArcSwap::from_pointee(Expiry::of(files)),
+            chain: ArcSwap::from_pointee(read_chain(files)),
             protect_reads: false,
             reloaded: Arc::default(),
         })
@@ -88,6 +93,7 @@ impl Credentials {
         Contents {
             tokens: read_tokens(files),
             expiry: Expiry::of(files),
+            chain: read_chain(files),
             tls: match pipe {
                 Some(path) => Err(CredentialError::new(path.as_path(), NOT_REGULAR)),
                 None => tls::server(files),
@@ -116,7 +122,8 @@ impl Credentials {
             Ok(Some(config)) => {
                 tracing::info!("reloaded the TLS certificates for new connections");
                 self.tls.store(Some(config));
-                self.expiry.store(contents.expiry.map(Arc::new));
+                self.expiry.store(contents.expiry.into());
+                self.chain.store(contents.chain.into());
             }
             Ok(None) => {}
             Err(error) => keep("TLS certificates", error),
@@ -140,8 +147,14 @@ impl Credentials {
     }
 
     /// The expiry of the certificates in use.
-    pub(crate) fn expiry(&self) -> Option<Arc<Expiry>> {
+    pub(crate) fn expiry(&self) -> Arc<Expiry> {
         self.expiry.load_full()
+    }
+
+    /// The certificates in use, and a token that is accepted now.
+    pub(crate) fn login(&self) -> Login {
+        let token = self.tokens().and_then(|tokens| tokens.operator.clone());
+        Login::new(Option::clone(&self.chain.load()), token)
     }
 
     /// Returns whether client certificates are accepted.

@@ -11,6 +11,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::CredentialError;
 use super::client_verifier::ClientVerifier;
 use super::file::{Access, read};
+use super::login::Login;
 use super::secret::FILE_BYTES_MAX;
 use super::server_files::{HttpSecurity, TlsClientAuth};
 use crate::connector::tls::{self, verifier::TrustStore};
@@ -23,8 +24,8 @@ const SYSTEM: &str = "/etc/ssl/certs";
 pub(crate) struct ClientFiles<'a> {
     /// The trusted CA certificates; `None` uses the system's.
     pub(crate) ca: Option<&'a Path>,
-    /// The settings of the server, whose certificate is then trusted under any address.
-    pub(crate) server: Option<&'a HttpSecurity>,
+    /// The local server, whose certificate is then trusted under any address.
+    pub(crate) server: Option<&'a Login>,
     /// The client certificate and its private key.
     pub(crate) own: Option<(&'a Path, &'a Path)>,
 }
@@ -61,6 +62,15 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
     Ok(Some(Arc::new(config)))
 }
 
+/// A warning about a file of client CAs with which no client can connect.
+pub(crate) fn client_ca_problem(files: &HttpSecurity) -> Option<CredentialError> {
+    let path = files.client_ca.as_deref().filter(|path| path.is_file())?;
+    let verifier = ClientVerifier::new(certificates(path).ok()?, true, &provider()).ok()?;
+    let problem = "admits no client, because it contains neither a CA nor a valid self-signed \
+                   client certificate; add the certificate of the CA that issues the clients' ones";
+    (!verifier.admits_anybody()).then(|| CredentialError::new(path, problem))
+}
+
 /// Builds a client's TLS configuration.
 ///
 /// # Errors
@@ -77,9 +87,7 @@ pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialE
 }
 
 fn trust_store(files: ClientFiles<'_>) -> Result<TrustStore, CredentialError> {
-    let chain = files.server.and_then(|it| it.certificate.as_deref());
-    let chain = chain.filter(|path| path.is_file()).map(certificates);
-    let chain = chain.and_then(Result::ok).unwrap_or_default();
+    let chain = files.server.map(Login::certificates).unwrap_or_default();
     let roots = match files.ca {
         Some(path) => certificates(path)?,
         None if chain.is_empty() => of_system()?,

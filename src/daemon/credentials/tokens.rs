@@ -37,6 +37,8 @@ struct Entry {
 pub struct Tokens {
     entries: Vec<Entry>,
     certificates: Vec<(Pattern, Scopes)>,
+    /// The token that local commands would have read from the file. A pipe gives them none.
+    pub(super) operator: Option<Secret>,
 }
 
 impl Tokens {
@@ -46,7 +48,8 @@ impl Tokens {
     /// Reports unsafe permissions or the first invalid line, without quoting it.
     pub fn read(path: &Path) -> Result<Self, CredentialError> {
         let bytes = read(path, Access::Owner, FILE_BYTES_MAX)?;
-        let (tokens, weak) = parse(path, &bytes)?;
+        let (mut tokens, weak) = parse(path, &bytes)?;
+        tokens.operator = operator_in(&bytes).filter(|_| path.is_file());
         if let Some(line) = weak {
             let file = path.display();
             tracing::warn!(
@@ -130,9 +133,12 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
 }
 
 /// Reads the first token with full rights in an agent's token file, or else its first token.
-pub(crate) fn of_operator(path: &Path) -> Option<Secret> {
-    let bytes = read(path, Access::Any, FILE_BYTES_MAX).ok()?;
-    let entries = lines(&bytes).filter_map(|(_, line)| entry(line).ok());
+pub(super) fn of_operator(path: &Path) -> Option<Secret> {
+    operator_in(&read(path, Access::Any, FILE_BYTES_MAX).ok()?)
+}
+
+fn operator_in(bytes: &[u8]) -> Option<Secret> {
+    let entries = lines(bytes).filter_map(|(_, line)| entry(line).ok());
     let is_limited = |scopes: &Scopes| scopes.require(Scope::Admin).is_err();
     let (_, token, _) =
         entries.min_by_key(|(.., scopes)| scopes.as_ref().is_some_and(is_limited))?;
@@ -176,6 +182,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
     let tokens = Tokens {
         entries,
         certificates,
+        operator: None,
     };
     Ok((tokens, weak))
 }

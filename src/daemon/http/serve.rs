@@ -16,6 +16,7 @@ use super::router::router;
 use super::server;
 use super::server::connection::{Listener, connections_max};
 use super::state::{App, Membership, Process, Writes};
+use crate::api::Finding;
 use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::history::History;
@@ -48,6 +49,7 @@ pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
     pub(crate) history: History,
+    pub(crate) reported: Vec<watch::Receiver<Option<Finding>>>,
     pub(crate) locks: Locks,
     pub(crate) restarts: Option<RestartRequests>,
     pub(crate) reloads: Option<Reloads>,
@@ -113,6 +115,7 @@ pub(super) async fn serve_on(
         registry,
         views,
         history: History::default(),
+        reported: Vec::new(),
         locks: None,
         restarts: None,
         reloads: None,
@@ -133,6 +136,7 @@ async fn run(
     let budgets = Budgets::new(listener.blocked_reads_max(), Arc::clone(&state.metrics));
     let process = Process {
         dns: state.dns,
+        reported: subsystems.reported,
         config: subsystems.reloads.clone().map(|reloads| reloads.state),
         credentials: Arc::clone(&state.credentials),
         #[cfg(feature = "locks")]

@@ -149,7 +149,8 @@ impl Server {
     ) -> Option<Box<TlsStream<Connection>>> {
         match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
             Ok(Ok(mut stream)) => {
-                let tls = stream.get_mut().1;
+                let (connection, tls) = stream.get_mut();
+                connection.end_message(!tls.wants_read());
                 tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
                 if let Some(certificate) = tls.peer_certificates().and_then(<[_]>::first) {
                     state.identify(principal_of(certificate));

@@ -285,6 +285,8 @@ pub enum Writes {
 pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) config: Option<watch::Receiver<ConfigState>>,
+    /// The current problems of background tasks.
+    pub(crate) reported: Vec<watch::Receiver<Option<api::Finding>>>,
     #[cfg(feature = "daemon")]
     pub(crate) credentials: Arc<crate::daemon::credentials::Credentials>,
     #[cfg(feature = "locks")]

@@ -5,7 +5,6 @@
 
 mod keys;
 mod metadata;
-pub(crate) mod socket;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,7 +19,7 @@ use crate::daemon::handlers::{Callers, Recipient};
 use crate::daemon::http::{ConfigState, Reloads};
 use crate::daemon::json::timestamp;
 use crate::daemon::registry::Registry;
-use crate::daemon::seeds::Sources;
+use crate::daemon::seeds;
 use crate::daemon::settings::{AgentConfig, Settings, SettingsError};
 use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
@@ -84,7 +83,7 @@ impl Report {
 pub(in crate::daemon) struct Reloader {
     pub(in crate::daemon) running: Running,
     pub(in crate::daemon) node: Node,
-    pub(in crate::daemon) seeds: watch::Sender<Sources>,
+    pub(in crate::daemon) seeds: seeds::Follower,
     pub(in crate::daemon) registry: Registry,
     pub(in crate::daemon) log: LogLevel,
     pub(in crate::daemon) metrics: Arc<Metrics>,
@@ -172,11 +171,9 @@ impl Reloader {
             self.callers.replace(&read.recipients);
             settings.recipients.clone_from(&read.recipients);
         }
-        if changed.contains(&"join") || changed.contains(&"join_command") {
-            self.seeds.send_replace(Sources::of(&read));
-            settings.join.clone_from(&read.join);
-            settings.join_command.clone_from(&read.join_command);
-        }
+        self.seeds.reload(&read);
+        settings.join.clone_from(&read.join);
+        settings.join_command.clone_from(&read.join_command);
         // Unchanged services are applied too, which restores those that were deregistered.
         if !changed.contains(&"service") {
             changed.push("service");

@@ -45,7 +45,7 @@ pub(super) async fn run(restored: Restored, publish: Publish, mut inbox: Inbox) 
         listing: None,
         publish,
         runners: Runners::new(CheckSlots::new(descriptors::shares().checks), sender),
-        saver: restored.files.map(Saver::new),
+        saver: (restored.files).map(|files| Saver::new(files, restored.failures)),
     };
     owner.state.mark_published();
     owner.runners.update(&owner.state);

@@ -8,6 +8,7 @@ use super::files::Files;
 use super::handover::{Handover, Window};
 use super::overflow;
 use super::state::{Output, State};
+use crate::daemon::store::FailureReport;
 use crate::member::{self, Generation, Metadata, Tags};
 
 /// A data directory, with the generations of the last run that used it and of this one.
@@ -23,6 +24,7 @@ pub(crate) struct DataDir<'a> {
 pub(crate) struct Restored {
     pub(super) state: State,
     pub(super) files: Option<Files>,
+    pub(in crate::daemon) failures: FailureReport,
     /// The maintenance window that an announced restart interrupted.
     pub(crate) window: Option<Window>,
 }
@@ -58,6 +60,7 @@ impl Restored {
             Restored {
                 state,
                 files,
+                failures: FailureReport::default(),
                 window,
             },
             metadata.map_err(io::Error::other)?,

@@ -16,18 +16,18 @@ use super::mailbox::{Reply, Saving};
 use super::saved::Saved;
 use super::state::State;
 use crate::daemon::mutex::locked;
+use crate::daemon::store::{FailureReport, WRITE_TIMEOUT};
 use crate::node::{RegisterError, Stopped};
 
 /// The delay before a minor change such as a TTL renewal is saved, which batches the writes.
 pub(super) const SAVE_DELAY: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// The additions that wait for a write are refused whenever it has taken this much longer.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Additions = Vec<(Edit, Reply<Edited>)>;
 
 pub(super) struct Saver {
     files: Arc<Mutex<Files>>,
+    failures: FailureReport,
     /// The time of the next write.
     due: Option<Instant>,
     /// Whether everything goes to `services.json`.
@@ -50,8 +50,9 @@ struct Write {
 }
 
 impl Saver {
-    pub(super) fn new(files: Files) -> Self {
+    pub(super) fn new(files: Files, failures: FailureReport) -> Self {
         Saver {
+            failures,
             files: Arc::new(Mutex::new(files)),
             due: Some(Instant::now()),
             is_final: false,
@@ -107,11 +108,15 @@ impl Saver {
             }
             // A write cannot be cancelled, so the next one must replace its result.
             (self.due, write.deadline) = (Some(write.deadline), Instant::now() + WRITE_TIMEOUT);
+            tracing::warn!("cannot save the state of services; the disk is not responding");
+            self.failures.set(Some("the disk is not responding".into()));
             for batch in [&mut write.batch, &mut self.next] {
                 refuse(&mut batch.additions, RegistryError::DiskTimeout);
             }
         };
         let mut additions = self.running.take()?.batch.additions;
+        self.failures
+            .set(result.as_ref().err().map(ToString::to_string));
         if let Err(error) = result {
             tracing::warn!(%error, "cannot save the state of services; will retry");
             refuse(&mut additions, error);

@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, consul, services, suggest, syntax, targets, undecided};
+use super::{Phase, Profile, bulk, consul, services, suggest, syntax, targets, undecided};
 use crate::daemon::files::is_special;
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
@@ -174,7 +174,7 @@ pub(super) fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsErr
     if phase == Phase::Reload && bytes.is_empty() {
         return reject("file is empty; finish writing it, or add a comment, and reload again");
     }
-    Ok(bytes)
+    bulk::check(&bytes).map_or_else(reject, |()| Ok(bytes))
 }
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> SettingsError {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::{
-    RunError, bind_dns, bind_http, choose_keys, decide_writes, load_credentials, unix_seconds,
-    unusable_services, valid_definitions,
+    Addresses, RunError, bind_dns, bind_http, choose_keys, decide_writes, load_credentials,
+    unix_seconds, unusable_services, valid_definitions,
 };
 use crate::daemon::registry::Restored;
 use crate::daemon::settings::{AgentConfig, Loader};
@@ -43,10 +43,23 @@ fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
 pub(in crate::daemon) struct Running {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) data_dir: Option<PathBuf>,
-    pub(in crate::daemon) listeners: Vec<SocketAddr>,
+    listeners: Vec<SocketAddr>,
 }
 
 impl Running {
+    pub(in crate::daemon) fn new(
+        reread: Loader,
+        settings: &AgentConfig,
+        gossip: SocketAddr,
+        bound: &Addresses,
+    ) -> Self {
+        Running {
+            reread,
+            data_dir: settings.data_dir.clone(),
+            listeners: [&[gossip][..], &bound.http, &bound.dns].concat(),
+        }
+    }
+
     /// The settings of the next start, or the reason why it would fail.
     pub(in crate::daemon) async fn next_start(&self) -> Result<AgentConfig, String> {
         let running = self.clone();

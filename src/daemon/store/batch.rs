@@ -55,9 +55,18 @@ pub(super) enum Task {
 }
 
 /// Work that needs only the database and the configured handlers.
-pub(super) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<Told> + Send>;
-/// Runs after a job's transaction has committed.
-pub(super) type Told = Box<dyn FnOnce() + Send>;
+pub(super) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<()> + Send>;
+
+impl Task {
+    /// Whether the task must have no effect once its caller has been refused. The others record what
+    /// has happened, or can be repeated.
+    pub(super) fn needs_caller(&self) -> bool {
+        matches!(
+            self,
+            Task::Accept { .. } | Task::Post(_) | Task::Begin { .. }
+        )
+    }
+}
 
 /// The channel on which a task's result is awaited.
 pub(super) enum Waiting {
@@ -66,7 +75,29 @@ pub(super) enum Waiting {
     /// A request that may wait for another one under its key.
     Begin(Keyed, Duration, Reply),
     Done(oneshot::Sender<bool>),
+    /// Passes on the result of a job after the commit.
+    Job(Box<dyn FnOnce() + Send>),
     Nobody,
+}
+
+impl Waiting {
+    /// Tells the caller that the write has failed.
+    pub(super) fn refuse(self, reason: &str) {
+        match self {
+            Waiting::Accept(reply) => {
+                // An error means that the caller has gone, here and below.
+                let _ = reply.send(Err(AcceptError::Failed(reason.into())));
+            }
+            Waiting::Outcome(reply) | Waiting::Begin(_, _, reply) => {
+                let _ = reply.send(Outcome::Failed(reason.into()));
+            }
+            Waiting::Done(reply) => {
+                let _ = reply.send(false);
+            }
+            // The caller of a job sees its reply channel close.
+            Waiting::Job(_) | Waiting::Nobody => {}
+        }
+    }
 }
 
 /// A task's result, sent after the commit.
@@ -75,7 +106,7 @@ pub(super) enum TaskResult {
     Outcome(Outcome),
     /// The key was released or completed, so parked requests may retry.
     Settled(Keyed, bool),
-    Told(Told),
+    Job,
 }
 
 /// The number and total size of stored idempotency keys.
@@ -171,7 +202,7 @@ impl<'a> Batch<'a> {
                 }
                 Ok(TaskResult::Settled(keyed, done))
             }
-            Task::Job(job) => job(self.transaction, self.journal.targets).map(TaskResult::Told),
+            Task::Job(job) => job(self.transaction, self.journal.targets).map(|()| TaskResult::Job),
             Task::Abandon { keyed, token } => {
                 let done = key_rows::abandon(self.transaction, &keyed, token)?;
                 if done {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use rusqlite::Transaction;
 use tokio::sync::{oneshot, watch};
 
-use super::batch::{Job, Task, Told, Waiting};
+use super::batch::{Job, Task, Waiting};
 use super::inbox::FailingCalls;
 use super::{SqliteStore, call_rows};
 use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
@@ -36,14 +36,15 @@ impl SqliteStore {
         work: impl FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (reply, answer) = oneshot::channel();
+        let (done, mut result) = oneshot::channel();
+        // An error means that the caller has gone, here and below.
         let job: Job = Box::new(move |transaction, targets| {
-            let done = work(transaction, targets)?;
-            // An error means that the caller has gone.
-            let told: Told = Box::new(move || drop(reply.send(done)));
-            Ok(told)
+            drop(done.send(work(transaction, targets)?));
+            Ok(())
         });
+        let tell = move || drop(result.try_recv().map(|it| reply.send(it)));
         // If the queue is full, the caller sees its reply channel close.
-        let _ = self.submit(Task::Job(job), Waiting::Nobody);
+        let _ = self.submit(Task::Job(job), Waiting::Job(Box::new(tell)));
         answer
     }
 }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use super::watchdog::WRITE_TIMEOUT;
+
 /// Exit code for a failure that may be temporary. The service manager restarts the agent.
 const FAILED: u8 = 1;
 /// Exit code of a bad configuration.
@@ -118,6 +120,8 @@ pub(super) enum WriteError {
     Replaced,
     #[error("the data directory is missing or inaccessible; recreate it")]
     NoDirectory,
+    #[error("the disk has not finished a write in {WRITE_TIMEOUT:?}")]
+    Overdue,
 }
 
 /// Joins the lines of an SQLite error, which may quote a statement or damaged file contents.

@@ -9,10 +9,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use super::batch::{Incoming, Task, Waiting};
+use super::batch::{Incoming, Task};
 use super::clock::Clock;
 use super::keyring_writer::KeyringWriter;
 use super::retention::Retention;
+use super::watchdog::{Ticket, Watchdog};
 use crate::daemon::handlers::{Subject, Target};
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Delivery, EventRef, Keyring};
@@ -43,7 +44,7 @@ pub(super) enum Request {
     /// There are new events.
     Wake,
     /// Run a task and send its result.
-    Task(Box<(Task, Waiting)>),
+    Task(Box<Task>, Ticket),
     /// Run a query between transactions.
     Read(Read),
     /// Make a generation durable, with the renumbering that precedes it.
@@ -59,7 +60,7 @@ pub(super) enum Request {
 /// The requests for one iteration of the writer.
 #[derive(Default)]
 pub(super) struct Inbox {
-    pub(super) tasks: Vec<(Task, Waiting)>,
+    pub(super) tasks: Vec<(Task, Ticket)>,
     /// A request to handle after the tasks have committed.
     pub(super) control: Option<Request>,
     woken: bool,
@@ -68,14 +69,10 @@ pub(super) struct Inbox {
 impl Inbox {
     pub(super) fn add(&mut self, request: Request) {
         match request {
-            Request::Task(task) => self.tasks.push(*task),
+            Request::Task(task, ticket) => self.tasks.push((*task, ticket)),
             Request::Wake => self.woken = true,
             control => self.control = Some(control),
         }
-    }
-
-    pub(super) fn take(&mut self, tasks: Vec<(Task, Waiting)>) {
-        self.tasks.extend(tasks);
     }
 
     /// Dequeues as many requests as fit into one transaction.
@@ -105,6 +102,10 @@ pub(super) struct Progress {
     pub(super) failure: Option<String>,
     /// The current keyring file error.
     pub(super) ring_failure: Option<String>,
+    /// The current error of the files with the services.
+    pub(super) services_failure: Option<String>,
+    /// The next event id that the last run's clean shutdown stored, until a node runs on the store.
+    pub(super) shutdown_mark: Option<u64>,
     /// Failures since the start.
     pub(super) failures: u64,
     /// The last event written.
@@ -135,7 +136,8 @@ pub(in crate::daemon) struct FailingCalls {
 impl Progress {
     /// The current error, if any.
     pub(super) fn failure(&self) -> Option<&String> {
-        self.failure.as_ref().or(self.ring_failure.as_ref())
+        let all = [&self.failure, &self.ring_failure, &self.services_failure];
+        all.into_iter().flatten().next()
     }
 }
 
@@ -143,6 +145,7 @@ impl Progress {
 #[derive(Default)]
 pub(super) struct Shared {
     pub(super) clock: Clock,
+    pub(super) watchdog: Watchdog,
     progress: Mutex<Progress>,
     arrivals: Mutex<VecDeque<Incoming>>,
     retention: Mutex<Retention>,

@@ -81,6 +81,17 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     transaction.commit()
 }
 
+/// Puts back the clean-shutdown marker that [`begin_run`] has cleared.
+pub(super) fn restore_shutdown_mark(
+    connection: &Connection,
+    next_event_id: u64,
+) -> rusqlite::Result<()> {
+    let query = "update node set next_event_id = ?1";
+    connection
+        .execute(query, [next_event_id.cast_signed()])
+        .map(drop)
+}
+
 /// Records the last write time and, at a clean shutdown, the next event id.
 pub(super) fn note_time(
     transaction: &Transaction,

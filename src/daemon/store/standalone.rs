@@ -5,13 +5,31 @@ use std::time::SystemTime;
 
 use tokio::sync::oneshot;
 
+use super::inbox::Shared;
 use super::{SqliteStore, ordered_rows};
 use crate::daemon::handlers::{MemberCalls, NextCall, Outbox};
 
 /// Routine entries that stay in memory for readers that are nearly up to date.
 const RECENT_ROUTINE_ENTRIES: usize = 512;
 
+/// Makes the failed writes of the services' files part of the store's condition.
+#[derive(Default)]
+pub(in crate::daemon) struct FailureReport(Arc<Shared>);
+
+impl FailureReport {
+    /// Records the error of the latest write, or its success.
+    pub(in crate::daemon) fn set(&self, failure: Option<String>) {
+        let mut progress = self.0.progress();
+        progress.failures += u64::from(failure.is_some());
+        progress.services_failure = failure;
+    }
+}
+
 impl SqliteStore {
+    pub(in crate::daemon) fn failure_report(&self) -> FailureReport {
+        FailureReport(Arc::clone(&self.shared))
+    }
+
     /// Evicts older routine entries from memory once they are stored. This suits only a node without
     /// subscriptions, because those do not read the database.
     pub(in crate::daemon) fn evict_stored_entries(&self) {

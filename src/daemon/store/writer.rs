@@ -10,10 +10,11 @@ mod doubt;
 mod members;
 
 use std::fs::File;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::thread;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
 use rusqlite::{Connection, TransactionBehavior};
@@ -30,10 +31,11 @@ use super::keys::Outcome;
 use super::parking::Parking;
 use super::retention::{self, Pruner};
 use super::rows::{self, Identity};
+use super::watchdog::Ticket;
 use super::{call_rows, stamps, winner_rows};
 use crate::daemon::json::kind;
 use crate::member::{EventRef, Generation};
-use crate::node::{AcceptError, Durable, Kept, Marks, Reservation};
+use crate::node::{Durable, Kept, Marks, Reservation};
 use crate::protocol::Renumbering;
 use doubt::Doubt;
 use members::WrittenMembers;
@@ -48,6 +50,9 @@ const FLUSH_PERIOD: Duration = Duration::from_secs(9);
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 /// Smaller changes of the wall clock are attributed to slewing.
 const STEP_MIN_MS: i64 = 1000;
+
+/// The results of a transaction's tasks, and the callers that still wait for them.
+type Answers = Vec<(TaskResult, Option<Waiting>)>;
 
 /// The location of the database.
 pub(super) enum Medium {
@@ -95,6 +100,15 @@ pub(super) struct Writer {
     notes_at: Instant,
 }
 
+/// Releases the waiting callers when the writer ends, even by a panic.
+struct Dismissal(Arc<Shared>);
+
+impl Drop for Dismissal {
+    fn drop(&mut self) {
+        self.0.watchdog.dismiss();
+    }
+}
+
 impl Writer {
     pub(super) fn new(
         medium: Medium,
@@ -133,11 +147,35 @@ impl Writer {
         })
     }
 
+    /// Starts the writer's thread and, for a file, that of its watchdog.
+    pub(super) fn spawn(self, requests: Receiver<Request>) -> io::Result<JoinHandle<()>> {
+        let (running, stop) = mpsc::channel();
+        if matches!(self.medium, Medium::File(_)) {
+            let shared = Arc::clone(&self.shared);
+            let watchdog = thread::Builder::new().name("store-watchdog".into());
+            watchdog.spawn(move || shared.watchdog.run(&stop))?;
+        }
+        let dismissal = Dismissal(Arc::clone(&self.shared));
+        thread::Builder::new().name("store".into()).spawn(move || {
+            // The queue closes first, so that no caller is admitted after the dismissal.
+            let _ending = (running, dismissal);
+            self.run(requests);
+        })
+    }
+
     /// Serves until the store is closed or dropped.
-    pub(super) fn run(mut self, requests: &Receiver<Request>) {
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "dropping it closes the queue"
+    )]
+    fn run(mut self, requests: Receiver<Request>) {
         loop {
             let mut inbox = Inbox::default();
-            inbox.take(self.parking.ready());
+            for (task, waiting) in self.parking.ready() {
+                inbox
+                    .tasks
+                    .push((task, self.shared.watchdog.admit(waiting)));
+            }
             if inbox.is_empty() && !self.has_backlog() {
                 match requests.recv_timeout(self.pause()) {
                     Ok(request) => inbox.add(request),
@@ -148,7 +186,7 @@ impl Writer {
             if inbox.is_woken_only() && !self.shared.has_arrivals() {
                 thread::sleep(LINGER);
             }
-            inbox.fill(requests);
+            inbox.fill(&requests);
             self.serve(&mut inbox);
             if self.control(inbox.control.take()).is_break() {
                 return;
@@ -157,12 +195,18 @@ impl Writer {
                 // Failures are recorded and retried.
                 let _ = self.attempt(|writer| Ok(writer.save()?));
             }
+            let _watched = self.shared.watchdog.watch();
             self.shared.settle_ring(false);
         }
     }
 
     /// Saves the waiting entries of a store that is dropped without being closed.
     fn save_last_batch(&mut self) {
+        let mark = self.shared.progress().shutdown_mark;
+        if let (Some(mark), Some(connection)) = (mark, &self.connection) {
+            // A start that fails before its node runs is no crash. At worst, it counts as one.
+            let _ = rows::restore_shutdown_mark(connection, mark);
+        }
         if let Some(kept) = self.kept.clone()
             && self.failing == 0
             && kept.events.head() > self.written.event
@@ -175,6 +219,7 @@ impl Writer {
     fn control(&mut self, request: Option<Request>) -> std::ops::ControlFlow<()> {
         match request {
             Some(Request::Follow { kept, written }) => {
+                self.shared.progress().shutdown_mark = None;
                 self.written.event = written;
                 self.shared.note_told(written);
                 // Park the deliveries of removed handlers immediately.
@@ -218,51 +263,44 @@ impl Writer {
 
     /// Commits the queued tasks and received items, then replies.
     fn serve(&mut self, inbox: &mut Inbox) {
-        let arrivals = self.shared.take_arrivals();
-        if inbox.tasks.is_empty() && arrivals.is_empty() {
+        let (arrivals, watchdog) = (self.shared.take_arrivals(), &self.shared.watchdog);
+        let is_wanted =
+            |(task, ticket): &(Task, Ticket)| !task.needs_caller() || watchdog.is_waiting(*ticket);
+        let (tasks, tickets): (Vec<_>, Vec<_>) = inbox.tasks.drain(..).filter(is_wanted).unzip();
+        if tasks.is_empty() && arrivals.is_empty() {
             return;
         }
-        let (tasks, waiting): (Vec<Task>, Vec<Waiting>) = inbox.tasks.drain(..).unzip();
         let outcome = if self.kept.is_none() {
             Err("no node runs on the store yet".to_owned())
         } else if Instant::now() < self.retry_at {
             Err(self.shared.progress().failure.clone().unwrap_or_default())
         } else {
-            self.attempt_work(tasks, arrivals.clone())
+            self.attempt(|writer| writer.transact((tasks, &tickets), arrivals.clone()))
         };
         match outcome {
-            Ok(output) => output
-                .into_iter()
-                .zip(waiting)
-                .for_each(|(output, waiting)| self.answer(output, waiting)),
+            Ok(answers) => {
+                for (result, caller) in answers {
+                    self.answer(result, caller.unwrap_or(Waiting::Nobody));
+                }
+            }
             Err(reason) => {
                 self.shared.give_back(arrivals);
-                waiting
+                let callers = self.shared.watchdog.release(&tickets);
+                callers
                     .into_iter()
-                    .for_each(|waiting| refuse(waiting, &reason));
+                    .flatten()
+                    .for_each(|it| it.refuse(&reason));
             }
         }
-    }
-
-    fn attempt_work(
-        &mut self,
-        tasks: Vec<Task>,
-        arrivals: Vec<Incoming>,
-    ) -> Result<Vec<TaskResult>, String> {
-        let mut output = Vec::new();
-        self.attempt(|writer| {
-            output = writer.transact(tasks, arrivals)?;
-            Ok(())
-        })?;
-        Ok(output)
     }
 
     /// Commits unsaved member events, received items and tasks in one transaction.
     fn transact(
         &mut self,
-        tasks: Vec<Task>,
+        (tasks, tickets): (Vec<Task>, &[Ticket]),
         arrivals: Vec<Incoming>,
-    ) -> Result<Vec<TaskResult>, WriteError> {
+    ) -> Result<Answers, WriteError> {
+        let needs_callers = Vec::from_iter(tasks.iter().map(Task::needs_caller));
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {
             return Err(WriteError::Detached);
         };
@@ -296,11 +334,17 @@ impl Writer {
         let committing = Instant::now();
         self.doubt = Some(Doubt::of(&work, reservation.first(), self.doubt.take()));
         transaction.commit()?;
-        self.doubt = None;
         self.shared
             .committed(committing - began, committing.elapsed());
+        let callers = self.shared.watchdog.release(tickets);
+        let mut needed = callers.iter().zip(needs_callers).filter(|it| it.1);
+        if needed.any(|(caller, _)| caller.is_none()) {
+            // They were told that nothing was stored, so the next write undoes it.
+            return Err(WriteError::Overdue);
+        }
+        self.doubt = None;
         self.publish(work, reservation, &kept);
-        Ok(output)
+        Ok(output.into_iter().zip(callers).collect())
     }
 
     /// Makes committed work visible in the log and confirms it to the node.
@@ -349,7 +393,7 @@ impl Writer {
             ) => {
                 let _ = reply.send(outcome);
             }
-            (TaskResult::Told(told), _) => told(),
+            (TaskResult::Job, Waiting::Job(tell)) => tell(),
             (TaskResult::Settled(keyed, done), waiting) => {
                 self.parking.release(&keyed);
                 if let Waiting::Done(reply) = waiting {
@@ -396,7 +440,7 @@ impl Writer {
         let Some(kept) = self.kept.clone() else {
             return Ok(());
         };
-        let is_recovering = self.failing > 0 || !self.written.marks;
+        let is_recovering = self.failing > 0 || !self.written.marks || self.doubt.is_some();
         if is_recovering || Instant::now() >= self.flush_at || self.shared.must_save(&kept.events) {
             self.save_events(&kept)?;
             self.flush_at = Instant::now() + FLUSH_PERIOD;
@@ -415,7 +459,7 @@ impl Writer {
     }
 
     fn save_events(&mut self, kept: &Kept) -> rusqlite::Result<()> {
-        let nothing = kept.events.head() == self.written.event;
+        let nothing = kept.events.head() == self.written.event && self.doubt.is_none();
         let marks = !self.written.marks;
         let Some(connection) = self.connection.as_mut().filter(|_| !nothing || marks) else {
             return Ok(());
@@ -490,21 +534,5 @@ impl Writer {
         self.parking.sweep();
         self.sweep_at = Instant::now() + SWEEP_PERIOD;
         Ok(())
-    }
-}
-
-fn refuse(waiting: Waiting, reason: &str) {
-    match waiting {
-        Waiting::Accept(reply) => {
-            // An error means that the caller has gone, here and below.
-            let _ = reply.send(Err(AcceptError::Failed(reason.into())));
-        }
-        Waiting::Outcome(reply) | Waiting::Begin(_, _, reply) => {
-            let _ = reply.send(Outcome::Failed(reason.into()));
-        }
-        Waiting::Done(reply) => {
-            let _ = reply.send(false);
-        }
-        Waiting::Nobody => {}
     }
 }

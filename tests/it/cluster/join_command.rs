@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
+use support::problems::{await_problem, failed_checks, problems};
 use support::{Agent, Dir, Starting, all_alive, binary, count, poll};
 
 /// A script that counts its runs, and then does what the test has written to `action`.
@@ -220,4 +221,30 @@ fn an_agent_that_finds_only_itself_keeps_running_the_command_often() {
     let other = Agent::start("n2", &[]);
     script.set(&format!("echo {} {}", agent.gossip, other.gossip));
     all_alive([&agent, &other]);
+}
+
+#[test]
+fn the_loss_of_all_peers_runs_the_command_and_its_failure_is_a_problem() {
+    let seed = Agent::start("n1", &[]);
+    let script = Script::new(&format!("echo {}", seed.gossip));
+    let agent = script.start("n2");
+    all_alive([&seed, &agent]);
+    script.set("echo hunter2 >&2; exit 3");
+    drop(seed);
+    let problem = await_problem(&agent, "join-command-failing", "join command").to_string();
+    assert!(
+        problem.contains("exit status: 3") && !problem.contains("hunter2"),
+        "{problem}"
+    );
+    assert!(failed_checks(&agent).contains("join_command failed"));
+
+    let replacement = Agent::start("n3", &[]);
+    script.set(&format!("echo {}", replacement.gossip));
+    assert!(agent.command(&["reload"]).status.success());
+    replacement.wait_for("n2", |table| count(table, "alive") == 2);
+    assert!(
+        problems(&agent)
+            .iter()
+            .all(|it| it["kind"] != "join-command-failing")
+    );
 }

@@ -155,6 +155,34 @@ fn repeated_crashes_are_a_problem_on_both_sides() {
 }
 
 #[test]
+fn a_failed_start_is_no_crash_and_hides_none() {
+    let (dir, taken) = (
+        Dir::new(),
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let (data, taken) = (dir.path("data"), taken.local_addr().unwrap().to_string());
+    let free = support::own_address().to_string();
+    for (crashes, signal) in [
+        (0, Signal::TERM),
+        (0, Signal::KILL),
+        (1, Signal::TERM),
+        (1, Signal::TERM),
+    ] {
+        for [http, bind] in [[&taken, &free], [&free, &taken]] {
+            let flags = ["agent", "--data-dir", &data, "--http", http, "--bind", bind];
+            assert!(!support::binary::run(&flags, &[]).status.success());
+        }
+        let mut agent = Agent::start("n1", &["--data-dir", &data]);
+        assert_eq!(
+            history(&agent, "").matches("agent-crashed").count(),
+            crashes
+        );
+        agent.signal(signal);
+        agent.wait_for_end();
+    }
+}
+
+#[test]
 fn an_ephemeral_member_reports_its_own_crashes() {
     let cluster = Cluster::new(&["--ephemeral", "1h"]).persistent();
     for _ in 0..3 {

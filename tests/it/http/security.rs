@@ -1,5 +1,6 @@
 //! HTTP security: tokens, certificates and slow clients.
 
+mod edits;
 mod files;
 #[cfg(feature = "follower-tls")]
 mod follower;

@@ -1,4 +1,4 @@
-//! Connections that wait take little memory.
+//! Connections that wait take little memory, and last as long as their clients.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use support::{Agent, BOUND, Dir, cpu};
+use support::{Agent, BOUND, Dir, cpu, namespace, poll, tools};
 
 /// A connection that is kept alive.
 struct Client<S>(BufReader<S>);
@@ -87,11 +87,15 @@ fn pipelined_requests_are_answered_in_order_on_every_connection() {
     }
 }
 
-/// Returns the memory of each of `count` watchers, after a change has woken them all at once.
-fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn() -> S) -> u64 {
+fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
+}
+
+/// Returns the memory of each of `count` watchers, after a change has woken them all at once.
+fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn() -> S) -> u64 {
+    raise_descriptor_limit();
     let mut writer = Client::new(connect());
     writer.call("PUT /v1/self/tags", r#"{"v":"0"}"#);
     let (watch, before) = (writer.watch(), agent.peak_kib());
@@ -117,9 +121,11 @@ fn a_watcher_takes_a_few_kilobytes() {
     assert!(kib_per_watcher(&agent, 4096, || connect(&agent)) < 24);
 }
 
-#[test]
-fn tls_adds_only_its_own_state_to_a_watcher() {
-    let _turn = cpu::heavy();
+/// An agent with TLS, and a function that prepares a connection to it.
+fn start_with_tls() -> (
+    Agent,
+    impl Fn(&Agent) -> StreamOwned<ClientConnection, TcpStream>,
+) {
     let (dir, own) = (Dir::new(), ["localhost".to_owned()]);
     let own = rcgen::generate_simple_self_signed(own).unwrap();
     let certificate = dir.write("server.crt", &own.cert.pem());
@@ -129,9 +135,68 @@ fn tls_adds_only_its_own_state_to_a_watcher() {
     roots.add(own.cert.der().clone()).unwrap();
     let config = ClientConfig::builder().with_root_certificates(roots);
     let config = Arc::new(config.with_no_client_auth());
-    let connect = || {
+    (agent, move |agent: &Agent| {
         let tls = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());
-        StreamOwned::new(tls.unwrap(), connect(&agent))
-    };
-    assert!(kib_per_watcher(&agent, 1024, connect) < 34);
+        StreamOwned::new(tls.unwrap(), connect(agent))
+    })
+}
+
+#[test]
+fn tls_adds_only_its_own_state_to_a_watcher() {
+    let _turn = cpu::heavy();
+    let (agent, connect) = start_with_tls();
+    assert!(kib_per_watcher(&agent, 1024, || connect(&agent)) < 34);
+}
+
+#[test]
+fn tls_connections_that_open_together_stay_open_for_their_first_request() {
+    let _turn = cpu::exclusive();
+    raise_descriptor_limit();
+    let (agent, connect) = start_with_tls();
+    let mut streams = Vec::from_iter((0..800).map(|_| connect(&agent)));
+    for stream in &mut streams {
+        stream.conn.write_tls(&mut stream.sock).unwrap();
+    }
+    for stream in &mut streams {
+        stream.conn.complete_io(&mut stream.sock).unwrap();
+    }
+    for stream in streams {
+        assert_eq!(Client::new(stream).call("GET /livez", ""), "ok\n");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_streams_of_vanished_clients_end_and_those_of_quiet_ones_stay() {
+    namespace::isolate(|| {
+        if !tools::has("nft", "nftables") {
+            return;
+        }
+        let agent = Agent::start("n1", &[]);
+        let open = || {
+            let mut stream = connect(&agent);
+            let request = "GET /v1/events HTTP/1.0\r\nAccept: text/event-stream\r\n\r\n";
+            stream.write_all(request.as_bytes()).unwrap();
+            let mut status = [0; 12];
+            stream.read_exact(&mut status).unwrap();
+            status.ends_with(b"200").then_some(stream)
+        };
+        let mut streams = Vec::from_iter(std::iter::from_fn(open).take(1000));
+        let quiet = streams.pop().unwrap();
+        assert_eq!(streams.len(), 63);
+        let ports = streams
+            .iter()
+            .map(|it| it.local_addr().unwrap().port().to_string());
+        let ports = Vec::from_iter(ports).join(",");
+        let rules = format!(
+            "table inet vanish {{ chain input {{ type filter hook input priority 0; \
+             tcp dport {{ {ports} }} drop; }}; }}\n"
+        );
+        tools::clean(&tools::run("nft", &["-f", "-"], &rules));
+        // Keep the new ones open, so that each needs the place of a vanished one.
+        let _new = Vec::from_iter(streams.iter().map(|_| poll("a free stream", open)));
+        agent.post("/v1/events", r#"{"name": "late"}"#).unwrap();
+        let mut lines = BufReader::new(quiet).lines().map(Result::unwrap);
+        assert!(lines.any(|line| line.contains("late")));
+    });
 }

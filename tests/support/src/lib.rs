@@ -8,6 +8,7 @@ pub mod catch_up;
 mod cluster;
 pub mod cpu;
 mod dir;
+pub mod disk;
 pub mod event_log;
 pub mod flags;
 pub mod flood;

@@ -93,7 +93,13 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
             .map(|it| members::missing_metadata(&it.name)),
     );
     #[cfg(feature = "daemon")]
-    all.extend(app.process.credentials.expiry().and_then(|it| it.finding()));
+    all.extend(app.process.credentials.expiry().finding());
+    all.extend(
+        app.process
+            .reported
+            .iter()
+            .filter_map(|it| it.borrow().clone()),
+    );
     all.extend(of_members(app, snapshot));
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));

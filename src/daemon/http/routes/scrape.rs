@@ -128,8 +128,8 @@ fn by_health(states: impl Iterator<Item = Health>) -> [(String, usize); 3] {
 
 #[cfg(feature = "daemon")]
 fn expiry_gauge(app: &App) -> String {
-    let expiry = app.process.credentials.expiry();
-    let time = expiry.and_then(|it| it.at.duration_since(std::time::UNIX_EPOCH).ok());
+    let expiry = app.process.credentials.expiry().at();
+    let time = expiry.and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
     gauge(
         "rumord_certificate_expiry_timestamp_seconds",
         "The first expiry of the HTTP server's certificates, or 0 without TLS.",

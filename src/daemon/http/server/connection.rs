@@ -23,8 +23,11 @@ const CONNECTIONS_MAX: usize = 5184;
 const TLS_CONNECTIONS_MAX: usize = 2304;
 /// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
-/// The time allowed for the rest of a request's headers, and for reading any part of a response.
+/// The time allowed for the rest of a request's headers, and for reading or acknowledging any part of
+/// a response.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The silence after which TCP probes a client.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 /// The time a client may go without reading a response while others lack the memory for theirs.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum wait before a connection may be evicted.
@@ -80,8 +83,13 @@ impl Listener {
             // The kernel would queue megabytes for each slow reader, and charge them to the container.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024);
-            // This ends the idle connections of hosts that have vanished.
-            let _ = socket2::SockRef::from(&socket).set_keepalive(true);
+            // These end the connections of hosts that have vanished, whether idle or streaming.
+            let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE_TIME);
+            #[cfg(target_os = "linux")]
+            let keepalive = keepalive.with_interval(PAUSE_TIMEOUT / 3);
+            let _ = socket2::SockRef::from(&socket).set_tcp_keepalive(&keepalive);
+            #[cfg(target_os = "linux")]
+            let _ = socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(PAUSE_TIMEOUT));
             let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
             (socket, hosts)
         };
@@ -145,6 +153,14 @@ impl Connection {
             has_read: false,
             head_timer: None,
             stall: None,
+        }
+    }
+
+    /// Records that the client's last message was complete, and whether its next one `has_begun`.
+    pub(crate) fn end_message(&mut self, has_begun: bool) {
+        self.has_read = has_begun;
+        if self.head_timer.take().is_some() {
+            self.state.resume();
         }
     }
 
@@ -213,7 +229,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        (self.has_read, self.head_timer) = (false, None);
+        self.end_message(false);
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         if result.is_pending() {
             return self.poll_stall(context);

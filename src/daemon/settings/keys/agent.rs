@@ -200,7 +200,7 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "COMMAND",
         heading: NETWORK,
         help: "Shell command that prints further members to join, such as a cloud provider's CLI. \
-               Runs every 5s until the node has peers, then every 30s",
+               Runs every 5s until the node has peers, then less and less often",
         kind: Kind::Text,
         example: "/usr/local/bin/list-seeds",
         default: |_| None,

@@ -21,14 +21,15 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 
 impl Writer {
     /// Runs `work` on an open database and records its success or failure.
-    pub(super) fn attempt(
+    pub(super) fn attempt<T>(
         &mut self,
-        work: impl FnOnce(&mut Self) -> Result<(), WriteError>,
-    ) -> Result<(), String> {
+        work: impl FnOnce(&mut Self) -> Result<T, WriteError>,
+    ) -> Result<T, String> {
+        let _watched = self.shared.watchdog.watch();
         match self.ensure_open().and_then(|()| work(self)) {
-            Ok(()) => {
+            Ok(result) => {
                 self.recovered();
-                Ok(())
+                Ok(result)
             }
             Err(error) => {
                 let reason = error.to_string();
@@ -40,6 +41,7 @@ impl Writer {
 
     /// Runs a query. Success does not clear a write failure, because a full disk is still readable.
     pub(super) fn read(&mut self, read: impl FnOnce(&Connection) -> rusqlite::Result<()>) {
+        let _watched = self.shared.watchdog.watch();
         let opened = self.ensure_open();
         if let Err(error) =
             opened.and_then(|()| Ok(self.connection.as_ref().map_or(Ok(()), read)?))
@@ -107,6 +109,10 @@ impl Writer {
     }
 
     fn failed(&mut self, error: &WriteError, reason: &str) {
+        if matches!(error, WriteError::Overdue) {
+            // The watchdog has reported it, and the disk has answered after all.
+            return;
+        }
         if self.failing == 0 {
             tracing::error!(
                 medium = %self.medium, reason,

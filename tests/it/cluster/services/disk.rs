@@ -4,42 +4,16 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
-use support::{Agent, Dir, Starting, poll, tools};
+use support::{Agent, Dir, disk, poll};
 
 use super::{get, put, run, settings, states, wait_for_states};
 
-/// Makes `fsync` hang or fail while the file named by `HANGING` or `FULL` exists.
-const FAULTY_FSYNC: &str = r#"
-#include <errno.h>
-#include <stdlib.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-int fsync(int fd) {
-    while (access(getenv("HANGING"), F_OK) == 0) usleep(10000);
-    if (access(getenv("FULL"), F_OK) == 0) return errno = ENOSPC, -1;
-    return syscall(SYS_fsync, fd);
-}
-"#;
-
 fn start(dir: &Dir) -> Agent {
-    let wrapper = [
-        "env".into(),
-        format!("LD_PRELOAD={}", dir.path("fsync.so")),
-        format!("HANGING={}", dir.path("hanging")),
-        format!("FULL={}", dir.path("full")),
-    ];
-    let (config, data) = (dir.path("n1.toml"), dir.path("data"));
-    let flags = ["--config", &config, "--data-dir", &data];
-    Starting::spawn_by(&wrapper.each_ref().map(String::as_str), "n1", &flags).ready()
+    disk::start_on(dir, &["--config", &dir.path("n1.toml")])
 }
 
 fn drains_apply_at_once_and_are_saved_later(fault: &str) {
-    if !tools::has("cc", "gcc") {
-        return;
-    }
-    let dir = Dir::new();
-    let compile = ["-shared", "-fPIC", "-xc", "-", "-o", &dir.path("fsync.so")];
-    tools::clean(&tools::run("cc", &compile, FAULTY_FSYNC));
+    let Some(dir) = disk::faulty() else { return };
     settings(&dir, "n1", "[[service]]\nname = 'configured'\nport = 1");
     let mut agent = start(&dir);
     let peer = Agent::start("n2", &["--join", &agent.gossip]);

@@ -138,6 +138,63 @@ fn a_listed_client_certificate_admits_only_itself() {
     }
 }
 
+#[test]
+fn only_a_ca_signs_for_others_whatever_its_path_length() {
+    if !tools::has("openssl", "openssl") {
+        return;
+    }
+    let dir = Dir::new();
+    let script = r#"cd "$0" && make() {
+            name=$1 constraints=$2 && shift 2
+            openssl req -x509 -config /dev/null -nodes -newkey ed25519 -subj /CN=$name -out $name \
+                -keyout $name.key -addext basicConstraints=$constraints -days 1 \
+                -addext subjectAltName=IP:127.0.0.1 "$@"
+        } && make ca CA:TRUE,pathlen:256 && make leaf CA:FALSE -CA ca -CAkey ca.key &&
+        make forged CA:FALSE -CA leaf -CAkey leaf.key"#;
+    clean(&tools::run("sh", &["-c", script, &dir.path("")], ""));
+    let files = |name: &str| [dir.path(name), dir.path(&format!("{name}.key"))];
+    for (trusted, name, code) in [
+        ("ca", "leaf", 0),
+        ("leaf", "forged", 69),
+        ("ca", "forged", 69),
+    ] {
+        let ([own, key], trusted) = (files(name), dir.path(trusted));
+        let server = ["--tls-cert", &own, "--tls-key", &key];
+        let agent = Agent::start("n1", &at(&server, "127.0.0.1:0", &[]));
+        let output = program(
+            &at(&["members"], &url(&agent), &["--ca-file", &trusted]),
+            &[],
+        );
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+
+        let agent = Agent::start(
+            "n1",
+            &at(&server, "127.0.0.1:0", &["--tls-client-ca", &trusted]),
+        );
+        let client = [
+            "--ca-file",
+            &own,
+            "--client-cert",
+            &own,
+            "--client-key",
+            &key,
+        ];
+        let output = program(&at(&["members"], &url(&agent), &client), &[]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+    for (trusted, is_useless) in [("ca", false), ("leaf", true)] {
+        let ([own, key], trusted) = (files("leaf"), dir.path(trusted));
+        let text = format!("tls_cert = '{own}'\ntls_key = '{key}'\ntls_client_ca = '{trusted}'");
+        let check = program(&["config", "check", &dir.write("rumord.toml", &text)], &[]);
+        let warnings = String::from_utf8_lossy(&check.stderr);
+        assert_eq!(
+            warnings.contains("admits no client"),
+            is_useless,
+            "{warnings}"
+        );
+    }
+}
+
 /// The files for an agent with mutual TLS.
 struct Mutual {
     dir: Dir,

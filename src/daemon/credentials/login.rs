@@ -1,0 +1,45 @@
+//! The credentials with which a command on the agent's host reaches the agent.
+
+use rustls::pki_types::CertificateDer;
+use serde::{Deserialize, Serialize};
+
+use super::secret::Secret;
+use super::server_files::HttpSecurity;
+use super::{tls, tokens};
+
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct Login {
+    /// The server's certificates in DER, or `None` without TLS.
+    chain: Option<Vec<Vec<u8>>>,
+    /// The operator's token.
+    pub(crate) token: Option<Secret>,
+}
+
+impl Login {
+    pub(super) fn new(chain: Option<Vec<Vec<u8>>>, token: Option<Secret>) -> Self {
+        Login { chain, token }
+    }
+
+    /// Reads as much of `files` as this user can.
+    pub(crate) fn read(files: &HttpSecurity) -> Self {
+        let tokens = files.tokens.as_deref().filter(|path| path.is_file());
+        Login::new(read_chain(files), tokens.and_then(tokens::of_operator))
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        self.chain.is_some()
+    }
+
+    pub(super) fn certificates(&self) -> Vec<CertificateDer<'static>> {
+        let chain = self.chain.iter().flatten();
+        chain.map(|der| der.clone().into()).collect()
+    }
+}
+
+/// The chain is empty if its file is unreadable, or a pipe.
+pub(super) fn read_chain(files: &HttpSecurity) -> Option<Vec<Vec<u8>>> {
+    let path = files.certificate.as_deref()?;
+    let found = path.is_file().then(|| tls::certificates(path).ok());
+    let found = found.flatten().unwrap_or_default();
+    Some(found.iter().map(|der| der.to_vec()).collect())
+}

@@ -1,0 +1,169 @@
+//! A Unix socket for commands on the agent's host, which works whatever the files now say.
+//!
+//! The client sends [`RELOAD`] or [`LOCATE`], and the agent replies with JSON. Both are allowed to the
+//! agent's own user and to root, who can also send SIGHUP and read the token file.
+
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
+use std::os::unix::net;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fs, io};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::daemon::credentials::{Credentials, Login};
+use crate::daemon::files::own_user;
+use crate::daemon::http::Reloads;
+use crate::daemon::settings::AgentConfig;
+
+type Request = [u8; 7];
+
+/// Reloads the configuration. The reply is its result.
+pub(crate) const RELOAD: &Request = b"reload\n";
+/// Asks for the [`Location`].
+pub(crate) const LOCATE: &Request = b"locate\n";
+/// The variable with the socket's path.
+pub(crate) const VARIABLE: &str = "RUMORD_RELOAD_SOCKET";
+/// Maximum time to wait for a client.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a failed `accept`, which usually means that no descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The way to an agent's HTTP API.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Location {
+    /// The absolute paths of its `--config`.
+    pub(crate) config: Vec<PathBuf>,
+    pub(crate) http: Vec<std::net::SocketAddr>,
+    pub(crate) login: Login,
+}
+
+/// The parts of an agent that answer requests.
+pub(in crate::daemon) struct Server {
+    pub(in crate::daemon) reloads: Reloads,
+    pub(in crate::daemon) credentials: Arc<Credentials>,
+    pub(in crate::daemon) config: Vec<PathBuf>,
+    pub(in crate::daemon) http: Vec<std::net::SocketAddr>,
+}
+
+/// A socket whose file is removed on drop.
+struct Listener(UnixListener, PathBuf);
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        // The next agent replaces a socket that is left behind.
+        let _ = fs::remove_file(&self.1);
+    }
+}
+
+/// The directory for this user's sockets. It ignores `TMPDIR`, which differs between sessions.
+fn user_directory() -> PathBuf {
+    format!("/tmp/rumord-{}", own_user()).into()
+}
+
+/// The socket of this user's agent with the configuration `paths`. `None` unless its directory is
+/// private, because any user can create that name.
+pub(crate) fn default_path(paths: &[PathBuf]) -> Option<PathBuf> {
+    let dir = user_directory();
+    let found = fs::symlink_metadata(&dir).ok()?;
+    if !found.is_dir() || found.uid() != own_user() || found.mode() & 0o077 != 0 {
+        return None;
+    }
+    let mut hash = Sha256::new();
+    // Links stay unresolved, because replacing one is a way to edit a file.
+    for path in paths {
+        let path = PathBuf::from_iter(std::path::absolute(path).ok()?.components());
+        hash.update([path.as_os_str().as_encoded_bytes(), b"\0"].concat());
+    }
+    let name = u64::from_be_bytes(*hash.finalize().first_chunk()?);
+    Some(dir.join(format!("{name:016x}")))
+}
+
+impl Server {
+    /// Answers requests until the set is dropped. The agent can run without its sockets, so errors
+    /// are only logged.
+    pub(in crate::daemon) fn start(self, settings: &AgentConfig) -> JoinSet<()> {
+        let named = env::var_os(VARIABLE).filter(|path| !path.is_empty());
+        let named = named.map(PathBuf::from).and_then(|path| {
+            let report = |error: &io::Error| {
+                let path = path.display();
+                tracing::error!(%path, %error, "cannot listen for reload requests; check {VARIABLE}");
+            };
+            bind(&path).inspect_err(report).ok()
+        });
+        // Agents that share their files differ in flags, and the files describe none of them.
+        let is_described = !self.config.is_empty() && !settings.origin.overrides_http;
+        let default = is_described.then(|| self.bind_default()).flatten();
+        let (server, mut tasks) = (Arc::new(self), JoinSet::new());
+        for listener in named.into_iter().chain(default) {
+            tasks.spawn(Arc::clone(&server).serve(listener));
+        }
+        tasks
+    }
+
+    fn bind_default(&self) -> Option<Listener> {
+        // An existing directory is checked like a new one.
+        let _ = fs::DirBuilder::new().mode(0o700).create(user_directory());
+        let bound = default_path(&self.config).and_then(|path| bind(&path).ok());
+        if bound.is_none() {
+            let dir = user_directory();
+            tracing::debug!(dir = %dir.display(), "no socket for local commands");
+        }
+        bound
+    }
+
+    async fn serve(self: Arc<Self>, listener: Listener) {
+        let mut clients = JoinSet::new();
+        loop {
+            let Ok((stream, _)) = listener.0.accept().await else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let server = Arc::clone(&self);
+            clients.spawn(async move {
+                if let Err(error) = server.answer(stream).await {
+                    tracing::warn!(%error, "cannot answer a request on the reload socket");
+                }
+            });
+            while clients.try_join_next().is_some() {}
+        }
+    }
+
+    async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
+        let user = stream.peer_cred()?.uid();
+        if user != 0 && user != own_user() {
+            return Err(io::Error::other(format!("user {user} may not reload")));
+        }
+        let mut request = Request::default();
+        timeout(CLIENT_TIMEOUT, stream.read_exact(&mut request)).await??;
+        let reply = match &request {
+            RELOAD => match self.reloads.request().await {
+                Some(result) => serde_json::to_vec(&result)?,
+                None => return Ok(()),
+            },
+            LOCATE => serde_json::to_vec(&Location {
+                config: self.config.clone(),
+                http: self.http.clone(),
+                login: self.credentials.login(),
+            })?,
+            _ => return Err(io::Error::other("unknown request")),
+        };
+        timeout(CLIENT_TIMEOUT, stream.write_all(&reply)).await?
+    }
+}
+
+/// Replaces the socket that an earlier agent left behind, but no other file.
+fn bind(path: &Path) -> io::Result<Listener> {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    if is_socket && net::UnixStream::connect(path).is_err_and(is_refused) {
+        fs::remove_file(path)?;
+    }
+    Ok(Listener(UnixListener::bind(path)?, path.into()))
+}

@@ -1,0 +1,162 @@
+//! Turns a write that the disk does not finish into a failed one.
+//!
+//! A write cannot be cancelled, so another thread answers for the writer. It refuses every waiting
+//! caller, and all later ones until the write returns. The writer then skips or undoes their tasks.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::batch::Waiting;
+use super::error::WriteError;
+use crate::daemon::mutex::locked;
+
+/// The time after which a write to the data directory counts as failed.
+pub(in crate::daemon) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The claim to a caller that waits for a task.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket(u64);
+
+/// The waiting callers, and the state of the write that they depend on.
+#[derive(Default)]
+pub(super) struct Watchdog(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    callers: BTreeMap<Ticket, Waiting>,
+    last_ticket: u64,
+    writing_since: Option<Instant>,
+    is_overdue: bool,
+    overdue_writes: u64,
+}
+
+/// A use of the disk, which ends on drop.
+pub(super) struct Watched(Arc<Mutex<State>>);
+
+impl Watchdog {
+    /// Holds `caller` until its task is done. While a write is overdue, it is refused instead.
+    pub(super) fn admit(&self, caller: Waiting) -> Ticket {
+        let mut state = locked(&self.0);
+        state.last_ticket += 1;
+        let ticket = Ticket(state.last_ticket);
+        match state.is_overdue {
+            true => caller.refuse(&WriteError::Overdue.to_string()),
+            false => drop(state.callers.insert(ticket, caller)),
+        }
+        ticket
+    }
+
+    pub(super) fn is_waiting(&self, ticket: Ticket) -> bool {
+        locked(&self.0).callers.contains_key(&ticket)
+    }
+
+    /// Hands over the callers to be answered, with `None` for those that were refused.
+    pub(super) fn release(&self, tickets: &[Ticket]) -> Vec<Option<Waiting>> {
+        let callers = &mut locked(&self.0).callers;
+        tickets.iter().map(|it| callers.remove(it)).collect()
+    }
+
+    /// Drops all callers, which tells them that the writer has stopped.
+    pub(super) fn dismiss(&self) {
+        locked(&self.0).callers.clear();
+    }
+
+    pub(super) fn watch(&self) -> Watched {
+        locked(&self.0).writing_since = Some(Instant::now());
+        Watched(Arc::clone(&self.0))
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        locked(&self.0).is_overdue
+    }
+
+    pub(super) fn overdue_writes(&self) -> u64 {
+        locked(&self.0).overdue_writes
+    }
+
+    /// Checks each write at its deadline, until the sender of `stop` is dropped.
+    pub(super) fn run(&self, stop: &Receiver<()>) {
+        while stop.recv_timeout(self.check(Instant::now())) == Err(RecvTimeoutError::Timeout) {}
+    }
+
+    /// Fails the write if it is overdue at `now`. Returns the time until one can next be overdue.
+    fn check(&self, now: Instant) -> Duration {
+        let mut state = locked(&self.0);
+        let Some(since) = state.writing_since.filter(|_| !state.is_overdue) else {
+            return WRITE_TIMEOUT;
+        };
+        if now < since + WRITE_TIMEOUT {
+            return since + WRITE_TIMEOUT - now;
+        }
+        state.is_overdue = true;
+        state.overdue_writes += 1;
+        let (callers, reason) = (
+            std::mem::take(&mut state.callers),
+            WriteError::Overdue.to_string(),
+        );
+        drop(state);
+        tracing::error!(
+            reason,
+            "cannot write to the store; waiting while membership continues in memory"
+        );
+        callers.into_values().for_each(|it| it.refuse(&reason));
+        WRITE_TIMEOUT
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        let mut state = locked(&self.0);
+        let since = state.writing_since.take();
+        if let (true, Some(since)) = (std::mem::take(&mut state.is_overdue), since) {
+            drop(state);
+            let seconds = since.elapsed().as_secs();
+            tracing::warn!(seconds, "the overdue write to the store has ended");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+
+    fn admit(watchdog: &Watchdog) -> (Ticket, oneshot::Receiver<bool>) {
+        let (reply, answer) = oneshot::channel();
+        (watchdog.admit(Waiting::Done(reply)), answer)
+    }
+
+    #[test]
+    fn callers_are_refused_from_the_deadline_until_the_write_ends() {
+        let watchdog = Watchdog::default();
+        let (first, mut answer) = admit(&watchdog);
+        let write = watchdog.watch();
+        assert!(watchdog.check(Instant::now() + WRITE_TIMEOUT / 2) <= WRITE_TIMEOUT / 2);
+        assert_eq!(answer.try_recv(), Err(TryRecvError::Empty));
+        for _ in 0..2 {
+            watchdog.check(Instant::now() + WRITE_TIMEOUT);
+        }
+        assert_eq!(
+            (answer.try_recv(), watchdog.overdue_writes()),
+            (Ok(false), 1)
+        );
+        let (second, mut answer) = admit(&watchdog);
+        assert_eq!(answer.try_recv(), Ok(false));
+        drop(write);
+        let tickets = [first, second, admit(&watchdog).0];
+        let waiting = tickets.map(|it| watchdog.is_waiting(it));
+        assert_eq!(waiting, [false, false, true]);
+    }
+
+    #[test]
+    fn an_idle_writer_is_never_overdue() {
+        let watchdog = Watchdog::default();
+        drop(watchdog.watch());
+        watchdog.check(Instant::now() + 2 * WRITE_TIMEOUT);
+        assert!(!watchdog.is_overdue());
+    }
+}

@@ -1,0 +1,152 @@
+//! Writes that the disk does not finish.
+
+use std::time::Duration;
+use std::{fs, thread};
+
+use serde_json::json;
+use support::http::Client;
+use support::problems::{await_problem, failed_checks, problems};
+use support::{Agent, disk, poll};
+
+const EVENT: &str = r#"{"name": "keyed"}"#;
+
+fn user_events(agent: &Agent) -> Vec<String> {
+    let log = agent.json("/v1/events?kind=user&after=0");
+    let events = log["events"].as_array().unwrap().iter();
+    events
+        .map(|it| it["name"].as_str().unwrap().into())
+        .collect()
+}
+
+fn await_recovery(agent: &Agent) {
+    let is_failing = || {
+        problems(agent)
+            .iter()
+            .any(|it| it["kind"] == "store-failing")
+    };
+    poll("the recovery", || (!is_failing()).then_some(()));
+    assert_eq!(agent.metric("rumord_store_failing", &[]), 0.0);
+}
+
+#[test]
+fn an_overdue_write_fails_and_its_retry_makes_one_event() {
+    let Some(dir) = disk::faulty() else { return };
+    let mut agent = disk::start_on(&dir, &[]);
+    let peer = Agent::start("n2", &["--join", &agent.gossip]);
+    support::all_alive([&agent, &peer]);
+    assert_eq!(
+        agent
+            .post("/v1/events", r#"{"name": "before"}"#)
+            .unwrap()
+            .status,
+        201
+    );
+
+    let fault = dir.write("hanging", "");
+    let answers = thread::scope(|scope| {
+        let requests = [
+            scope.spawn(|| agent.post_once("/v1/events", EVENT, "k")),
+            scope.spawn(|| agent.post("/v1/events", r#"{"name": "unkeyed"}"#)),
+            scope.spawn(|| agent.post_once("/v1/join", r#"{"addresses": []}"#, "j")),
+        ];
+        requests.map(|it| it.join().unwrap().unwrap().status)
+    });
+    // The last one gives up waiting for its key after two seconds.
+    assert!(matches!(answers, [503, 503, 409 | 503]), "{answers:?}");
+    let retry = agent.post_once("/v1/events", EVENT, "k").unwrap();
+    assert!(
+        retry.status == 503 && retry.body.contains("has not finished a write"),
+        "{retry:?}"
+    );
+    assert_eq!(agent.get("/v1/outbox").unwrap().status, 503);
+    await_problem(&agent, "store-failing", "data directory");
+    assert!(failed_checks(&agent).contains("has not finished a write"));
+    assert_eq!(agent.metric("rumord_store_failing", &[]), 1.0);
+    assert!(
+        fs::read_to_string(dir.path("log"))
+            .unwrap()
+            .contains("has not finished a write")
+    );
+    assert_eq!(
+        peer.post("/v1/events", r#"{"name": "remote"}"#)
+            .unwrap()
+            .status,
+        201
+    );
+
+    fs::remove_file(fault).unwrap();
+    await_recovery(&agent);
+    poll("the peer's event", || {
+        (user_events(&agent).len() == 2).then_some(())
+    });
+    let statuses = [(); 2].map(|()| agent.post_once("/v1/events", EVENT, "k").unwrap().status);
+    assert_eq!(statuses, [201, 200]);
+    let expected = ["before", "remote", "keyed"];
+    poll("the event", || {
+        (user_events(&peer).len() >= 3).then_some(())
+    });
+    assert_eq!(user_events(&peer), expected);
+    agent.kill();
+    assert_eq!(user_events(&disk::start_on(&dir, &[])), expected);
+}
+
+#[test]
+fn a_slow_write_succeeds_although_its_client_has_gone() {
+    let Some(dir) = disk::faulty() else { return };
+    let agent = disk::start_on(&dir, &[]);
+    let fault = dir.write("hanging", "");
+    let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
+    assert!(hasty.post_once("/v1/events", EVENT, "k").is_none());
+    fs::remove_file(fault).unwrap();
+    assert_eq!(
+        agent.post_once("/v1/events", EVENT, "k").unwrap().status,
+        200
+    );
+    assert_eq!(agent.metric("rumord_store_failures_total", &[]), 0.0);
+}
+
+#[test]
+fn a_deregistration_outlasts_the_registration_that_its_client_gave_up() {
+    let Some(dir) = disk::faulty() else { return };
+    let mut agent = disk::start_on(&dir, &[]);
+    let fault = dir.write("hanging", "");
+    let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
+    let service = json!({"Name": "web", "Port": 80}).to_string();
+    assert!(hasty.put("/v1/agent/service/register", &service).is_none());
+    let removal = agent.put("/v1/agent/service/deregister/web", "").unwrap();
+    assert_eq!(removal.status, 200, "{removal:?}");
+    fs::remove_file(fault).unwrap();
+    let service = json!({"Name": "db", "Port": 1}).to_string();
+    assert_eq!(
+        agent
+            .put("/v1/agent/service/register", &service)
+            .unwrap()
+            .status,
+        200
+    );
+    for _ in 0..2 {
+        let listed = agent.json("/v1/agent/services");
+        assert_eq!(Vec::from_iter(listed.as_object().unwrap().keys()), ["db"]);
+        agent.kill();
+        agent = disk::start_on(&dir, &[]);
+    }
+}
+
+#[test]
+fn unwritable_services_are_a_problem_although_the_database_works() {
+    let Some(dir) = disk::faulty() else { return };
+    let agent = disk::start_on(&dir, &[]);
+    let register = || {
+        agent
+            .put("/v1/self/services/web?persist", r#"{"port": 1}"#)
+            .unwrap()
+    };
+    let obstacle = dir.path("data/services.json.new");
+    poll("the obstacle", || fs::create_dir(&obstacle).ok());
+    assert_eq!(register().status, 503);
+    let problem = await_problem(&agent, "store-failing", "data directory");
+    assert!(problem.to_string().contains("services.json"), "{problem}");
+    fs::remove_dir(obstacle).unwrap();
+    assert_eq!(register().status, 201);
+    await_recovery(&agent);
+}

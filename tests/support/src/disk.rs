@@ -1,0 +1,42 @@
+//! A disk whose `fsync` hangs or fails on demand.
+
+use crate::{Agent, Dir, Starting, tools};
+
+const FAULTY_FSYNC: &str = r#"
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fsync(int fd) {
+    while (access(getenv("HANGING"), F_OK) == 0) usleep(10000);
+    if (access(getenv("FULL"), F_OK) == 0) return errno = ENOSPC, -1;
+    return syscall(SYS_fsync, fd);
+}
+int fdatasync(int fd) { return fsync(fd); }
+"#;
+
+/// A directory for an agent whose disk hangs or is full while it has a file `hanging` or `full`.
+/// `None` without a C compiler.
+pub fn faulty() -> Option<Dir> {
+    tools::find("cc", "gcc")?;
+    let dir = Dir::new();
+    let compile = ["-shared", "-fPIC", "-xc", "-", "-o", &dir.path("fsync.so")];
+    tools::clean(&tools::run("cc", &compile, FAULTY_FSYNC));
+    Some(dir)
+}
+
+/// Starts n1 with its data in `dir`, which comes from [`faulty`]. It logs to the file `log`.
+pub fn start_on(dir: &Dir, flags: &[&str]) -> Agent {
+    let wrapper = [
+        "sh".into(),
+        "-c".into(),
+        r#"exec env "$@" 2>>"$0""#.into(),
+        dir.path("log"),
+        format!("LD_PRELOAD={}", dir.path("fsync.so")),
+        format!("HANGING={}", dir.path("hanging")),
+        format!("FULL={}", dir.path("full")),
+    ];
+    let data = dir.path("data");
+    let flags = [flags, &["--data-dir", &data]].concat();
+    Starting::spawn_by(&wrapper.each_ref().map(String::as_str), "n1", &flags).ready()
+}
