@@ -89,3 +89,7 @@ pub use {diagnostics::*, storage::*};
 pub async fn read_stream_frame(sent: &mut &[u8]) -> io::Result<Option<Vec<u8>>> {
     net::stream::read_frame(sent).await
 }
+#[cfg(feature = "serde")]
+pub(crate) use events::update::{Change, InstanceChange};
+#[cfg(feature = "status")]
+pub(crate) use snapshot::outages::Loss;

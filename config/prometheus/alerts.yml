@@ -1,12 +1,30 @@
 # Prometheus alert rules for rumord. Load them with `rule_files: [alerts.yml]`.
 #
 # To monitor several clusters, give each its own job, or add a `cluster` label to the targets and to
-# every `by (job)` below.
+# every `by (job)` and `on (job)` below.
+#
+# An alert for a symptom is silent while one for its cause applies. In order, the causes of differing
+# views are RumordPartitioned, RumordAlone and RumordAgentsExcluded.
 groups:
   - name: rumord
     rules:
+      # An isolated agent that is the only one scraped may have lost its only peer instead.
+      - record: rumord:partitioned
+        expr: max by (job) (rumord_problems{kind="partition"}) > 0 or (max by (job) (rumord_problems{kind="isolated"}) > 0 and (count by (job) (rumord_build_info) > 1 or max by (job) (rumord_members{status="dead"}) > 1))
+
+      - record: rumord:alone
+        expr: sum by (job, instance) (rumord_members{status="alive"}) == 1 and on (job) count by (job) (rumord_build_info) > 1
+
+      - record: rumord:agents_excluded
+        expr: count by (job) (rumord_build_info) - max by (job) (rumord_members{status="alive"}) > 0
+
+      # Prometheus Operator gives every series its own label `service`, and renames ours to
+      # `exported_service`. This restores our label, including the empty one.
+      - record: rumord:service_down
+        expr: max by (job, instance, service) (label_replace(rumord_service_down{exported_service!=""}, "service", "$1", "exported_service", "(.*)") or label_replace(rumord_service_down{exported_service=""} and on (job, instance, service) rumord_build_info, "service", "", "job", ".*") or (rumord_service_down{exported_service=""} unless on (job, instance, service) rumord_build_info))
+
       - alert: RumordViewsDiffer
-        expr: max by (job) (rumord_members{status="alive"}) - min by (job) (rumord_members{status="alive"}) > 0
+        expr: max by (job) (rumord_members{status="alive"}) - min by (job) (rumord_members{status="alive"}) > 0 unless on (job) (rumord:partitioned or rumord:alone or rumord:agents_excluded)
         for: 2m
         labels:
           severity: critical
@@ -20,9 +38,9 @@ groups:
             the unreachable pairs and the cause. A partition heals automatically once the network is
             repaired.
 
-      # Ephemeral members are exempt, and RumordPartitioned covers those that failed together.
+      # Ephemeral members are exempt.
       - alert: RumordMemberDead
-        expr: max by (job) (rumord_members{status="dead"} unless on (job, instance) max by (job, instance) (rumord_problems{kind=~"member-dead|isolated"}) == 0) > 0
+        expr: max by (job) (rumord_members{status="dead"} unless on (job, instance) max by (job, instance) (rumord_problems{kind=~"member-dead|isolated"}) == 0) > 0 unless on (job) rumord:partitioned
         for: 1m
         labels:
           severity: warning
@@ -34,8 +52,9 @@ groups:
             the member, or run `rumord forget NAME` if it was decommissioned. Announce planned
             downtime with `rumord maintenance on --for 10m`.
 
+      # The end of an outage that has had its alert is no further one.
       - alert: RumordFalseDeath
-        expr: sum by (job) (increase(rumord_false_deaths_total[1h])) > 0
+        expr: sum by (job) (increase(rumord_false_deaths_total[1h])) > 0 unless on (job) max_over_time(ALERTS{alertname=~"RumordPartitioned|RumordMemberDead|RumordAlone|RumordAgentsExcluded", alertstate="firing"}[65m])
         labels:
           severity: warning
         annotations:
@@ -76,8 +95,8 @@ groups:
           runbook: "Run `rumord reachability` on any member to see the pairs and the likely cause."
 
       - alert: RumordAlone
-        expr: sum by (job, instance) (rumord_members{status="alive"}) == 1 and on (job) count by (job) (rumord_build_info) > 1
-        for: 5m
+        expr: rumord:alone unless on (job) rumord:partitioned
+        for: 2m
         labels:
           severity: critical
         annotations:
@@ -100,6 +119,18 @@ groups:
           runbook: >-
             Check the Prometheus targets. Agents serve /metrics on the --http address, which is
             loopback by default.
+
+      # A member that is dead or has left cannot be scraped either, so this needs a running one that
+      # is missing.
+      - alert: RumordScrapeFailing
+        expr: up == 0 and on (job) max by (job) (rumord_members{status="alive"}) > count by (job) (rumord_build_info) unless on (job) rumord:partitioned
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: "Its agent seems to be running, but alerts about it cannot fire."
+          runbook: "The targets page of Prometheus shows the error. Check the token, certificate and firewall."
 
       - alert: RumordRejecting
         expr: sum by (job, instance, reason) (rate(rumord_rejected_total[5m])) > 10
@@ -138,6 +169,27 @@ groups:
           runbook: >-
             `rumord doctor` shows the error. Correct the file and run `rumord reload`.
 
+      # The delay leaves time to finish a key rotation.
+      - alert: RumordStartBlocked
+        expr: count by (job) (rumord_problems{kind="start-blocked"} > 0 unless on (job, instance) rumord_reload_failing == 1)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} agents of {{ $labels.job }} would not start again"
+          description: "They are running, but their settings, keys or certificates would stop the next start."
+          runbook: "`rumord doctor` on a host with the problem start-blocked shows the cause."
+
+      - alert: RumordJoinCommandFailing
+        expr: count by (job) (rumord_problems{kind="join-command-failing"} > 0 unless on (job, instance) rumord:alone)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "join_command fails on {{ $value }} agents of {{ $labels.job }}"
+          description: "New hosts may be unable to join."
+          runbook: "The agent's log shows the command's error. Correct it and run `rumord reload`."
+
       # Gaps usually appear right after a start, before the first scrape, so `increase` alone would
       # miss them. The second term covers an agent that started within the window.
       - alert: RumordEventsLost
@@ -174,7 +226,7 @@ groups:
             `rumord outbox redrive ID`.
 
       - alert: RumordLockQuorumLost
-        expr: rumord_lock_voter == 1 and rumord_lock_quorum == 0
+        expr: rumord_lock_voter == 1 and rumord_lock_quorum == 0 unless on (job) (rumord:partitioned and max by (job) (rumord_lock_quorum) == 1)
         for: 1m
         labels:
           severity: critical
@@ -182,6 +234,17 @@ groups:
           summary: "Voter {{ $labels.instance }} is not part of a lock quorum"
           description: "Without a majority of the voters, no lock is granted or renewed."
           runbook: "Run `rumord voters`, then start, reconnect or replace the missing voters."
+
+      # A voter that is running reports for itself.
+      - alert: RumordLockVotersAbsent
+        expr: max by (job) (rumord_lock_voters_absent) == 1 unless on (job) (rumord_lock_voter == 1 or on (job) rumord_lock_group_missing == 1) unless on (job) (rumord:partitioned and min by (job) (rumord_lock_voters_absent) == 0)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No lock voter of {{ $labels.job }} is running"
+          description: "No lock is granted or renewed."
+          runbook: "Start the voters. `rumord voters` names them."
 
       - alert: RumordLockGroupMissing
         expr: rumord_lock_group_missing == 1
@@ -205,17 +268,17 @@ groups:
           runbook: "Synchronise the clock (chrony, systemd-timesyncd) before the next restart."
 
       - alert: RumordPartitioned
-        expr: max by (job) (rumord_problems{kind="partition"}) > 0
+        expr: rumord:partitioned
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "Members of {{ $labels.job }} failed together"
+          summary: "Members of {{ $labels.job }} have lost contact with each other"
           description: "The cluster may be partitioned, and those members may still be running."
           runbook: "`rumord doctor` names them. Check the network before you forget any of them."
 
       - alert: RumordAgentsExcluded
-        expr: count by (job) (rumord_build_info) - max by (job) (rumord_members{status="alive"}) > 0
+        expr: rumord:agents_excluded unless on (job) (rumord:partitioned or rumord:alone)
         for: 2m
         labels:
           severity: critical
@@ -225,18 +288,19 @@ groups:
           runbook: "Run `rumord doctor` on a host that `rumord members --status alive` omits."
 
       # At least half of the agents must agree, because the others may be cut off from the service.
+      # RumordPartitioned covers a service that is healthy on the other side of a partition.
       - alert: RumordServiceDown
-        expr: max by (job, service) (rumord_service_down) > 0 unless 2 * count by (job, service) (rumord_service_down > 0) < on (job) group_left count by (job) (rumord_service_down{service=""})
+        expr: max by (job, service) (rumord:service_down) > 0 unless 2 * count by (job, service) (rumord:service_down > 0) < on (job) group_left count by (job) (rumord:service_down{service=""}) unless on (job, service) (label_replace(rumord_service_healthy_instances > 0, "service", "$1", "name", "(.*)") and on (job) rumord:partitioned)
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Service {{ $labels.service }} has no healthy instance"
           description: "An alert without a name stands for the services beyond the first 20."
-          runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+          runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."
 
       - alert: RumordServiceDegraded
-        expr: max by (job) (rumord_problems{kind="service-degraded"}) > 0
+        expr: max by (job) (rumord_problems{kind="service-degraded"}) > 0 unless on (job) rumord:partitioned
         for: 10m
         labels:
           severity: warning
@@ -244,6 +308,15 @@ groups:
           summary: "Services of {{ $labels.job }} have failing instances"
           description: "Other instances still receive their traffic."
           runbook: "`rumord service summary` names the services and their failing checks."
+
+      - alert: RumordServiceFlapping
+        expr: max by (job) (increase(rumord_service_flaps_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A service of {{ $labels.job }} is flapping"
+          description: "One of its instances has failed at least three times in 30 minutes."
+          runbook: "`rumord doctor` names it, and `rumord history --service NAME` shows when and why."
 
       - alert: RumordRestartOverdue
         expr: max by (job) (rumord_problems{kind="restart-overdue"}) > 0
@@ -266,7 +339,7 @@ groups:
           runbook: "`rumord doctor` names it, and `rumord history --member NAME` shows when."
 
       - alert: RumordHostImpaired
-        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing"}) > 0
+        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing"}) > 0 unless on (job, kind) (rumord_problems{kind="udp-sends-failing"} and on (job) rumord:partitioned)
         for: 1m
         labels:
           severity: warning

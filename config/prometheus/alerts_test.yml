@@ -74,7 +74,7 @@ tests:
       - series: 'rumord_build_info{job="single", instance="c", version="0.1.0"}'
         values: 1x20
     alert_rule_test:
-      - eval_time: 4m
+      - eval_time: 1m
         alertname: RumordAlone
       - eval_time: 10m
         alertname: RumordNotScraped
@@ -319,7 +319,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rumord}
             exp_annotations:
-              summary: "Members of rumord failed together"
+              summary: "Members of rumord have lost contact with each other"
               description: "The cluster may be partitioned, and those members may still be running."
               runbook: "`rumord doctor` names them. Check the network before you forget any of them."
 
@@ -336,7 +336,7 @@ tests:
             exp_annotations:
               summary: "Service db has no healthy instance"
               description: "An alert without a name stands for the services beyond the first 20."
-              runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+              runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."
 
   - interval: 30s
     input_series:
@@ -445,7 +445,7 @@ tests:
             exp_annotations:
               summary: "Service db has no healthy instance"
               description: "An alert without a name stands for the services beyond the first 20."
-              runbook: "Run `rumord service list`, and `rumord history --service NAME` on its hosts."
+              runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."
 
   - interval: 30s
     input_series:
@@ -461,3 +461,105 @@ tests:
               summary: "A member of rumord has not returned from a restart"
               description: "A rollout has failed, or the cluster was scaled down. The alert ends ten minutes after the restart."
               runbook: "`rumord doctor` names the member. Check its log, unless it was removed on purpose."
+
+  - name: a blocked start
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="start-blocked"}', values: 1x20}
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: RumordStartBlocked
+      - eval_time: 16m
+        alertname: RumordStartBlocked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "1 agents of rumord would not start again"
+              description: "They are running, but their settings, keys or certificates would stop the next start."
+              runbook: "`rumord doctor` on a host with the problem start-blocked shows the cause."
+
+  - name: a failing join command
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="join-command-failing"}', values: 1x20}
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: RumordJoinCommandFailing
+      - eval_time: 16m
+        alertname: RumordJoinCommandFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "join_command fails on 1 agents of rumord"
+              description: "New hosts may be unable to join."
+              runbook: "The agent's log shows the command's error. Correct it and run `rumord reload`."
+
+  - name: a flapping service
+    interval: 1m
+    input_series:
+      - {series: 'rumord_service_flaps_total{job="rumord", instance="a"}', values: 0x5 1x20}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RumordServiceFlapping
+      - eval_time: 7m
+        alertname: RumordServiceFlapping
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "A service of rumord is flapping"
+              description: "One of its instances has failed at least three times in 30 minutes."
+              runbook: "`rumord doctor` names it, and `rumord history --service NAME` shows when and why."
+
+  - name: voters are absent only when none reports for itself
+    interval: 1m
+    input_series:
+      - {series: 'rumord_lock_voters_absent{job="rumord", instance="a"}', values: 1x20}
+      - {series: 'rumord_lock_voter{job="rumord", instance="b"}', values: 1x5 stale}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RumordLockVotersAbsent
+      - eval_time: 9m
+        alertname: RumordLockVotersAbsent
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord}
+            exp_annotations:
+              summary: "No lock voter of rumord is running"
+              description: "No lock is granted or renewed."
+              runbook: "Start the voters. `rumord voters` names them."
+
+  - name: a target is down, and then its member is alive
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rumord", instance="b"}', values: 0x20}
+      - {series: 'up{job="other", instance="c"}', values: 0x20}
+      - {series: 'rumord_build_info{job="rumord", instance="a"}', values: 1x20}
+      - {series: 'rumord_members{job="rumord", instance="a", status="alive"}', values: 1x9 2x10}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: RumordScrapeFailing
+      - eval_time: 16m
+        alertname: RumordScrapeFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: b}
+            exp_annotations:
+              summary: "b cannot be scraped"
+              description: "Its agent seems to be running, but alerts about it cannot fire."
+              runbook: "The targets page of Prometheus shows the error. Check the token, certificate and firewall."
+
+  - name: a service that is down on both sides of a partition
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="partition"}', values: 1x20}
+      - {series: 'rumord_service_down{job="rumord", instance="a", service="db"}', values: 1x20}
+      - {series: 'rumord_service_healthy_instances{job="rumord", instance="b", name="db"}', values: 1x5 0x10}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RumordServiceDown
+      - eval_time: 9m
+        alertname: RumordServiceDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, service: db}
+            exp_annotations:
+              summary: "Service db has no healthy instance"
+              description: "An alert without a name stands for the services beyond the first 20."
+              runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."

@@ -96,3 +96,13 @@ pub(crate) struct LocalService<'a> {
 schemas! {
     ForgetState = one_of(["asking", "spreading"]);
 }
+
+/// The result of retiring a service.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Retirement {
+    pub(crate) service: String,
+    /// The number of members that listed it as down.
+    pub(crate) retired_by: usize,
+    /// The members that did not answer, and may still list it.
+    pub(crate) silent: Vec<String>,
+}

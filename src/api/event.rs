@@ -74,6 +74,18 @@ pub(crate) struct MemberEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) more_keys: Option<usize>,
+    /// The meaning of each `instance:ID` in `keys`. Agents before 0.5.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) instances: Vec<InstanceChange>,
+}
+
+/// A change of a service instance's definition.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct InstanceChange {
+    pub(crate) id: String,
+    pub(crate) service: String,
+    /// `added`, `changed` or `removed`.
+    pub(crate) change: Cow<'static, str>,
 }
 
 /// A user event.

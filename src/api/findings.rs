@@ -65,6 +65,7 @@ kinds! {
     }
     "warning" {
         ReloadFailed = "reload-failed",
+        StartBlocked = "start-blocked",
         DefinitionSkipped = "definition-skipped",
         JoinCommandFailing = "join-command-failing",
         CertificateExpiring = "certificate-expiring",
@@ -72,6 +73,8 @@ kinds! {
         ClockSkew = "clock-skew",
         AgentStalling = "agent-stalling",
         UdpSendsFailing = "udp-sends-failing",
+        AddressUnreachable = "address-unreachable",
+        ServiceFlapping = "service-flapping",
         ServiceDegraded = "service-degraded",
         LockGroupChanging = "lock-group-changing",
         VoterUnreachable = "voter-unreachable",

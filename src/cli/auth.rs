@@ -46,7 +46,7 @@ impl Auth {
         // A token would take precedence over the certificate that the user has chosen.
         let server =
             server.filter(|_| flag_or_variable(&self.client_cert, CERT_VARIABLE).is_none());
-        let of_server = || server?.token.clone();
+        let of_server = || server?.token();
         Ok(token
             .map_err(|error| config_error(&error))?
             .or_else(of_server))

@@ -181,7 +181,12 @@ impl Target {
     /// The local agent's token goes to another address only if `--config` asks for it.
     fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
         if !self.config.is_empty() {
-            return LocalAgent::read(&self.config).map(Some);
+            let url = self
+                .http
+                .as_ref()
+                .and_then(|_| self.url().ok()?.base.parse().ok());
+            let port = url.and_then(|it: http::Uri| it.port_u16());
+            return LocalAgent::read(&self.config, port).map(Some);
         }
         let has_address = self.http.is_some()
             || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty());

@@ -13,10 +13,12 @@ use self::batch::Batch;
 use self::filters::Filters;
 use super::api::{Member, read};
 use super::client::{Answer, Client, Request, Target, member_path};
-use super::output::{Format, escape, show};
+use super::output::{Format, escape, print_stderr, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
-use crate::api::Forgetting;
+use crate::api::{Forgetting, Reachability};
+use crate::daemon::problems::named;
+use crate::member::NodeName;
 
 /// Request timeout.
 const FORGET_WAIT: Duration = Duration::from_secs(30);
@@ -69,6 +71,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(name) => return remove_one(&client, name, arguments),
         None => arguments.filters.select(&client)?,
     };
+    warn_of_partition(&client, members.iter().map(|it| &*it.name));
     let mut batch = Batch::new(members);
     let result = match arguments.dry_run {
         true => Ok(()),
@@ -77,6 +80,22 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // A failure may follow some removals, so those are reported too.
     let printed = report::print(&batch, arguments);
     result.and(printed)
+}
+
+/// Warns if any of `members` has failed together with others. A client that may not read gets no warning.
+fn warn_of_partition<'a>(client: &Client, members: impl IntoIterator<Item = &'a str>) {
+    let Ok(reachability) = client.get::<Reachability>("/v1/reachability") else {
+        return;
+    };
+    let together = &reachability.failed_together;
+    let is_among = |name: &str| together.iter().any(|it| it.eq_ignore_ascii_case(name));
+    if members.into_iter().any(is_among) {
+        print_stderr(&format!(
+            "warning: {} failed together, which may be a partition; those that are still running \
+             come back after the repair, even if they are forgotten",
+            escape(&named(&Vec::from_iter(together.iter().map(String::as_str))))
+        ));
+    }
 }
 
 /// The member called `name`, unless it is the agent itself.
@@ -92,6 +111,9 @@ fn removable(client: &Client, name: &str) -> Result<Member, Failure> {
 
 /// Removes one member and reports the progress.
 fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), Failure> {
+    if let Ok(short) = NodeName::shorten(name.trim()) {
+        warn_of_partition(client, [short.as_str()]);
+    }
     let mut force = arguments.force;
     let started = Instant::now();
     let progress = Progress::start("contacting members");

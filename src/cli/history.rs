@@ -117,15 +117,9 @@ fn explain(mut failure: Failure) -> Failure {
 /// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`
 fn line(entry: &Value) -> String {
     let text = |field: &str| escape(entry[field].as_str().unwrap_or_default());
-    let keys = entry["keys"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
-    let keys = String::from_iter(keys.map(|key| format!(" {}", escape(key))));
     let subject = text("member")
         + &match (&*text("client"), &*text("detail")) {
-            (_, "") => watch::details(entry) + &keys,
+            (_, "") => watch::details(entry) + &changes(entry),
             ("", detail) => format!(" {detail}"),
             (client, detail) => format!(" by {client}: {detail}"),
         };
@@ -135,4 +129,20 @@ fn line(entry: &Value) -> String {
         text("kind"),
         subject.trim_start()
     )
+}
+
+/// The changed keys of a `member-updated` entry, such as ` tag:zone added instance:db-1`.
+fn changes(entry: &Value) -> String {
+    let list = |field: &str| entry[field].as_array().into_iter().flatten();
+    let describe = |key: &str| {
+        let id = key.strip_prefix("instance:");
+        let instances = list("instances").filter(|it| id.is_some() && it["id"].as_str() == id);
+        let words = instances.filter_map(|it| it["change"].as_str());
+        let words = Vec::from_iter(words).join(" and ");
+        format!(" {}", escape(format!("{words} {key}").trim_start()))
+    };
+    list("keys")
+        .filter_map(Value::as_str)
+        .map(describe)
+        .collect()
 }

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::api::read;
 use super::client::{Client, Request, Target};
-use super::output::{ListFormat, escape, print, show};
+use super::output::{ListFormat, escape, print, print_stderr, show};
 use super::table::align;
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, names};
 use crate::api::Keys;
@@ -91,7 +91,14 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         Command::Remove(arguments) => (change_named(arguments, "remove")?, arguments.format),
     };
     let keyring: Keys = read(&ring)?;
-    show(format, &ring, |_| text(&keyring))
+    show(format, &ring, |_| text(&keyring))?;
+    if matches!(command, Command::Use(_)) {
+        let primary = escape(&keyring.primary);
+        print_stderr(&format!(
+            "note: now put key {primary} first in the key file of every host, or its next start fails"
+        ));
+    }
+    Ok(())
 }
 
 fn text(ring: &Keys) -> String {

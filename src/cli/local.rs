@@ -43,13 +43,14 @@ impl LocalAgent {
                 failure.message
             ))
         };
-        Self::read(&[path]).map_err(warn).ok()
+        Self::read(&[path], None).map_err(warn).ok()
     }
 
-    /// The agent that runs with `paths`, or else the one that they describe.
-    pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
+    /// The agent that runs with `paths`, or else the one that they describe. `port` is that of
+    /// `--http`.
+    pub(super) fn read(paths: &[PathBuf], port: Option<u16>) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
-        let (addresses, login) = match running(paths, &unit) {
+        let (addresses, login) = match running(paths, port, &unit) {
             Some(location) => (location.http, location.login),
             None => {
                 let config = described(paths, &unit)?;
@@ -97,16 +98,20 @@ pub(super) fn ask<T: DeserializeOwned>(
 }
 
 /// The location of the agent that runs with `paths`, if this user may ask for it.
-fn running(paths: &[PathBuf], unit: &Unit) -> Option<Location> {
+fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location> {
     let sockets = [
         unit.variable(socket::VARIABLE)
             .filter(|_| unit.reads(paths))
             .map(PathBuf::from),
         env::var_os(socket::VARIABLE).map(PathBuf::from),
-        socket::default_path(paths),
     ];
+    let own = [port, None].map(|port| socket::default_paths(paths, port));
     let locate = |path: PathBuf| ask::<Location>(&path, socket::LOCATE, LOCATE_TIMEOUT).ok();
-    let mut found = sockets.into_iter().flatten().filter_map(locate);
+    let mut found = sockets
+        .into_iter()
+        .flatten()
+        .chain(own.into_iter().flatten())
+        .filter_map(locate);
     found.find(|location| are_same_files(&location.config, paths))
 }
 

@@ -6,6 +6,7 @@ use super::Failure;
 use super::api::{AgentInfo, read};
 use super::client::{Client, Request};
 use crate::api::{Finding, Findings, Reachability};
+use crate::daemon::problems::conditions::Condition;
 use crate::daemon::problems::{self, members, node};
 
 /// The agent waits for its lock voters.
@@ -21,7 +22,8 @@ pub(super) fn fetch(client: &Client) -> Result<Vec<Finding>, Failure> {
 /// Applies the rules for which an agent before 0.4.0 has the data.
 fn of_older_agent(client: &Client) -> Result<Vec<Finding>, Failure> {
     let own: AgentInfo = client.get("/v1/self")?;
-    let mut all = node::find(&own, &client.get_text("/readyz?verbose")?);
+    let mut all = of_readiness(&client.get_text("/readyz?verbose")?);
+    all.extend(node::find(&own));
     all.extend(members::find(&client.table(0, Duration::ZERO)?.members));
     let reachability: Reachability = client.get("/v1/reachability")?;
     all.extend(reachability.pairs.iter().map(members::broken_path));
@@ -30,4 +32,14 @@ fn of_older_agent(client: &Client) -> Result<Vec<Finding>, Failure> {
         all.extend(problems::locks::find(&group, false, |_| false));
     }
     Ok(problems::sorted(all))
+}
+
+/// Converts an older agent's lines of the form `[-]name cause; remedy`.
+pub(super) fn of_readiness(text: &str) -> Vec<Finding> {
+    let convert = |line: &str| {
+        let (name, message) = line.strip_prefix("[-]")?.split_once(' ')?;
+        let condition = Condition::ALL.into_iter().find(|it| it.name() == name)?;
+        condition.finding(message.split(" (does not affect readiness").next()?)
+    };
+    text.lines().filter_map(convert).collect()
 }

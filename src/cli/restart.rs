@@ -79,11 +79,16 @@ fn await_return(
             Ok(info) if info.generation <= previous => "it has not stopped".to_owned(),
             Ok(info) if info.readiness == "ready" => return Ok(()),
             Ok(info) => format!("its state is {}", escape(&info.readiness)),
-            Err(failure) => {
-                let renewed = target.can_reread().then(|| target.client().ok());
-                client = renewed.flatten().unwrap_or(client);
+            Err(failure) if target.can_reread() => {
+                client = target.client().map_err(|it| {
+                    Failure::new(
+                        it.code,
+                        format!("the agent is restarting, but {}", it.message),
+                    )
+                })?;
                 failure.message
             }
+            Err(failure) => failure.message,
         };
         if start.elapsed() >= timeout {
             let message = format!("timed out waiting for the agent ({state}); check its log");

@@ -4,6 +4,7 @@ mod add;
 pub(super) mod groups;
 pub(super) mod list;
 mod lookup;
+mod retire;
 mod summary;
 
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(super) enum Command {
     Enable(InstanceArguments),
     /// Set the state of a TTL check and restart its TTL
     Report(ReportArguments),
+    /// Stop reporting a service as down after it has lost its last instance
+    Retire(retire::Arguments),
 }
 
 /// Arguments that select one instance of this node.
@@ -107,6 +110,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             client.send(Request::delete(&format!("{path}/maintenance"), WAIT))
         }),
         Command::Report(arguments) => report(arguments),
+        Command::Retire(arguments) => retire::run(arguments),
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
 use self::shutdown::Serving;
-use super::catalog::Views;
+use super::catalog::{Views, retirement};
 use super::credentials::Credentials;
 use super::descriptors;
 use super::dns;
@@ -30,6 +30,7 @@ use super::registry::{Registry, Restored};
 use super::seeds;
 use super::settings::{AgentConfig, Loader, Settings};
 use super::startup::check::Running;
+use super::startup::next::NextStart;
 use super::startup::{self, Addresses, Listeners, RunError};
 use super::store::SqliteStore;
 use super::telemetry::{self, Metrics, Telemetry};
@@ -75,8 +76,7 @@ pub(crate) async fn run_configured(
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
     let seeds = seeds::Follower::start(&node, &settings);
-    // Started at once, so that the first queries find their handlers.
-    let callers = Callers::start_on(&node, &settings.recipients, store.clone());
+    let callers = start_handlers(&node, &settings, &store);
     node.sample_on_demand().await;
     let state = State {
         node: Arc::new(node.clone()),
@@ -95,8 +95,8 @@ pub(crate) async fn run_configured(
     let mut reloading = serve_sockets(&requests, &settings, &bound, (&reloads, &credentials));
     let (history, _background) = start_background(&node, &views, &state);
     let subsystems = http::Subsystems {
+        reported: problem_sources(&seeds, &history, NextStart::new(&running, &settings, &node)),
         history,
-        reported: vec![seeds.problem()],
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
@@ -135,6 +135,25 @@ pub(crate) async fn run_configured(
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
+}
+
+/// Starts at once, so that the first queries find their handlers.
+fn start_handlers(node: &Node, settings: &AgentConfig, store: &Arc<SqliteStore>) -> Callers {
+    // The handlers take every query that no earlier responder accepts.
+    tokio::spawn(retirement::serve(node));
+    Callers::start_on(node, &settings.recipients, store.clone())
+}
+
+fn problem_sources(
+    seeds: &seeds::Follower,
+    history: &History,
+    next: NextStart,
+) -> Vec<Box<dyn http::ProblemSource>> {
+    vec![
+        Box::new(seeds.problem()),
+        Box::new(history.address_problem()),
+        Box::new(next),
+    ]
 }
 
 /// Serves local commands until the set is dropped, if the process is nothing but an agent.

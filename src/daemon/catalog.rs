@@ -10,6 +10,7 @@ mod directory;
 mod hosts;
 #[cfg(feature = "daemon")]
 mod indexes;
+pub(crate) mod retirement;
 pub(crate) mod table;
 mod views;
 

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
+use tokio::sync::watch;
+
 use super::credentials::Credentials;
 use super::json::timestamp;
 use super::mutex::locked;
+use super::problems::address::AddressWatch;
 use super::problems::planned::{Plans, Symptom};
 use super::store::SqliteStore;
 use super::telemetry::Metrics;
 use super::telemetry::incidents::{Incident, Incidents, WINDOW};
-use crate::api::{self, Note, UnreachablePair};
+use crate::api::{self, Finding, Note, UnreachablePair};
 use crate::member::NodeName;
 use crate::node::{Node, Snapshot};
 use crate::protocol::ReachCause;
@@ -32,6 +35,7 @@ struct Recorder {
     node: Node,
     store: Arc<SqliteStore>,
     last_change: Mutex<Option<(Instant, Note)>>,
+    address_problem: watch::Sender<Option<Finding>>,
 }
 
 /// Records the changes of one client.
@@ -86,6 +90,7 @@ impl History {
             node: node.clone(),
             store: Arc::clone(store),
             last_change: Mutex::default(),
+            address_problem: watch::Sender::new(None),
         });
         recorder.review_start(metrics);
         let (history, mut stalls) = (
@@ -95,10 +100,12 @@ impl History {
         let (metrics, mut snapshot) = (Arc::clone(metrics), node.snapshot());
         let task = async move {
             let (mut broken, mut warned) = (BTreeMap::new(), None);
+            let mut address = AddressWatch::default();
             loop {
                 let before = std::mem::replace(&mut snapshot, recorder.node.snapshot());
                 recorder.review_hosts(before, &snapshot);
                 recorder.review_paths(&snapshot, &mut broken);
+                recorder.on_address(address.review(&snapshot));
                 metrics.incidents().excuse(|name| {
                     let member = snapshot.member(name.as_str());
                     member.is_some_and(|it| {
@@ -120,6 +127,15 @@ impl History {
             }
         };
         (history, task)
+    }
+
+    /// The problem of an advertised address that members cannot reach.
+    pub(super) fn address_problem(&self) -> watch::Receiver<Option<Finding>> {
+        let recorder = self.0.as_ref();
+        recorder.map_or_else(
+            || watch::channel(None).1,
+            |it| it.address_problem.subscribe(),
+        )
     }
 }
 
@@ -166,6 +182,13 @@ impl Recorder {
             self.append(self.note(api::AGENT_CRASHED, detail));
         } else if self.store.previous_generation.is_some() {
             metrics.incidents().on_departure(&local);
+        }
+    }
+
+    fn on_address(&self, problem: Option<Finding>) {
+        let previous = self.address_problem.send_replace(problem.clone());
+        if let Some(problem) = problem.filter(|_| previous.is_none()) {
+            tracing::warn!("{problem}");
         }
     }
 

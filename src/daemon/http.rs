@@ -66,7 +66,7 @@ pub use self::serve::{State, serve};
 #[cfg(feature = "daemon")]
 pub(crate) use self::serve::{Subsystems, follow_catalog, serve_agent};
 #[cfg(feature = "daemon")]
-pub(crate) use self::state::ConfigState;
+pub(crate) use self::state::{ConfigState, ProblemSource};
 pub use self::state::{Membership, Pending, Writes};
 
 /// A build without locks has no routes or parsers for them.

@@ -90,6 +90,29 @@ pub fn load(
     key_file: Option<&Path>,
     ring_file: Option<&RingFile>,
 ) -> Result<Option<Keyring>, KeyringError> {
+    Ok(read(key_file, ring_file)?.map(Loaded::announce))
+}
+
+/// A keyring and the file that it came from.
+pub(super) struct Loaded {
+    source: PathBuf,
+    ring: Keyring,
+}
+
+impl Loaded {
+    /// Logs that the keyring is taken into use.
+    pub(super) fn announce(self) -> Keyring {
+        let (keys, primary) = (self.ring.keys().count(), self.ring.primary().0);
+        tracing::info!(source = %self.source.display(), keys, %primary, "loaded the gossip encryption keys");
+        self.ring
+    }
+}
+
+/// Like [`load`], but logs nothing.
+pub(super) fn read(
+    key_file: Option<&Path>,
+    ring_file: Option<&RingFile>,
+) -> Result<Option<Loaded>, KeyringError> {
     let given = match key_file {
         Some(path) => Some((path, read_keys(path)?)),
         None => None,
@@ -114,9 +137,7 @@ pub fn load(
         (Some((path, ring)), None) => (path.to_path_buf(), ring),
         (None, None) => return Ok(None),
     };
-    let (keys, primary) = (ring.keys().count(), ring.primary().0);
-    tracing::info!(source = %source.display(), keys, %primary, "loaded the gossip encryption keys");
-    Ok(Some(ring))
+    Ok(Some(Loaded { source, ring }))
 }
 
 #[cfg(test)]

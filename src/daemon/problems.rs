@@ -3,6 +3,9 @@
 //! A [`planned`] absence is no problem.
 //! Rules read the API's types where they can, so that commands can apply them to an older agent.
 
+#[cfg(feature = "daemon")]
+pub(super) mod address;
+pub(crate) mod conditions;
 pub(crate) mod events;
 pub(super) mod incidents;
 #[cfg(feature = "locks")]

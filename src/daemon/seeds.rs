@@ -112,21 +112,24 @@ impl Seeds {
         let mut schedule = Schedule::default();
         while let Some(command) = &self.sources.command {
             let result = command::addresses(command, TIMEOUT).await;
+            let has_run = result.is_ok();
             self.record(result);
             self.update_node().await?;
-            self.pause(&mut schedule).await;
+            self.pause(&mut schedule, has_run).await;
         }
         Ok(())
     }
 
     /// Waits after a run until the next one is due, or peers are lost.
-    async fn pause(&self, schedule: &mut Schedule) {
+    async fn pause(&self, schedule: &mut Schedule, has_run: bool) {
         let random = getrandom::u32().unwrap_or_default();
         let (ran, jitter) = (Instant::now(), f64::from(random) / f64::from(u32::MAX));
         // The join needs this time too, so the run counts as one with peers if it has found them.
         tokio::time::sleep(SOON).await;
-        let mut are_lost = schedule.on_peers(self.count_peers());
-        schedule.on_run(self.problem.borrow().is_none());
+        let peers = self.count_peers();
+        let mut are_lost = schedule.on_peers(peers);
+        // An empty list is usual while a cluster first boots.
+        schedule.on_run(has_run && (peers == 0 || !self.printed.is_empty()));
         while let (false, Some(left)) =
             (are_lost, schedule.pause(jitter).checked_sub(ran.elapsed()))
         {

@@ -53,6 +53,7 @@ pub(crate) use addresses::{
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use compat::{Settings, check_file, check_text, check_text_as};
 pub use error::SettingsError;
+pub(crate) use error::without_value;
 pub use flags::Flags;
 pub(crate) use import::{Import, Product};
 pub use keys::{Key, Kind, all as keys};
@@ -265,6 +266,26 @@ impl AgentConfig {
         let mut config = raw.apply()?.with_default_data_dir(&env).validated(&raw)?;
         config.warnings.extend(warnings::missing_files(&raw));
         Ok(config)
+    }
+
+    /// The files with keys, tokens and certificates.
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &PathBuf> {
+        let http = &self.http_security;
+        [
+            &self.key_file,
+            &http.tokens,
+            &http.certificate,
+            &http.key,
+            &http.client_ca,
+        ]
+        .into_iter()
+        .flatten()
+    }
+
+    /// Whether both use the same addresses and stored data.
+    pub(crate) fn has_resources_of(&self, other: &Self) -> bool {
+        (&self.http, &self.dns, &self.gossip) == (&other.http, &other.dns, &other.gossip)
+            && (&self.data_dir, &self.cluster) == (&other.data_dir, &other.cluster)
     }
 
     /// Applies the default that the systemd unit and the image set. Unlike `RUMORD_DATA_DIR`, it

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 mod error;
+pub(super) mod next;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,7 +17,7 @@ pub use self::error::RunError;
 use super::credentials::Credentials;
 use super::dns;
 use super::http::Writes;
-use super::keyring::{self, KeyringError, RingFile};
+use super::keyring::{self, KeyringError, Loaded, RingFile};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
@@ -140,17 +141,17 @@ fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
 
 /// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
 /// primary key that only came from an earlier file, if no member is known that could be using it.
-fn choose_keys(settings: &AgentConfig) -> Result<(Option<Keyring>, Option<RingFile>), RunError> {
+fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
     let (given, dir) = (settings.key_file.as_deref(), settings.data_dir.as_deref());
     let kept = dir.map(RingFile::of);
     let is_unrotated =
         |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
-    match keyring::load(given, kept.as_ref()) {
+    match keyring::read(given, kept.as_ref()) {
         Err(KeyringError::Conflict { .. })
             if kept.as_ref().is_some_and(is_unrotated)
                 && dir.is_some_and(SqliteStore::knows_no_member) =>
         {
-            Ok((keyring::load(given, None)?, kept))
+            Ok((keyring::read(given, None)?, kept))
         }
         loaded => Ok((loaded?, None)),
     }
@@ -166,7 +167,7 @@ pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunEr
             "the key file replaces the saved keyring, which no known member uses"
         );
     }
-    Ok(ring)
+    Ok(ring.map(Loaded::announce))
 }
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the

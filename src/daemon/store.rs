@@ -7,9 +7,9 @@
 //!
 //! A dedicated thread writes members and events with group commit. The protocol waits for the disk
 //! only when it raises its generation. While writes fail, membership continues in memory and is
-//! saved once the disk recovers. A write that takes ten seconds has failed. A crash loses the last few milliseconds of member events, and up
-//! to ten seconds of routine entries that no handler takes. Log ids are never reused: after a crash
-//! they continue in the new generation's range.
+//! saved once the disk recovers. A write that takes ten seconds has failed. A crash loses the last
+//! few milliseconds of member events, and up to ten seconds of routine entries that no handler takes.
+//! Log ids are never reused: after a crash they continue in the new generation's range.
 //!
 //! A user event, its log entry and the response stored under its idempotency key are committed in
 //! one transaction before the client gets that response.
@@ -428,7 +428,7 @@ impl SqliteStore {
         write: impl FnOnce(&rusqlite::Transaction) -> rusqlite::Result<()> + Send + 'static,
     ) {
         let job: Job = Box::new(move |transaction, _| write(transaction));
-        let _ = self.submit(Task::Job(job), Waiting::Nobody);
+        let _ = self.submit(Task::Record(job), Waiting::Nobody);
     }
 
     fn wake_writer(&self) {
@@ -564,7 +564,7 @@ impl Store for SqliteStore {
     fn condition(&self) -> StoreCondition {
         let watchdog = &self.shared.watchdog;
         let overdue = watchdog
-            .is_overdue()
+            .is_failing()
             .then(|| WriteError::Overdue.to_string());
         let progress = self.shared.progress();
         let head = self.events.get().map_or(0, EventLog::head);

@@ -2,6 +2,8 @@
 
 pub(super) mod instances;
 pub(super) mod interests;
+#[cfg(feature = "status")]
+pub(super) mod outages;
 pub(super) mod quality;
 pub(super) mod rings;
 pub(super) mod row_history;

@@ -1,5 +1,6 @@
 //! Clusters of agent processes on loopback.
 
+mod alerts;
 mod clocks;
 mod conflicts;
 mod crashes;

@@ -1,9 +1,11 @@
 //! Network faults in the list of problems and in the history.
 
+use serde_json::Value;
+use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
-use support::poll;
 use support::problems::{await_problem, failed_checks, history, problems};
 use support::tools::clean;
+use support::{Agent, Dir, count, poll};
 
 use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
@@ -100,4 +102,97 @@ pub fn an_isolated_agent_reports_no_remote_service_as_down() {
     host.ask(|agent| await_problem(agent, "isolated", ""));
     let found = host.ask(problems);
     assert!(found.iter().all(|it| it["service"].is_null()), "{found:?}");
+}
+
+/// Cuts the first `cut` of five hosts off. The first runs a service, and votes like the last two.
+fn a_partition_raises_one_alert(cut: usize) {
+    let Some(mut recording) = Recording::new() else {
+        return;
+    };
+    let (mut lab, seed, dir) = (Lab::new(5), v4(1).to_string(), Dir::new());
+    for (number, host) in (1..).zip(&mut lab.hosts) {
+        let (name, data) = (format!("n{number}"), dir.path(&format!("n{number}")));
+        let is_voter = cfg!(feature = "locks") && (number == 1 || number > 3);
+        let flags = ["--join", &seed, "--data-dir", &data, "--voter"];
+        host.start(&name, &flags[..4 + usize::from(is_voter)]);
+    }
+    all_alive(&lab);
+    let init = ["voters", "init", "n1", "n4", "n5"];
+    let has_group = || !cfg!(feature = "locks") || lab.hosts[0].client(&init).status.success();
+    poll("a group", || has_group().then_some(()));
+    clean(&lab.hosts[0].client(&["service", "add", "db", "--port", "1"]));
+    let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
+    let await_calm = || {
+        let is_calm = |agent: &Agent| {
+            let of_load =
+                |it: &Value| it["kind"] == "agent-stalling" || it["kind"] == "voter-impaired";
+            let [voter, quorum] =
+                ["voter", "quorum"].map(|it| agent.metric(&format!("rumord_lock_{it}"), &[]));
+            problems(agent).iter().all(of_load) && voter <= quorum
+        };
+        lab.on_all(|host| poll("no problem", || host.ask(is_calm).then_some(())));
+        clean(&lab.hosts[0].client(&["wait", "--converged"]));
+    };
+    await_calm();
+    recording.quiet(&scrapes(), 5);
+
+    let (small, large) = lab.hosts.split_at(cut);
+    for (side, others) in [(small, [cut + 1, 5]), (large, [1, cut])] {
+        let others = Vec::from_iter((others[0]..=others[1]).map(|it| v4(it).to_string()));
+        side.iter()
+            .for_each(|it| it.filter(&format!("ip saddr {{ {} }} drop", others.join(","))));
+    }
+    for (side, dead) in [(small, large.len()), (large, small.len())] {
+        side.iter().for_each(|it| {
+            drop(it.wait_for("the verdicts", |table| count(table, "dead") == dead as u64))
+        });
+    }
+    let advice = String::from_utf8(small[0].client(&["doctor"]).stdout).unwrap();
+    assert!(advice.contains("smaller side"), "{advice}");
+    assert!(
+        !advice.contains("voters replace") && !advice.contains("rumord forget"),
+        "{advice}"
+    );
+    if cut > 1 {
+        let warning = large[0].client(&["forget", "n2", "--dry-run"]).stderr;
+        assert!(String::from_utf8_lossy(&warning).contains("may be a partition"));
+    }
+    recording.outage(&scrapes(), r#"alertname="RumordPartitioned""#, 1);
+    lab.hosts.iter().for_each(Host::clear_filter);
+    await_calm();
+    recording.quiet(&scrapes(), 90);
+    recording.verify();
+}
+
+pub fn a_host_that_is_cut_off_raises_one_alert() {
+    a_partition_raises_one_alert(1);
+}
+
+pub fn a_split_raises_one_alert() {
+    a_partition_raises_one_alert(2);
+}
+
+pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
+    let (mut lab, seed) = (Lab::new(3), v4(1).to_string());
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2"]) {
+        host.start(name, &["--join", &seed]);
+    }
+    let wrong = v4(9).to_string();
+    lab.hosts[2].start("n3", &["--join", &seed, "--advertise", &wrong]);
+    let problem = lab.hosts[2].ask(|agent| await_problem(agent, "address-unreachable", "address"));
+    assert!(problem["detail"].to_string().contains(&wrong), "{problem}");
+    assert!(
+        lab.hosts[0]
+            .ask(problems)
+            .iter()
+            .all(|it| it["kind"] != "address-unreachable")
+    );
+    lab.hosts[2].ip(&format!("address add {wrong}/32 dev eth0\n"));
+    poll("the repair", || {
+        let found = lab.hosts[2].ask(problems);
+        found
+            .iter()
+            .all(|it| it["kind"] != "address-unreachable")
+            .then_some(())
+    });
 }

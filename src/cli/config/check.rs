@@ -49,7 +49,10 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), Sett
 /// Adds the steps of a start that would fail on this host, except for files that have a warning.
 fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<String> {
     // Reading a pipe could block.
-    if secrets(config).any(|file| file.exists() && !file.is_file()) {
+    if config
+        .secrets()
+        .any(|file| file.exists() && !file.is_file())
+    {
         return warnings;
     }
     for problem in start_problems(config).filter(|it| !it.is_about_access()) {
@@ -60,19 +63,6 @@ fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<Str
         }
     }
     warnings
-}
-
-fn secrets(config: &AgentConfig) -> impl Iterator<Item = &PathBuf> {
-    let http = &config.http_security;
-    [
-        &config.key_file,
-        &http.tokens,
-        &http.certificate,
-        &http.key,
-        &http.client_ca,
-    ]
-    .into_iter()
-    .flatten()
 }
 
 /// Whether `warning` is about `path`, and not about a longer path that starts with it.
@@ -91,7 +81,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
             ));
         }
     }
-    for file in secrets(config).chain(paths) {
+    for file in config.secrets().chain(paths) {
         if unit.source_of(file).is_none()
             && let Some(user) = unit.user_who_cannot_read(file)
         {

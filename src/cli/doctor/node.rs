@@ -3,7 +3,7 @@
 use super::facts::Facts;
 use super::problems::identify;
 use super::report::Check;
-use crate::api::{Keys, Path};
+use crate::api::{FindingKind, Keys, Path};
 use crate::daemon::problems::named;
 use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY};
 
@@ -67,8 +67,15 @@ fn reload(facts: &Facts) -> Option<Check> {
     })
 }
 
-/// Warns about a key file that would stop the next start.
+/// Warns about a key file that would stop the next start. Since 0.5.0, agents list that as a problem.
 fn key_file(facts: &Facts) -> Option<Check> {
+    if facts
+        .problems
+        .iter()
+        .any(|it| it.kind() == Some(FindingKind::StartBlocked))
+    {
+        return None;
+    }
     let keys = facts.keys.as_ref()?.as_ref().ok()?;
     let problem = keys.key_file_problem.as_deref()?;
     let (detail, remedy) = problem.rsplit_once("; ").unwrap_or((problem, ""));

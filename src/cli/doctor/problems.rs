@@ -13,6 +13,7 @@ pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
     let failed = Vec::from_iter(tests.iter().filter(|it| it.outcome == Outcome::Fail));
     let is_covered = |problem: &Finding| match problem.kind() {
         Some(Kind::ClockSkew) => failed.iter().any(|it| it.check == "clock"),
+        Some(Kind::AddressUnreachable) => failed.iter().any(|it| it.check == "advertise"),
         Some(Kind::PathBroken) if problem.members.contains(&facts.own.name) => failed
             .iter()
             .filter_map(|it| it.peer.as_ref())
@@ -36,6 +37,8 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         | Kind::Evicted
         | Kind::StoreFailing => ("state", "state"),
         Kind::ReloadFailed => ("reload", "reload"),
+        Kind::StartBlocked => ("start", kind.as_str()),
+        Kind::AddressUnreachable => ("address", "advertise"),
         Kind::DefinitionSkipped => ("definitions", "definitions"),
         Kind::JoinCommandFailing => ("join", kind.as_str()),
         Kind::KeyMismatch => ("key", "key"),
@@ -51,7 +54,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         Kind::MemberCrashing | Kind::MemberFlapping => ("member", kind.as_str()),
         Kind::CertificateExpired | Kind::CertificateExpiring => ("tls", kind.as_str()),
         Kind::AgentStalling | Kind::UdpSendsFailing => ("host", kind.as_str()),
-        Kind::ServiceDown => ("service", kind.as_str()),
+        Kind::ServiceDown | Kind::ServiceFlapping => ("service", kind.as_str()),
         Kind::RestartOverdue => return ("member", None),
         Kind::ServiceDegraded => return ("service", None),
         Kind::LockGroupChanging => return ("locks", None),

@@ -73,7 +73,7 @@ fn member(changes: Value) -> super::super::api::Member {
 fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
     let mut all = checks(facts);
     let mut listed = healthy();
-    listed.problems = rules::node::find(&facts.own, "");
+    listed.problems = rules::node::find(&facts.own);
     listed
         .problems
         .extend(rules::members::find(&facts.table.members));
@@ -358,7 +358,11 @@ fn conditions_of_the_node_fail_with_their_remedy() {
     let readiness = "[-]join no join address has admitted this node yet; check them\n\
                         [-]agreement 1 of 2 hold this table; see /v1/agreement\n\
                         [-]reachability 2 pairs\nreadyz check failed\n";
-    facts.problems = rules::node::find(&facts.own, readiness);
+    facts.problems = [
+        crate::cli::problems::of_readiness(readiness),
+        rules::node::find(&facts.own),
+    ]
+    .concat();
     let words = ["join: no join address has admitted this node yet; check them"];
     only_failure(&facts, ("state", "-", "state"), &words);
 }

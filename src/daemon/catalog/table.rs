@@ -130,6 +130,11 @@ impl<'a> Instance<'a> {
         self.check_health().max(self.host.health())
     }
 
+    /// Whether an operator has taken the instance, or all of its node, out of service.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.host.row.services.is_drained(self.indexed)
+    }
+
     /// The cause of a state other than passing.
     pub(crate) fn reason(&self) -> String {
         match self.host.status {

@@ -2,21 +2,23 @@
 
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use super::secret::Secret;
 use super::server_files::HttpSecurity;
 use super::{tls, tokens};
 
-#[derive(Serialize, Deserialize, Debug)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Login {
     /// The server's certificates in DER, or `None` without TLS.
     chain: Option<Vec<Vec<u8>>>,
     /// The operator's token.
-    pub(crate) token: Option<Secret>,
+    token: Option<Zeroizing<String>>,
 }
 
 impl Login {
     pub(super) fn new(chain: Option<Vec<Vec<u8>>>, token: Option<Secret>) -> Self {
+        let token = token.map(|it| it.reveal().to_owned().into());
         Login { chain, token }
     }
 
@@ -24,6 +26,10 @@ impl Login {
     pub(crate) fn read(files: &HttpSecurity) -> Self {
         let tokens = files.tokens.as_deref().filter(|path| path.is_file());
         Login::new(read_chain(files), tokens.and_then(tokens::of_operator))
+    }
+
+    pub(crate) fn token(&self) -> Option<Secret> {
+        self.token.as_ref().map(|it| Secret::new(it))
     }
 
     pub(crate) fn has_tls(&self) -> bool {

@@ -69,6 +69,12 @@ impl Credentials {
         })
     }
 
+    /// Fails like [`load`](Self::load), but logs no warnings.
+    pub(crate) fn check(files: &HttpSecurity) -> Result<(), CredentialError> {
+        files.tokens.as_deref().map(Tokens::check).transpose()?;
+        tls::server(files).map(drop)
+    }
+
     pub(crate) fn protecting_reads(self, protect_reads: bool) -> Self {
         Credentials {
             protect_reads,

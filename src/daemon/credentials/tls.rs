@@ -20,7 +20,7 @@ use crate::connector::tls::{self, verifier::TrustStore};
 const SYSTEM: &str = "/etc/ssl/certs";
 
 /// The files that configure an HTTPS client.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct ClientFiles<'a> {
     /// The trusted CA certificates; `None` uses the system's.
     pub(crate) ca: Option<&'a Path>,

@@ -61,6 +61,11 @@ impl Tokens {
         Ok(tokens)
     }
 
+    /// Fails like [`read`](Self::read), but logs no warnings.
+    pub(super) fn check(path: &Path) -> Result<(), CredentialError> {
+        parse(path, &read(path, Access::Owner, FILE_BYTES_MAX)?).map(drop)
+    }
+
     /// Returns the principal of `token`, comparing in constant time.
     pub fn principal_of(&self, token: &[u8]) -> Option<&str> {
         self.identify(token).map(|(principal, _)| principal)

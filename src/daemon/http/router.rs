@@ -21,7 +21,7 @@ use super::route::Route;
 use super::routes::events::publish;
 use super::routes::{
     agreement, coordinates, forget, keys, lifecycle, maintenance, metadata, outbox, paths, queries,
-    registration,
+    registration, retire,
 };
 use super::{locks, status};
 use crate::daemon::credentials::scope::Scope::{Admin, Events, Queries, Read, Services};
@@ -49,6 +49,12 @@ fn diagnoses() -> Limit {
 
 fn service_routes() -> Vec<Route> {
     vec![
+        Route::delete(
+            Admin,
+            "/v1/services/{name}",
+            retire::retire,
+            retire::retire_doc,
+        ),
         Route::get(SERVICE, registration::show, registration::show_doc),
         Route::put(Services, SERVICE, registration::put, registration::put_doc)
             .body_limit(METADATA_BODY_BYTES_MAX),

@@ -32,6 +32,8 @@ pub(super) mod queries;
 pub(super) mod reachability;
 #[cfg(feature = "daemon")]
 pub(super) mod registration;
+#[cfg(feature = "daemon")]
+pub(super) mod retire;
 pub(super) mod ring;
 pub(super) mod scrape;
 pub(super) mod services;

@@ -15,8 +15,7 @@ use super::budgets::Budgets;
 use super::router::router;
 use super::server;
 use super::server::connection::{Listener, connections_max};
-use super::state::{App, Membership, Process, Writes};
-use crate::api::Finding;
+use super::state::{App, Membership, ProblemSource, Process, Writes};
 use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::history::History;
@@ -49,7 +48,7 @@ pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
     pub(crate) history: History,
-    pub(crate) reported: Vec<watch::Receiver<Option<Finding>>>,
+    pub(crate) reported: Vec<Box<dyn ProblemSource>>,
     pub(crate) locks: Locks,
     pub(crate) restarts: Option<RestartRequests>,
     pub(crate) reloads: Option<Reloads>,

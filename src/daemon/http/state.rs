@@ -285,12 +285,32 @@ pub enum Writes {
 pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) config: Option<watch::Receiver<ConfigState>>,
-    /// The current problems of background tasks.
-    pub(crate) reported: Vec<watch::Receiver<Option<api::Finding>>>,
+    pub(crate) reported: Vec<Box<dyn ProblemSource>>,
     #[cfg(feature = "daemon")]
     pub(crate) credentials: Arc<crate::daemon::credentials::Credentials>,
     #[cfg(feature = "locks")]
     pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
+}
+
+impl Process {
+    pub(crate) async fn are_voters_absent(&self) -> bool {
+        #[cfg(feature = "locks")]
+        if let Some(gateway) = &self.locks {
+            return gateway.are_voters_absent().await;
+        }
+        false
+    }
+}
+
+/// A part of the agent that knows of one problem.
+pub(crate) trait ProblemSource: Send + Sync {
+    fn problem(&self) -> Pending<Option<api::Finding>>;
+}
+
+impl ProblemSource for watch::Receiver<Option<api::Finding>> {
+    fn problem(&self) -> Pending<Option<api::Finding>> {
+        Box::pin(std::future::ready(self.borrow().clone()))
+    }
 }
 
 /// The outcome of reading the configuration.

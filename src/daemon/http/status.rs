@@ -18,7 +18,7 @@ use super::routes::{
     services,
 };
 use super::state::{App, Process};
-use crate::daemon::catalog::Views;
+use crate::daemon::catalog::{Views, retirement};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Node;
@@ -114,12 +114,13 @@ pub(in crate::daemon) fn router<S>(
     ))
 }
 
-/// Keeps `views` current, and closes the returned channel when the node stops.
+/// Keeps `views` and the outages current, and closes the returned channel when the node stops.
 fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
-    let mut changes = node.changes();
+    let (mut changes, retirements) = (node.changes(), retirement::serve(&node));
     tokio::spawn(async move {
         tokio::select! {
+            () = retirements => {}
             () = views.follow(|| node.snapshot(), || node.changes()) => {}
             () = async { while changes.changed().await.is_ok() {} } => {}
             // The handle keeps the node running, so it must not outlive the router.

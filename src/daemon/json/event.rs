@@ -12,8 +12,39 @@ use crate::member::{
     ChangedKey, Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status,
     UserEvent,
 };
-use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged, MemberUpdate, RejectedEvent};
+use crate::node::{
+    Change, HealthEvent, InstanceChange, KeyConflict, LogEntry, Logged, MemberUpdate, RejectedEvent,
+};
 use crate::protocol::{EventKind, MemberEvent};
+
+const fn change_name(change: Change) -> &'static str {
+    match change {
+        Change::Added => "added",
+        Change::Changed => "changed",
+        Change::Removed => "removed",
+    }
+}
+
+impl From<&InstanceChange> for api::InstanceChange {
+    fn from(instance: &InstanceChange) -> Self {
+        api::InstanceChange {
+            id: instance.id.clone(),
+            service: instance.service.clone(),
+            change: change_name(instance.change).into(),
+        }
+    }
+}
+
+impl api::InstanceChange {
+    fn parse(&self) -> Option<InstanceChange> {
+        let mut all = [Change::Added, Change::Changed, Change::Removed].into_iter();
+        Some(InstanceChange {
+            id: self.id.clone(),
+            service: self.service.clone(),
+            change: all.find(|&it| change_name(it) == self.change)?,
+        })
+    }
+}
 
 impl From<&EventRange> for api::Gap {
     fn from(gap: &EventRange) -> Self {
@@ -83,6 +114,7 @@ impl api::Event {
                 Logged::Update(update) => api::EventFields::Member(Box::new(api::MemberEvent {
                     keys: update.keys.iter().map(ToString::to_string).collect(),
                     more_keys: Some(update.more_keys).filter(|&count| count > 0),
+                    instances: update.instances.iter().map(Into::into).collect(),
                     ..api::MemberEvent::new(&update.event, entry.time)
                 })),
                 Logged::User(event) => api::EventFields::User(api::UserEvent::new(event).into()),
@@ -114,6 +146,11 @@ impl api::Event {
                     .filter_map(|it| ChangedKey::parse(it))
                     .collect();
                 let more_keys = member.more_keys.unwrap_or(0);
+                let instances = member
+                    .instances
+                    .iter()
+                    .filter_map(|it| it.parse())
+                    .collect();
                 let event = member.into_event(&self.kind, time)?;
                 match keys.is_empty() {
                     true => Logged::Member(event),
@@ -121,6 +158,7 @@ impl api::Event {
                         event,
                         keys,
                         more_keys,
+                        instances,
                     })),
                 }
             }
@@ -157,6 +195,7 @@ impl api::MemberEvent {
             evidence: evidence.map(|evidence| api::Evidence::new(evidence, time)),
             keys: Vec::new(),
             more_keys: None,
+            instances: Vec::new(),
         }
     }
 

@@ -27,6 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same for a waiter, which has to return before its place expires.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a report of the metrics waits for the disk.
+const PIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests are relayed before the direct route is tried again.
 const RELAY_LIFETIME: Duration = Duration::from_secs(30);
 
@@ -219,6 +221,17 @@ impl Gateway {
             Ok(pinned) => pinned.map_or(LockError::NoGroup, LockError::DataLost),
             Err(error) => error,
         })
+    }
+
+    /// Whether a group has existed, but none of its voters is running. No member is asked.
+    pub(crate) async fn are_voters_absent(&self) -> bool {
+        let peers = self.transport.peers();
+        let voters = peers.iter().filter(|it| it.advertisement.group.is_some());
+        if let Some(is_any_live) = voters.map(|it| it.is_live).max() {
+            return !is_any_live;
+        }
+        let pinned = tokio::time::timeout(PIN_TIMEOUT, self.pin.get()).await;
+        matches!(pinned, Ok(Ok(Some(_))))
     }
 
     /// The one group that this agent may use.

@@ -5,9 +5,15 @@ use std::time::Duration;
 use super::named;
 use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
+use crate::member::Status;
+use crate::node::Snapshot;
 
 /// Deaths with at most this time between them are taken to have one cause.
 const TOGETHER: Duration = Duration::from_secs(30);
+const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of a partition, so check \
+                                   its network and run `rumord doctor` on one of the others. \
+                                   Remove no member or voter unless you know that its host is gone \
+                                   for good";
 
 /// The problems of `members`, which need not include the alive ones.
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
@@ -76,6 +82,30 @@ fn partition(group: &[&Member<'_>]) -> Finding {
     group
         .iter()
         .fold(finding, |finding, it| finding.about(&it.name))
+}
+
+/// Replaces the remedies that would harm the rest of the cluster, if this node has lost at least half
+/// of it at once.
+pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot: &Snapshot) {
+    let members = || snapshot.members.iter().filter(|it| !it.stored);
+    let dead = members().filter(|it| it.status == Status::Dead).count();
+    let running = members().filter(|it| it.status.is_active()).count();
+    let is_cut = |it: &Finding| matches!(it.kind(), Some(Kind::Isolated | Kind::Partition));
+    if dead < running.max(2) || !problems.iter().any(is_cut) {
+        return;
+    }
+    let is_symptom = |it: &Finding| {
+        matches!(
+            it.kind(),
+            Some(Kind::MemberDead | Kind::LocksUnavailable | Kind::VoterUnreachable)
+        )
+    };
+    for problem in problems
+        .iter_mut()
+        .filter(|it| is_cut(it) || is_symptom(it))
+    {
+        problem.remedy = SMALLER_SIDE_REMEDY.into();
+    }
 }
 
 pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {

@@ -8,9 +8,9 @@ use crate::node::Snapshot;
 pub(crate) const CLOCK_OFF_FROM: u32 = 10;
 pub(crate) const CLOCK_REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
 
-/// The problems in `/v1/self` and in the text of `/readyz?verbose`.
-pub(crate) fn find(own: &AgentInfo<'_>, readiness: &str) -> Vec<Finding> {
-    let mut all = Vec::from_iter(readiness.lines().filter_map(failed_condition));
+/// The problems in `/v1/self`.
+pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
+    let mut all = Vec::new();
     if let Some(reload) = own.reload.as_ref().filter(|it| !it.errors.is_empty()) {
         let remedy = "correct this and run `rumord reload`; the next start may fail too";
         all.push(Finding::new(
@@ -40,33 +40,6 @@ pub(crate) fn find(own: &AgentInfo<'_>, readiness: &str) -> Vec<Finding> {
         ));
     }
     all
-}
-
-/// Converts a line of the form `[-]name cause; remedy`.
-fn failed_condition(line: &str) -> Option<Finding> {
-    let (name, message) = line.strip_prefix("[-]")?.split_once(' ')?;
-    let (kind, title) = match name {
-        "join" | "clock" | "membership" => (Kind::NotJoined, "This node has not joined a cluster"),
-        "cluster" => (Kind::NotJoined, "This node is reconnecting"),
-        "name" => (Kind::NameConflict, "Another process has this node's name"),
-        "contact" => (
-            Kind::Isolated,
-            "This node is isolated, so the statuses shown may be wrong",
-        ),
-        "network" => (Kind::Evicted, "This node was evicted for packet loss"),
-        "store" => (
-            Kind::StoreFailing,
-            "This node cannot write its data directory",
-        ),
-        // Leaving is planned, and the others are symptoms.
-        _ => return None,
-    };
-    let message = message.split(" (does not affect readiness").next()?;
-    Some(Finding::from_message(
-        kind,
-        title,
-        &format!("{name}: {message}"),
-    ))
 }
 
 fn key_mismatch(stranger: &RejectedSource) -> Finding {

@@ -1,16 +1,78 @@
-//! Services whose instances fail.
+//! Services whose instances fail, flap or have disappeared.
 
+use std::collections::BTreeSet;
+
+use super::named;
 use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::catalog::table::{Instance, ServiceTable, routable};
+use crate::daemon::catalog::table::{ServiceTable, routable};
+use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
-use crate::member::{CheckRef, Health};
+use crate::member::{Health, NodeName};
+use crate::node::Loss;
 
-pub(in crate::daemon) fn find(table: ServiceTable<'_>, incidents: &Incidents) -> Vec<Finding> {
-    table
+pub(in crate::daemon) fn find(
+    table: ServiceTable<'_>,
+    incidents: &Incidents,
+    losses: &[Loss],
+) -> Vec<Finding> {
+    let listed = table
         .names()
-        .filter_map(|name| of_service(table, name, incidents))
-        .collect()
+        .filter_map(|name| of_service(table, name, incidents));
+    let unlisted = losses
+        .iter()
+        .filter(|it| table.instances(&it.service).next().is_none());
+    listed.chain(unlisted.map(lost)).collect()
+}
+
+fn lost(loss: &Loss) -> Finding {
+    let Loss {
+        service,
+        instance,
+        member,
+        reason,
+        time,
+        ..
+    } = loss;
+    let finding = Finding::new(
+        Kind::ServiceDown,
+        format!("{service} has no healthy instance"),
+        format!(
+            "the last one, {instance} on {member}, was failing when it disappeared at {} ({reason})",
+            timestamp(*time)
+        ),
+        format!(
+            "start an instance, or run `rumord service retire {service}` if it is gone for good"
+        ),
+    );
+    Finding {
+        service: Some(service.clone()),
+        ..finding.about(member)
+    }
+}
+
+pub(in crate::daemon) fn flapping(
+    (service, instances): (String, Vec<(NodeName, String)>),
+) -> Finding {
+    let names = Vec::from_iter(
+        instances
+            .iter()
+            .map(|(member, id)| format!("{id} on {member}")),
+    );
+    let finding = Finding::new(
+        Kind::ServiceFlapping,
+        format!("{service} is flapping"),
+        format!(
+            "{} failed at least three times in 30 minutes",
+            named(&Vec::from_iter(names.iter().map(String::as_str)))
+        ),
+        format!("`rumord history --service {service}` shows when and why"),
+    );
+    let members = BTreeSet::from_iter(instances.iter().map(|(member, _)| member));
+    Finding {
+        service: Some(service),
+        ..members.into_iter().fold(finding, Finding::about)
+    }
 }
 
 /// A listed service without a healthy instance is down, even if that was planned.
@@ -29,7 +91,8 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         )
     } else {
         failing.retain(|it| {
-            !is_drained(it) && !Plans::of(it.host.member, incidents).explain(Symptom::FailingChecks)
+            !it.is_drained()
+                && !Plans::of(it.host.member, incidents).explain(Symptom::FailingChecks)
         });
         let plural = if failing.len() == 1 { "" } else { "s" };
         (
@@ -48,11 +111,4 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         service: Some(service.into()),
         ..Finding::new(kind, title, detail, "see `rumord service list`").about(member)
     })
-}
-
-/// Whether an operator has taken the instance, or all of its node, out of service.
-fn is_drained(instance: &Instance<'_>) -> bool {
-    let of_node = instance.host.checks().iter().map(CheckRef::from);
-    let mut checks = instance.service().checks.iter().chain(of_node);
-    checks.any(|check| check.kind == "maintenance")
 }

@@ -20,7 +20,7 @@ use crate::daemon::http::{ConfigState, Reloads};
 use crate::daemon::json::timestamp;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds;
-use crate::daemon::settings::{AgentConfig, Settings, SettingsError};
+use crate::daemon::settings::{AgentConfig, Settings, SettingsError, without_value};
 use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::{LogLevel, Metrics};
@@ -255,13 +255,5 @@ fn without_values(result: &api::Reload) -> api::Reload {
         errors: result.errors.iter().cloned().map(without_value).collect(),
         warnings: result.warnings.iter().cloned().map(without_value).collect(),
         ..result.clone()
-    }
-}
-
-/// Ends a message before the first text that it quotes from the configuration, which may be a secret.
-fn without_value(message: String) -> String {
-    match message.split_once('"') {
-        Some((start, _)) => format!("{start}... (see the log)"),
-        None => message,
     }
 }

@@ -3,6 +3,7 @@
 //! The client sends [`RELOAD`] or [`LOCATE`], and the agent replies with JSON. Both are allowed to the
 //! agent's own user and to root, who can also send SIGHUP and read the token file.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 use std::os::unix::net;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which usually means that no descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The way to an agent's HTTP API.
+/// The addresses and credentials of an agent's HTTP API.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Location {
     /// The absolute paths of its `--config`.
@@ -67,22 +68,32 @@ fn user_directory() -> PathBuf {
     format!("/tmp/rumord-{}", own_user()).into()
 }
 
-/// The socket of this user's agent with the configuration `paths`. `None` unless its directory is
-/// private, because any user can create that name.
-pub(crate) fn default_path(paths: &[PathBuf]) -> Option<PathBuf> {
+/// The sockets of this user's agent with the configuration `paths`. Agents that override `http` may
+/// share their files, so those are told apart by a `port`.
+///
+/// There are none unless the directory is private, because any user can create that name.
+pub(crate) fn default_paths(paths: &[PathBuf], port: Option<u16>) -> BTreeSet<PathBuf> {
     let dir = user_directory();
-    let found = fs::symlink_metadata(&dir).ok()?;
-    if !found.is_dir() || found.uid() != own_user() || found.mode() & 0o077 != 0 {
-        return None;
+    let is_private =
+        |it: fs::Metadata| it.is_dir() && it.uid() == own_user() && it.mode() & 0o077 == 0;
+    if !fs::symlink_metadata(&dir).is_ok_and(is_private) {
+        return BTreeSet::new();
     }
-    let mut hash = Sha256::new();
-    // Links stay unresolved, because replacing one is a way to edit a file.
-    for path in paths {
-        let path = PathBuf::from_iter(std::path::absolute(path).ok()?.components());
-        hash.update([path.as_os_str().as_encoded_bytes(), b"\0"].concat());
-    }
-    let name = u64::from_be_bytes(*hash.finalize().first_chunk()?);
-    Some(dir.join(format!("{name:016x}")))
+    let socket = |resolve: fn(&Path) -> io::Result<PathBuf>| {
+        let mut hash = Sha256::new_with_prefix(port.unwrap_or(0).to_be_bytes());
+        for path in paths {
+            let path = PathBuf::from_iter(resolve(path).ok()?.components());
+            hash.update([path.as_os_str().as_encoded_bytes(), b"\0"].concat());
+        }
+        let name = u64::from_be_bytes(*hash.finalize().first_chunk()?);
+        Some(dir.join(format!("{name:016x}")))
+    };
+    // One name outlasts the replacement of a link, and the other is the same for every spelling.
+    let names = [
+        socket(|it| std::path::absolute(it)),
+        socket(|it| it.canonicalize()),
+    ];
+    names.into_iter().flatten().collect()
 }
 
 impl Server {
@@ -97,9 +108,7 @@ impl Server {
             };
             bind(&path).inspect_err(report).ok()
         });
-        // Agents that share their files differ in flags, and the files describe none of them.
-        let is_described = !self.config.is_empty() && !settings.origin.overrides_http;
-        let default = is_described.then(|| self.bind_default()).flatten();
+        let default = self.bind_default(settings.origin.overrides_http);
         let (server, mut tasks) = (Arc::new(self), JoinSet::new());
         for listener in named.into_iter().chain(default) {
             tasks.spawn(Arc::clone(&server).serve(listener));
@@ -107,13 +116,24 @@ impl Server {
         tasks
     }
 
-    fn bind_default(&self) -> Option<Listener> {
+    fn bind_default(&self, overrides_http: bool) -> Vec<Listener> {
+        if self.config.is_empty() || self.http.is_empty() {
+            return Vec::new();
+        }
+        let dir = user_directory();
         // An existing directory is checked like a new one.
-        let _ = fs::DirBuilder::new().mode(0o700).create(user_directory());
-        let bound = default_path(&self.config).and_then(|path| bind(&path).ok());
-        if bound.is_none() {
-            let dir = user_directory();
-            tracing::debug!(dir = %dir.display(), "no socket for local commands");
+        let _ = fs::DirBuilder::new().mode(0o700).create(&dir);
+        let ports = self
+            .http
+            .iter()
+            .map(|it| overrides_http.then_some(it.port()));
+        let paths = BTreeSet::from_iter(ports.flat_map(|port| default_paths(&self.config, port)));
+        let bound = Vec::from_iter(paths.iter().flat_map(|path| bind(path)));
+        if bound.is_empty() {
+            let dir = dir.display();
+            tracing::info!(%dir, "cannot listen for local commands, so they read the settings instead");
+        } else {
+            remove_abandoned(&dir);
         }
         bound
     }
@@ -138,7 +158,9 @@ impl Server {
     async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
         let user = stream.peer_cred()?.uid();
         if user != 0 && user != own_user() {
-            return Err(io::Error::other(format!("user {user} may not reload")));
+            return Err(io::Error::other(format!(
+                "user {user} is neither root nor the agent's"
+            )));
         }
         let mut request = Request::default();
         timeout(CLIENT_TIMEOUT, stream.read_exact(&mut request)).await??;
@@ -160,10 +182,31 @@ impl Server {
 
 /// Replaces the socket that an earlier agent left behind, but no other file.
 fn bind(path: &Path) -> io::Result<Listener> {
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
-    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-    if is_socket && net::UnixStream::connect(path).is_err_and(is_refused) {
+    if is_abandoned(path) {
         fs::remove_file(path)?;
     }
     Ok(Listener(UnixListener::bind(path)?, path.into()))
+}
+
+fn is_abandoned(path: &Path) -> bool {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    // A bound socket reports the wrong type instead, even if it is not listening yet or its agent hangs.
+    is_socket
+        && net::UnixDatagram::unbound()
+            .and_then(|it| it.connect(path))
+            .is_err_and(is_refused)
+}
+
+/// Deletes the sockets of agents that were killed.
+fn remove_abandoned(dir: &Path) {
+    let paths = fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path());
+    for path in paths.filter(|path| is_abandoned(path)) {
+        // Another agent may have been quicker.
+        let _ = fs::remove_file(path);
+    }
 }

@@ -2,31 +2,54 @@
 //! such limit, and a table takes up to a kilobyte for two bytes of text.
 
 const TABLES_MAX: usize = 100_000;
-const VALUES_MAX: usize = 500_000;
+const TOKENS_MAX: usize = 1_500_000;
 
-/// Estimates the contents from the punctuation outside strings and comments.
-pub(super) fn check(text: &[u8]) -> Result<(), &'static str> {
-    let (mut tables, mut values) = (0, 0);
-    for line in text.split(|&byte| byte == b'\n') {
-        let (mut bytes, mut quote) = (line.iter(), None);
-        values += 1;
-        while let Some(&byte) = bytes.next() {
-            match (quote, byte) {
-                (Some(b'"'), b'\\') => _ = bytes.next(),
-                (Some(open), _) => quote = Some(open).filter(|_| byte != open),
-                (None, b'"' | b'\'') => quote = Some(byte),
-                (None, b'#') => break,
-                (None, b'{' | b'[' | b'.') => tables += 1,
-                (None, b',') => values += 1,
-                (None, _) => {}
-            }
+/// Estimates the contents from the tokens. A string or a comment is one.
+pub(super) fn check(mut text: &[u8]) -> Result<(), &'static str> {
+    let (mut tables, mut tokens) = (0, 0);
+    while let Some(&first) = text.first() {
+        let run = |is_part: fn(&u8) -> bool| text.iter().take_while(|it| is_part(it)).count();
+        let length = match first {
+            b'"' | b'\'' => string_length(text, first),
+            b'#' => run(|&it| it != b'\n'),
+            b' ' => run(|&it| it == b' '),
+            _ => run(|it| it.is_ascii_alphanumeric() || b"_-".contains(it)).max(1),
+        };
+        text = text.get(length..).unwrap_or_default();
+        tables += usize::from(b"{[.".contains(&first));
+        tokens += 1;
+        if tables > TABLES_MAX {
+            return Err("file has over 100,000 tables and lists; split it");
+        }
+        if tokens > TOKENS_MAX {
+            return Err("file has over 1,500,000 tokens; split it");
         }
     }
-    match (tables > TABLES_MAX, values > VALUES_MAX) {
-        (true, _) => Err("file has over 100,000 tables and lists; split it"),
-        (_, true) => Err("file has over 500,000 values and lines; split it"),
-        _ => Ok(()),
+    Ok(())
+}
+
+/// The length of the string at the start of `text`. Only one in triple quotes spans lines.
+fn string_length(text: &[u8], quote: u8) -> usize {
+    let triple = [quote; 3];
+    let is_long = text.starts_with(&triple);
+    let delimiter = &triple[..if is_long { 3 } else { 1 }];
+    let mut at = delimiter.len();
+    while let Some(rest) = text.get(at..).filter(|it| !it.is_empty()) {
+        if rest.starts_with(delimiter) {
+            // A long string may end in two quotes of its own.
+            return at
+                + rest
+                    .iter()
+                    .take(2 * delimiter.len() - 1)
+                    .take_while(|&&it| it == quote)
+                    .count();
+        }
+        if rest[0] == b'\n' && !is_long {
+            break;
+        }
+        at += 1 + usize::from(rest[0] == b'\\' && quote == b'"');
     }
+    at
 }
 
 #[cfg(test)]
@@ -38,13 +61,15 @@ mod tests {
         for (start, piece, is_refused) in [
             ("a", ".a", true),
             ("", r#"{"it's":"#, true),
-            ("a = [", "1,", true),
+            ("a = ['''it's'''', ", "{a=1},", true),
+            ("a = 'open\n", "1,", true),
+            ("", "=", true),
             ("", "\n", true),
-            (r#"a = "\""#, "{[.,", false),
-            ("a = '", "{[.,", false),
-            ("# ", "{[.,", false),
+            (r#"a = "\""#, "{", false),
+            ("a = '''", "'.\n", false),
+            ("# ", "[", false),
         ] {
-            let text = start.to_owned() + &piece.repeat(VALUES_MAX + 1);
+            let text = start.to_owned() + &piece.repeat(TOKENS_MAX + 1);
             assert_eq!(
                 check(text.as_bytes()).is_err(),
                 is_refused,

@@ -142,3 +142,11 @@ impl fmt::Display for SettingsError {
 }
 
 impl std::error::Error for SettingsError {}
+
+/// Ends a message before the first text that it quotes from the configuration, which may be a secret.
+pub(crate) fn without_value(message: String) -> String {
+    match message.split_once('"') {
+        Some((start, _)) => format!("{start}... (see the log)"),
+        None => message,
+    }
+}

@@ -3,14 +3,17 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use super::{
-    Addresses, RunError, bind_dns, bind_http, choose_keys, decide_writes, load_credentials,
-    unix_seconds, unusable_services, valid_definitions,
+    Addresses, RunError, bind_dns, bind_http, choose_keys, decide_writes, unix_seconds,
+    unusable_services, valid_definitions,
 };
+use crate::daemon::credentials::Credentials;
+use crate::daemon::mutex::locked;
 use crate::daemon::registry::Restored;
 use crate::daemon::settings::{AgentConfig, Loader};
 use crate::daemon::store::SqliteStore;
@@ -18,16 +21,26 @@ use crate::daemon::store::SqliteStore;
 /// The longest wait for the file system and name lookups.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
+type Step = fn(&AgentConfig) -> Result<(), RunError>;
+
+/// The steps that depend only on the settings and the files that they name.
+const FILE_STEPS: [Step; 4] = [
+    |config| decide_writes(config).map(drop),
+    |config| Ok(Credentials::check(&config.http_security)?),
+    |config| Ok(valid_definitions(config).map(drop)?),
+    |config| choose_keys(config).map(drop),
+];
+
 /// The problems in the settings, and in the files and stored data that they name.
 pub(crate) fn problems(config: &AgentConfig) -> impl Iterator<Item = RunError> {
-    let steps: [fn(&AgentConfig) -> _; 5] = [
-        |config| decide_writes(config).map(drop),
-        |config| load_credentials(config).map(drop),
-        check_stored_data,
-        |config| Ok(valid_definitions(config).map(drop)?),
-        |config| choose_keys(config).map(drop),
-    ];
-    steps.into_iter().filter_map(|step| step(config).err())
+    let [writes, credentials, definitions, keys] = FILE_STEPS;
+    let in_order = [writes, credentials, check_stored_data, definitions, keys];
+    in_order.into_iter().filter_map(|step| step(config).err())
+}
+
+/// Checks a start with the addresses and the data that the running agent already uses.
+pub(super) fn of_files(config: &AgentConfig) -> Result<(), RunError> {
+    FILE_STEPS.into_iter().try_for_each(|step| step(config))
 }
 
 fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
@@ -44,6 +57,8 @@ pub(in crate::daemon) struct Running {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) data_dir: Option<PathBuf>,
     listeners: Vec<SocketAddr>,
+    /// Locked during a check, whose sockets would conflict with those of another.
+    checking: Arc<Mutex<()>>,
 }
 
 impl Running {
@@ -55,6 +70,7 @@ impl Running {
     ) -> Self {
         Running {
             reread,
+            checking: Arc::default(),
             data_dir: settings.data_dir.clone(),
             listeners: [&[gossip][..], &bound.http, &bound.dns].concat(),
         }
@@ -74,7 +90,8 @@ impl Running {
         }
     }
 
-    fn check(&self, config: &AgentConfig) -> Result<(), RunError> {
+    pub(super) fn check(&self, config: &AgentConfig) -> Result<(), RunError> {
+        let _turn = locked(&self.checking);
         if let Some(dir) = &config.data_dir {
             let real = |dir: &Path| dir.canonicalize().ok();
             SqliteStore::check_access(dir, real(dir) == self.data_dir.as_deref().and_then(real))?;

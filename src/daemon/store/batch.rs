@@ -52,15 +52,21 @@ pub(super) enum Task {
         token: Token,
     },
     Job(Job),
+    /// A job without a caller.
+    Record(Job),
 }
 
 /// Work that needs only the database and the configured handlers.
 pub(super) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<()> + Send>;
 
 impl Task {
-    /// Whether the task must have no effect once its caller has been refused. The others record what
-    /// has happened, or can be repeated.
+    /// Whether the task is skipped once its caller has been refused. The others record what has happened.
     pub(super) fn needs_caller(&self) -> bool {
+        self.can_be_undone() || matches!(self, Task::Job(_))
+    }
+
+    /// Whether [`Work`] lists the task's rows, so that a later transaction can delete them.
+    pub(super) fn can_be_undone(&self) -> bool {
         matches!(
             self,
             Task::Accept { .. } | Task::Post(_) | Task::Begin { .. }
@@ -202,7 +208,9 @@ impl<'a> Batch<'a> {
                 }
                 Ok(TaskResult::Settled(keyed, done))
             }
-            Task::Job(job) => job(self.transaction, self.journal.targets).map(|()| TaskResult::Job),
+            Task::Job(job) | Task::Record(job) => {
+                job(self.transaction, self.journal.targets).map(|()| TaskResult::Job)
+            }
             Task::Abandon { keyed, token } => {
                 let done = key_rows::abandon(self.transaction, &keyed, token)?;
                 if done {

@@ -106,7 +106,7 @@ pub(super) fn call(row: &Row<'_>) -> rusqlite::Result<Call> {
     })
 }
 
-/// Records the result of an attempt.
+/// Records the result of an attempt. Repeating this after an in-doubt commit counts no further one.
 pub(super) fn settle(
     transaction: &Transaction<'_>,
     id: u64,
@@ -116,11 +116,13 @@ pub(super) fn settle(
     match settled {
         Settled::Done => transaction.execute("delete from call where id = ?1", [id]),
         Settled::Retry { at, error } => transaction.execute(
-            "update call set attempts = attempts + 1, due_ms = ?2, error = ?3 where id = ?1",
+            "update call set attempts = attempts + 1, due_ms = ?2, error = ?3
+             where id = ?1 and (due_ms, error) is not (?2, ?3)",
             params![id, millis(*at), error],
         ),
         Settled::Parked { error } => transaction.execute(
-            "update call set attempts = attempts + 1, parked = 1, error = ?2 where id = ?1",
+            "update call set attempts = attempts + 1, parked = 1, error = ?2
+             where id = ?1 and (parked, error) is not (1, ?2)",
             params![id, error],
         ),
     }?;

@@ -15,7 +15,7 @@ use crate::daemon::mutex::locked;
 /// The time after which a write to the data directory counts as failed.
 pub(in crate::daemon) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The claim to a caller that waits for a task.
+/// Identifies a caller that waits for a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
@@ -29,6 +29,8 @@ struct State {
     last_ticket: u64,
     writing_since: Option<Instant>,
     is_overdue: bool,
+    /// Whether no commit has been in time since a write was overdue.
+    is_failing: bool,
     overdue_writes: u64,
 }
 
@@ -72,6 +74,16 @@ impl Watchdog {
         locked(&self.0).is_overdue
     }
 
+    pub(super) fn is_failing(&self) -> bool {
+        locked(&self.0).is_failing
+    }
+
+    /// Records that the current write has reached the disk.
+    pub(super) fn on_commit(&self) {
+        let mut state = locked(&self.0);
+        state.is_failing = state.is_overdue;
+    }
+
     pub(super) fn overdue_writes(&self) -> u64 {
         locked(&self.0).overdue_writes
     }
@@ -90,7 +102,7 @@ impl Watchdog {
         if now < since + WRITE_TIMEOUT {
             return since + WRITE_TIMEOUT - now;
         }
-        state.is_overdue = true;
+        (state.is_overdue, state.is_failing) = (true, true);
         state.overdue_writes += 1;
         let (callers, reason) = (
             std::mem::take(&mut state.callers),
@@ -146,7 +158,11 @@ mod tests {
         );
         let (second, mut answer) = admit(&watchdog);
         assert_eq!(answer.try_recv(), Ok(false));
+        watchdog.on_commit();
         drop(write);
+        assert!(watchdog.is_failing(), "that commit was late");
+        watchdog.on_commit();
+        assert!(!watchdog.is_failing());
         let tickets = [first, second, admit(&watchdog).0];
         let waiting = tickets.map(|it| watchdog.is_waiting(it));
         assert_eq!(waiting, [false, false, true]);

@@ -204,7 +204,8 @@ impl Writer {
     fn save_last_batch(&mut self) {
         let mark = self.shared.progress().shutdown_mark;
         if let (Some(mark), Some(connection)) = (mark, &self.connection) {
-            // A start that fails before its node runs is no crash. At worst, it counts as one.
+            // A start that fails before its node runs is no crash. If this write fails too, the
+            // next start reports one.
             let _ = rows::restore_shutdown_mark(connection, mark);
         }
         if let Some(kept) = self.kept.clone()
@@ -300,7 +301,7 @@ impl Writer {
         (tasks, tickets): (Vec<Task>, &[Ticket]),
         arrivals: Vec<Incoming>,
     ) -> Result<Answers, WriteError> {
-        let needs_callers = Vec::from_iter(tasks.iter().map(Task::needs_caller));
+        let undoable = Vec::from_iter(tasks.iter().map(Task::can_be_undone));
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {
             return Err(WriteError::Detached);
         };
@@ -337,9 +338,9 @@ impl Writer {
         self.shared
             .committed(committing - began, committing.elapsed());
         let callers = self.shared.watchdog.release(tickets);
-        let mut needed = callers.iter().zip(needs_callers).filter(|it| it.1);
+        let mut needed = callers.iter().zip(undoable).filter(|it| it.1);
         if needed.any(|(caller, _)| caller.is_none()) {
-            // They were told that nothing was stored, so the next write undoes it.
+            // A caller was refused, so the next write undoes this commit.
             return Err(WriteError::Overdue);
         }
         self.doubt = None;
@@ -440,7 +441,8 @@ impl Writer {
         let Some(kept) = self.kept.clone() else {
             return Ok(());
         };
-        let is_recovering = self.failing > 0 || !self.written.marks || self.doubt.is_some();
+        let is_recovering =
+            self.failing > 0 || !self.written.marks || self.shared.watchdog.is_failing();
         if is_recovering || Instant::now() >= self.flush_at || self.shared.must_save(&kept.events) {
             self.save_events(&kept)?;
             self.flush_at = Instant::now() + FLUSH_PERIOD;
@@ -459,7 +461,9 @@ impl Writer {
     }
 
     fn save_events(&mut self, kept: &Kept) -> rusqlite::Result<()> {
-        let nothing = kept.events.head() == self.written.event && self.doubt.is_none();
+        // After an overdue write, only a timely commit shows that the disk has recovered.
+        let is_trial = self.shared.watchdog.is_failing();
+        let nothing = kept.events.head() == self.written.event && self.doubt.is_none() && !is_trial;
         let marks = !self.written.marks;
         let Some(connection) = self.connection.as_mut().filter(|_| !nothing || marks) else {
             return Ok(());
@@ -475,7 +479,11 @@ impl Writer {
                 event_rows::write_mark(&transaction, &mark.upto)?;
             }
         }
+        if is_trial {
+            rows::note_time(&transaction, self.shared.clock, None)?;
+        }
         transaction.commit()?;
+        self.shared.watchdog.on_commit();
         self.doubt = None;
         self.written.marks = true;
         self.note_written(written);

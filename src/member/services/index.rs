@@ -16,7 +16,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use super::encoding::{self, InstanceRef, Reader, Texts, letter, read_states};
 use super::{compare_folded, compression};
 use crate::member::{
-    Attribute, CHECKS_MAX, ChangedKey, Check, Health, Metadata, ServiceInstance, Tags,
+    Attribute, CHECKS_MAX, ChangedKey, Check, CheckRef, Generation, Health, Metadata,
+    ServiceInstance, Tags,
 };
 use crate::sorted::outer_join;
 
@@ -204,6 +205,11 @@ impl ServiceIndex {
         self.source.as_ref().map(Arc::as_ptr) == metadata.map(Arc::as_ptr)
     }
 
+    /// The generation of the process that the services belong to.
+    pub(crate) fn generation(&self) -> Option<Generation> {
+        self.source.as_ref().map(|it| it.generation)
+    }
+
     fn text(&self) -> &str {
         let attribute = || self.source.as_ref()?.attribute(Attribute::Services);
         self.converted
@@ -294,6 +300,13 @@ impl ServiceIndex {
 
     pub(crate) fn node_checks(&self) -> &[Check] {
         &self.node_checks
+    }
+
+    /// Whether an operator has taken `instance`, or all of its node, out of service.
+    pub(crate) fn is_drained(&self, instance: IndexedInstance<'_>) -> bool {
+        let of_node = self.node_checks.iter().map(CheckRef::from);
+        let mut checks = instance.get().checks.iter().chain(of_node);
+        checks.any(|check| check.kind == "maintenance")
     }
 }
 

@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 
 use super::introductions::Introductions;
 use super::publisher::Publisher;
-use crate::member::{ChangedKey, EventRange, EventRef, NodeName, UserEvent};
+use crate::member::{EventRange, EventRef, NodeName, ServiceIndex, UserEvent};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::expiry::Expiry;
-use crate::node::events::health::{HealthEvent, health_events};
+use crate::node::events::health::health_events;
 use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
@@ -230,10 +230,22 @@ impl EventPipeline {
         if let Some(first) = first {
             self.log.append_now(Logged::Member(first));
         }
-        let (keys, health) = self.reindex(&event.member).unwrap_or_default();
+        let [old, new] = self.reindex(&event.member).unwrap_or_default();
+        let keys = old
+            .as_ref()
+            .zip(new.as_ref())
+            .map(|(old, new)| new.changes_since(old))
+            .unwrap_or_default();
+        let services = [old, new].map(Option::unwrap_or_default);
+        let services = services.each_ref().map(|it| &**it);
+        #[cfg(feature = "status")]
+        if let Some(member) = self.snapshot.load().member(&event.member) {
+            self.services.outages().on_change(member, services, &keys);
+        }
+        let health = health_events(&event.member, services, &keys);
         let entry =
             match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
-                true => Logged::Update(MemberUpdate::new(event, &keys).into()),
+                true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),
                 false => Logged::Member(event),
             };
         for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
@@ -242,18 +254,16 @@ impl EventPipeline {
         self.log_grown = true;
     }
 
-    /// Brings the index of a member up to date, and returns what has changed since the last call.
-    fn reindex(&self, name: &NodeName) -> Option<(Arc<[ChangedKey]>, Vec<HealthEvent>)> {
+    /// Brings the index of a member up to date, and returns the previous one with it.
+    fn reindex(&self, name: &NodeName) -> Option<[Option<Arc<ServiceIndex>>; 2]> {
         let snapshot = self.snapshot.load();
         let Some(member) = snapshot.member(name) else {
             self.services.remove(name);
             return None;
         };
         let new = self.services.read(name, member.metadata.as_ref()?, None);
-        let old = self.services.replace(name, Arc::clone(&new))?;
-        let keys = new.changes_since(&old);
-        let health = health_events(name, [&old, &new], &keys);
-        Some((keys, health))
+        let old = self.services.replace(name, Arc::clone(&new));
+        Some([old, Some(new)])
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.

@@ -1,6 +1,6 @@
 //! The log entry that names the changed keys of a member.
 
-use crate::member::ChangedKey;
+use crate::member::{ChangedKey, ServiceIndex};
 use crate::protocol::MemberEvent;
 
 /// The maximum number of keys that one entry names, and their maximum total length.
@@ -17,17 +17,63 @@ pub struct MemberUpdate {
     pub keys: Vec<ChangedKey>,
     /// The number of further keys.
     pub more_keys: usize,
+    /// The changes of the instances whose definitions are among `keys`.
+    pub(crate) instances: Vec<InstanceChange>,
+}
+
+/// An instance that was added, removed or defined differently.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct InstanceChange {
+    pub(crate) id: String,
+    pub(crate) service: String,
+    pub(crate) change: Change,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Change {
+    Added,
+    Changed,
+    Removed,
+}
+
+impl InstanceChange {
+    /// An ID that moves to another service is removed from one and added to the other.
+    fn of(id: &str, services: [&ServiceIndex; 2]) -> impl Iterator<Item = Self> {
+        let changes = match services.map(|it| Some(it.instance(id)?.name())) {
+            [Some(old), Some(new)] if old == new => [None, Some((new, Change::Changed))],
+            [old, new] => [old.zip(Some(Change::Removed)), new.zip(Some(Change::Added))],
+        };
+        changes
+            .into_iter()
+            .flatten()
+            .map(|(service, change)| InstanceChange {
+                id: id.into(),
+                service: service.into(),
+                change,
+            })
+    }
 }
 
 impl MemberUpdate {
-    pub(in crate::node) fn new(event: MemberEvent, changed: &[ChangedKey]) -> Self {
+    pub(in crate::node) fn new(
+        event: MemberEvent,
+        services: [&ServiceIndex; 2],
+        changed: &[ChangedKey],
+    ) -> Self {
         let mut bytes = 0;
         let fitting = changed.iter().take(KEYS_MAX).take_while(|key| {
             bytes += key.to_string().len();
             bytes <= KEY_BYTES_MAX
         });
         let (keys, more) = changed.split_at(fitting.count());
+        let defined = keys
+            .iter()
+            .filter(|key| matches!(key, ChangedKey::Instance(_)));
+        let ids = defined.filter_map(ChangedKey::instance);
         MemberUpdate {
+            instances: ids
+                .flat_map(|id| InstanceChange::of(id, services))
+                .collect(),
             event,
             keys: keys.into(),
             more_keys: more.len(),

@@ -3,11 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+#[cfg(feature = "status")]
+use super::outages::Outages;
 use crate::member::{Metadata, NameHash, NodeName, ServiceIndex};
 
 /// The latest services of each member. Only the driver changes the entries.
 #[derive(Clone, Default)]
-pub(crate) struct ServiceCache(Arc<Mutex<BTreeMap<NameHash, Arc<ServiceIndex>>>>);
+pub(crate) struct ServiceCache {
+    entries: Arc<Mutex<BTreeMap<NameHash, Arc<ServiceIndex>>>>,
+    #[cfg(feature = "status")]
+    outages: Arc<Mutex<Outages>>,
+}
 
 impl ServiceCache {
     /// The services in `metadata`. If the cache holds another version, they are derived from that
@@ -47,17 +53,35 @@ impl ServiceCache {
     }
 
     pub(in crate::node) fn remove(&self, member: &NodeName) {
+        #[cfg(feature = "status")]
+        {
+            let services = self.lock().get(&member.hash()).cloned();
+            self.outages()
+                .on_removal(member, &services.unwrap_or_default());
+        }
         self.lock().remove(&member.hash());
     }
 
     /// Drops the entries of all but the `listed` members.
     pub(in crate::node) fn retain<'a>(&self, listed: impl Iterator<Item = &'a NodeName>) {
         let listed: BTreeSet<_> = listed.map(NodeName::hash).collect();
+        #[cfg(feature = "status")]
+        {
+            let ended = self.outages().ended_members();
+            let expired = ended.iter().filter(|it| !listed.contains(&it.hash()));
+            expired.for_each(|member| self.remove(member));
+        }
         self.lock().retain(|member, _| listed.contains(member));
     }
 
+    /// The failures that the entries have shown. The driver updates them, so hold the lock briefly.
+    #[cfg(feature = "status")]
+    pub(crate) fn outages(&self) -> MutexGuard<'_, Outages> {
+        self.outages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NameHash, Arc<ServiceIndex>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

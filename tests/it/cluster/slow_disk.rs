@@ -150,3 +150,30 @@ fn unwritable_services_are_a_problem_although_the_database_works() {
     assert_eq!(register().status, 201);
     await_recovery(&agent);
 }
+
+#[test]
+fn a_hang_uses_up_no_attempts_and_a_refused_discard_has_no_effect() {
+    let Some(dir) = disk::faulty() else { return };
+    // The handler makes the disk hang before its first failure is recorded.
+    let (runs, fault) = (dir.path("runs"), dir.path("hanging"));
+    let script = format!("test -e {runs} || touch {fault}; echo >>{runs}; exit 1");
+    let handler = format!(
+        "[[handler]]\nname = 'h'\nkinds = ['user']\nattempts = 3\ncommand = ['sh', '-c', '{script}']"
+    );
+    let agent = disk::start_on(&dir, &["--config", &dir.write("rumord.toml", &handler)]);
+    assert_eq!(agent.post("/v1/events", EVENT).unwrap().status, 201);
+    await_problem(&agent, "store-failing", "data directory");
+    for _ in 0..3 {
+        let discard = agent.client().send("DELETE", "/v1/outbox/1", &[], None);
+        assert_eq!(discard.unwrap().status, 503);
+    }
+    fs::remove_file(fault).unwrap();
+    let parked = poll("the parked delivery", || {
+        let call = agent.json("/v1/outbox")["calls"][0].clone();
+        (call["state"] == "parked").then_some(call)
+    });
+    assert_eq!(
+        (&parked["attempts"], fs::read(runs).unwrap().len()),
+        (&json!(3), 3)
+    );
+}

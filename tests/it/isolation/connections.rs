@@ -193,6 +193,9 @@ fn slow_streams_of_vanished_clients_end_and_those_of_quiet_ones_stay() {
              tcp dport {{ {ports} }} drop; }}; }}\n"
         );
         tools::clean(&tools::run("nft", &["-f", "-"], &rules));
+        agent
+            .post("/v1/events", r#"{"name": "unacknowledged"}"#)
+            .unwrap();
         // Keep the new ones open, so that each needs the place of a vanished one.
         let _new = Vec::from_iter(streams.iter().map(|_| poll("a free stream", open)));
         agent.post("/v1/events", r#"{"name": "late"}"#).unwrap();

@@ -3,6 +3,7 @@
 //! Functions panic instead of returning errors. Processes and files are removed on drop.
 
 mod agent;
+pub mod alerts;
 pub mod binary;
 pub mod catch_up;
 mod cluster;

@@ -203,8 +203,10 @@ pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
             problem.with_retry_after(FULL_RETRY_SECONDS)
         }
         Outcome::Failed(reason) => {
-            let detail =
-                format!("cannot write to the store ({reason}); the request was not applied");
+            let detail = format!(
+                "cannot write to the store ({reason}); the request was not applied, unless the agent \
+                 stops before its disk recovers, so retry with the same idempotency key"
+            );
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
         }
         // Only `lease` receives this outcome, and handles it.

@@ -123,7 +123,7 @@ fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
             StatusCode::SERVICE_UNAVAILABLE,
             format!(
                 "this node has no contact with any other member and cannot tell whether {name} \
-                 is running; send the request to a connected member, or use rumord forget \
+                 is running behind a partition; send the request to a connected member, or use rumord forget \
                  --force (?force=true) if it is gone for good"
             ),
         ),

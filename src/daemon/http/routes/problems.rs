@@ -7,7 +7,6 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
-use super::health;
 use crate::api::{self, Finding};
 use crate::daemon::catalog::table::ServiceTable;
 use crate::daemon::http::extract::query::Parameters;
@@ -16,7 +15,7 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::Lane;
 use crate::daemon::problems::planned::{Plans, Symptom};
-use crate::daemon::problems::{self, events, incidents, members, node, services};
+use crate::daemon::problems::{self, conditions, events, incidents, members, node, services};
 use crate::member::Status;
 use crate::node::{Snapshot, Store};
 
@@ -51,7 +50,16 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
             })
         });
     }
-    all.extend(known(&app, &*app.sampled().await).await);
+    let snapshot = app.sampled().await;
+    all.extend(known(&app, &snapshot).await);
+    members::advise_smaller_side(&mut all, &snapshot);
+    if let Some(isolated) = all
+        .iter_mut()
+        .find(|it| it.kind() == Some(api::FindingKind::Isolated))
+    {
+        let last = app.store.load_last_run().view.unwrap_or_default();
+        node::name_absent(isolated, &snapshot, &last.left);
+    }
     let body = api::Findings {
         problems: problems::sorted(all),
     };
@@ -79,14 +87,7 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let stalls = app.node.event_stalls().await.unwrap_or_default();
     let recent = app.metrics.incidents().clone();
     let own = api::AgentInfo::new(snapshot, &app.process);
-    let mut all = node::find(&own, &health::explain(snapshot, None));
-    if let Some(isolated) = all
-        .iter_mut()
-        .find(|it| it.kind() == Some(api::FindingKind::Isolated))
-    {
-        let last = app.store.load_last_run().view.unwrap_or_default();
-        node::name_absent(isolated, snapshot, &last.left);
-    }
+    let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
     all.extend(
         snapshot
             .overdue_members()
@@ -94,17 +95,23 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     );
     #[cfg(feature = "daemon")]
     all.extend(app.process.credentials.expiry().finding());
-    all.extend(
-        app.process
-            .reported
-            .iter()
-            .filter_map(|it| it.borrow().clone()),
-    );
+    for source in &app.process.reported {
+        all.extend(source.problem().await);
+    }
     all.extend(of_members(app, snapshot));
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));
     all.extend(incidents::find(&recent, snapshot));
-    all.extend(services::find(ServiceTable::of(&app.view()), &recent));
+    let (losses, flapping) = {
+        let outages = app.views.cache.outages();
+        (outages.losses(), outages.flapping())
+    };
+    all.extend(services::find(
+        ServiceTable::of(&app.view()),
+        &recent,
+        &losses,
+    ));
+    all.extend(flapping.into_iter().map(services::flapping));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
     all

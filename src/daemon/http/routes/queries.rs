@@ -18,6 +18,7 @@ use super::events::accepts;
 use super::events::publish::payload;
 use super::events::stream::{Chunks, KEEP_ALIVE};
 use crate::api;
+use crate::daemon::catalog::retirement;
 use crate::daemon::http::budgets::{Budgets, NO_RESPONSE_MEMORY};
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -103,6 +104,11 @@ pub(crate) async fn send(
     RequiredBody(body): RequiredBody<QueryBody>,
 ) -> Result<Response, Problem> {
     parameters.allow(&[])?;
+    // It would bypass the scope of its route.
+    if body.name == retirement::QUERY {
+        let detail = "this query name is reserved; use DELETE /v1/services/NAME";
+        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+    }
     let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
     if !patterns.is_empty() {
         let node = app.node.clone();
@@ -256,7 +262,7 @@ fn invalid(detail: String) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }
 
-fn refusal(error: QueryError) -> Problem {
+pub(super) fn refusal(error: QueryError) -> Problem {
     let problem = |status| Problem::new(status, error.to_string());
     match error {
         QueryError::InvalidName | QueryError::InvalidTimeout | QueryError::UnknownMember(_) => {

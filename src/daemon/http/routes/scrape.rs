@@ -1,5 +1,7 @@
 //! `GET /metrics`: the metrics in the Prometheus text format.
 
+use std::collections::BTreeSet;
+
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -7,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use super::problems;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::catalog::View;
-use crate::daemon::catalog::table::ServiceTable;
+use crate::daemon::catalog::table::{ServiceTable, routable};
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::state::App;
 use crate::member::Health;
@@ -15,6 +17,8 @@ use crate::member::Health;
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Maximum services whose names become labels.
 const NAMED_SERVICES_MAX: usize = 20;
+/// Maximum services whose healthy instances are counted.
+const COUNTED_SERVICES_MAX: usize = 100;
 
 pub(crate) async fn metrics(State(app): State<App>) -> Response {
     let kind = HeaderValue::from_static(METRICS_TYPE);
@@ -24,6 +28,9 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
         app.metrics.render(&snapshot),
         problem_gauges(&problems),
         service_gauges(&app.view()),
+        healthy_gauge(&app.view(), &problems),
+        flap_counter(&app),
+        voters_gauge(&app).await,
         #[cfg(feature = "daemon")]
         expiry_gauge(&app),
     ]
@@ -114,6 +121,47 @@ fn service_gauges(view: &View) -> String {
         ),
     ]
     .concat()
+}
+
+/// The services with the fewest healthy instances are the ones that alerts look for.
+fn healthy_gauge(view: &View, problems: &[Finding]) -> String {
+    let table = ServiceTable::of(view);
+    let listed = table.names().filter_map(|name| {
+        let name = table.instances(name).next()?.indexed.name();
+        Some((routable(table.instances(name)).len(), name))
+    });
+    let down = problems
+        .iter()
+        .filter(|it| it.kind() == Some(FindingKind::ServiceDown));
+    let down = down.filter_map(|it| Some((0, it.service.as_deref()?)));
+    let fewest = BTreeSet::from_iter(listed.chain(down))
+        .into_iter()
+        .take(COUNTED_SERVICES_MAX);
+    gauge(
+        "rumord_service_healthy_instances",
+        "Instances that receive traffic, for the 100 services with the fewest.",
+        fewest.map(|(count, name)| (label("name", name), count)),
+    )
+}
+
+fn flap_counter(app: &App) -> String {
+    let (name, count) = (
+        "rumord_service_flaps_total",
+        app.views.cache.outages().flaps(),
+    );
+    let help = "Failures of service instances that had already failed twice in 30 minutes.";
+    format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
+}
+
+async fn voters_gauge(app: &App) -> String {
+    gauge(
+        "rumord_lock_voters_absent",
+        "1 if this agent knows of a lock group, but of no running voter in it.",
+        [(
+            String::new(),
+            usize::from(app.process.are_voters_absent().await),
+        )],
+    )
 }
 
 fn by_health(states: impl Iterator<Item = Health>) -> [(String, usize); 3] {

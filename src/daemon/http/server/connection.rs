@@ -23,11 +23,13 @@ const CONNECTIONS_MAX: usize = 5184;
 const TLS_CONNECTIONS_MAX: usize = 2304;
 /// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
-/// The time allowed for the rest of a request's headers, and for reading or acknowledging any part of
-/// a response.
+/// The time allowed for the rest of a request's headers, and for reading any part of a response.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which TCP probes a client.
-const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
+/// The silence after which TCP probes a client, and after which it gives up. Linux ignores the count
+/// of probes then, so four of them must fit in between.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(20);
+#[cfg(target_os = "linux")]
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time a client may go without reading a response while others lack the memory for theirs.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum wait before a connection may be evicted.
@@ -83,13 +85,13 @@ impl Listener {
             // The kernel would queue megabytes for each slow reader, and charge them to the container.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024);
-            // These end the connections of hosts that have vanished, whether idle or streaming.
+            // Keepalive and the user timeout end the connections of hosts that have vanished.
             let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE_TIME);
             #[cfg(target_os = "linux")]
-            let keepalive = keepalive.with_interval(PAUSE_TIMEOUT / 3);
+            let keepalive = keepalive.with_interval((SILENCE_TIMEOUT - KEEPALIVE_TIME) / 4);
             let _ = socket2::SockRef::from(&socket).set_tcp_keepalive(&keepalive);
             #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(PAUSE_TIMEOUT));
+            let _ = socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
             let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
             (socket, hosts)
         };

@@ -45,17 +45,27 @@ fn alerts() -> Vec<String> {
 
 /// The metrics that a query names.
 fn names(query: &str) -> impl Iterator<Item = &str> {
-    let words = query.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    words.filter(|word| word.starts_with("rumord_") || word.starts_with("process_"))
+    let words =
+        query.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_:".contains(letter));
+    let prefixes = ["rumord_", "rumord:", "process_"];
+    words.filter(move |word| prefixes.iter().any(|it| word.starts_with(it)))
 }
 
 #[test]
 fn dashboard_and_alerts_use_only_existing_metrics() {
     let agent = Agent::start("n1", &[]);
-    let text = metrics(&agent);
+    clean(&agent.command(&["service", "add", "web", "--port", "80"]));
+    let (text, rules) = (
+        metrics(&agent),
+        fs::read_to_string(repository(ALERTS)).unwrap(),
+    );
+    let recorded = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- record: "));
     let served: BTreeSet<String> = series(&text)
         .iter()
         .map(|series| series.split('{').next().unwrap().to_owned())
+        .chain(recorded.map(String::from))
         .collect();
     let dashboard = dashboard();
     let alerts = alerts();

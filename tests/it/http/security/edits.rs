@@ -66,6 +66,11 @@ fn reload_and_restart_follow_a_new_token_address_and_certificate() {
         assert!(clean(&host.run("restart")).starts_with("restarted"));
     }
     host.dir.write("rumord.toml", "http = 'off'\nbogus");
+    std::os::unix::fs::symlink(&host.config, host.dir.path("link.toml")).unwrap();
+    clean(&program(
+        &["members", "--config", &host.dir.path("link.toml")],
+        &[],
+    ));
     clean(&host.run("leave"));
 }
 
@@ -113,5 +118,20 @@ fn another_user_gets_nothing_from_the_socket() {
         let arguments = ["-c", script, &host.dir.path("socket"), user];
         let reply = clean(&tools::command("python3").args(arguments).run());
         assert_eq!(reply.contains("token"), is_told, "{user}: {reply}");
+    }
+}
+
+#[test]
+fn agents_that_share_their_files_are_told_apart_by_their_ports() {
+    let dir = Dir::new();
+    let tokens = dir.secret("tokens", &format!("ops:{:032}", 0));
+    let config = dir.write("rumord.toml", &format!("http_token_file = '{tokens}'"));
+    let agents = [1, 2].map(|number| {
+        dir.secret("tokens", &format!("ops:{number:032}"));
+        support::Agent::start("n1", &["--config", &config, "--http", "127.0.0.1:0"])
+    });
+    dir.secret("tokens", &format!("ops:{:032}", 3));
+    for agent in &agents {
+        clean(&agent.command(&["reload", "--config", &config]));
     }
 }

@@ -149,6 +149,10 @@ impl Service {
         let ids = self.hosts.get(what.member().as_str());
         match what {
             Logged::Health(event) => is_named(&event.service),
+            Logged::Update(update) if !update.instances.is_empty() => {
+                update.instances.iter().any(|it| is_named(&it.service))
+            }
+            // Earlier releases logged only the IDs.
             Logged::Update(update) => {
                 let mut changed = update.keys.iter().filter_map(ChangedKey::instance);
                 changed.any(|id| is_named(id) || ids.is_some_and(|ids| ids.contains(id)))
