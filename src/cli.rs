@@ -13,6 +13,7 @@ mod doctor;
 mod event;
 mod explain;
 mod forget;
+mod help;
 mod history;
 mod info;
 mod input;
@@ -63,7 +64,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::output::print;
@@ -240,11 +241,11 @@ fn long_version() -> String {
 /// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = ignore_keyword_case(Cli::command()).try_get_matches();
+    let matches = command().try_get_matches();
     let outcome = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
         // Advice takes precedence over help, because clap reads `-http-addr` as `-h`.
-        Err(error) => match switching::advice(&Cli::command(), &words()) {
+        Err(error) => match switching::advice(&command(), &words()) {
             Some(advice) => Err(Failure::new(EXIT_USAGE, advice)),
             None if is_help(&error) => error.exit(),
             None => Err(Failure::new(EXIT_USAGE, one_line(&error))),
@@ -265,6 +266,34 @@ pub fn run() -> ExitCode {
 fn words() -> Vec<String> {
     let words = std::env::args_os().skip(1);
     words.map(|word| word.to_string_lossy().into()).collect()
+}
+
+/// The command line, with the conventions that all commands share.
+fn command() -> clap::Command {
+    help::group_commands(ignore_keyword_case(add_json_flags(Cli::command())))
+}
+
+/// Gives every command with `--format` the flag `--json`.
+fn add_json_flags(command: clap::Command) -> clap::Command {
+    let command = command.mut_subcommands(add_json_flags);
+    let Some(format) = command
+        .get_arguments()
+        .find(|it| it.get_long() == Some("format"))
+    else {
+        return command;
+    };
+    let format = format.get_id().clone();
+    let json = Arg::new("json")
+        .long("json")
+        .action(ArgAction::SetTrue)
+        .conflicts_with(&format)
+        .help("Short for --format json");
+    // Unlike `mut_arg`, this keeps the order of the arguments.
+    let imply = |arg: Arg| match *arg.get_id() == format {
+        true => arg.default_value_if("json", "true", "json"),
+        false => arg,
+    };
+    command.mut_args(imply).arg(json)
 }
 
 /// Makes every argument with a fixed set of values case-insensitive.
@@ -407,7 +436,7 @@ mod tests {
     }
 
     fn all() -> Vec<(String, clap::Command)> {
-        let mut command = ignore_keyword_case(Cli::command()).disable_help_subcommand(true);
+        let mut command = command().disable_help_subcommand(true);
         command.build();
         command.clone().debug_assert();
         let mut found = Vec::new();
@@ -443,7 +472,7 @@ mod tests {
             for flag in ["http", "token-file"] {
                 assert!(has(flag) || !client, "{words} has no --{flag}");
             }
-            assert_eq!(has("format"), data, "{words} --format");
+            assert_eq!([has("format"), has("json")], [data; 2], "{words} --format");
             let mut formats = command
                 .get_arguments()
                 .filter(|it| it.get_long() == Some("format"));

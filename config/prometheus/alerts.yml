@@ -105,8 +105,7 @@ groups:
             Other members of {{ $labels.job }} are running, but this one has not joined or has lost
             contact with all of them.
           runbook: >-
-            On the host, run `curl -s '127.0.0.1:7481/readyz?verbose'` and `rumord doctor`. They
-            check the join addresses, clock, member name and keys.
+            Run `rumord doctor` on the host. It checks the join addresses, clock, member name and keys.
 
       - alert: RumordNotScraped
         expr: absent(rumord_build_info)
@@ -155,7 +154,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write to its data directory"
           description: "Membership continues in memory, but new user events are refused."
           runbook: >-
-            `/readyz?verbose` shows the error. Free space or repair the disk; writing resumes
+            `rumord doctor` shows the error. Free space or repair the disk; writing resumes
             automatically.
 
       - alert: RumordReloadFailed

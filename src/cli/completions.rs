@@ -1,9 +1,8 @@
 //! `rumord completions`: generates shell completion scripts.
 
-use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::{Cli, Failure, print};
+use super::{Failure, print};
 
 /// Prints the completion script of `shell`.
 ///
@@ -11,6 +10,6 @@ use super::{Cli, Failure, print};
 /// Stdout cannot be written.
 pub fn run(shell: Shell) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "rumord", &mut script);
+    clap_complete::generate(shell, &mut super::command(), "rumord", &mut script);
     print(&String::from_utf8_lossy(&script))
 }

@@ -22,8 +22,9 @@ pub(super) enum Command {
     /// If rumord.service is installed, its environment and credentials are taken into account.
     #[command(visible_alias = "validate")]
     Check {
-        /// Files or directories, merged in order as by `rumord agent --config`
-        #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+        /// Files or directories, merged in order as by `rumord agent --config` [default:
+        /// /etc/rumord/rumord.toml] [env: RUMORD_CONFIG]
+        #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
         paths: Vec<PathBuf>,
     },
     /// Print a configuration file with every setting commented out
@@ -50,6 +51,12 @@ pub(super) enum Command {
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
+            let default = [super::local::default_config()];
+            let paths = if paths.is_empty() {
+                &default[..]
+            } else {
+                paths
+            };
             let (warnings, skipped) = check::findings(paths)?;
             for warning in warnings {
                 print_stderr(&format!("warning: {}", escape(&warning)));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::api::read;
 use super::client::{Answer, Client, Request, Target};
-use super::output::{Format, escape};
+use super::output::{Format, escape, print_stderr};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
 use crate::api::Published;
 use crate::member::EVENT_PAYLOAD_BYTES_MAX;
@@ -69,7 +69,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Format::Json => answer.body.to_string(),
         Format::Text => line(&arguments.name, &answer)?,
     };
-    print(&format!("{text}\n"))
+    print(&format!("{text}\n"))?;
+    let name = arguments.name.as_str();
+    if arguments.payload.is_none() && matches!(name, "list" | "ls" | "show" | "tail" | "watch") {
+        print_stderr(&format!(
+            "note: this sent an event called {name:?}; to read events, run `rumord history --kind user` \
+             or `rumord watch`"
+        ));
+    }
+    Ok(())
 }
 
 fn body(arguments: &Arguments) -> Result<Value, Failure> {

@@ -1,6 +1,6 @@
 //! `rumord history`: prints the retained part of the agent's log, and ends.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use serde_json::Value;
@@ -18,6 +18,7 @@ Stalls, crashes and API changes are recorded only by the agent at which they hap
 
 Examples:
   rumord history --since 2h --service db
+  rumord history --since 17:30 --until 18:00
   rumord history --since '2026-12-28 09:00' --until '2026-12-28 09:30' --member n3";
 
 /// Arguments of `rumord history`.
@@ -26,7 +27,7 @@ Examples:
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Start at this time (UTC unless it has an offset), or this long ago
+    /// Start this long ago, or at this time of day or date (UTC unless it has an offset)
     #[arg(long, value_name = "TIME", value_parser = moment)]
     since: Option<String>,
     /// End at this time, or this long ago
@@ -48,15 +49,33 @@ pub(super) struct Arguments {
 
 /// Keeps the text, because the agent's clock dates the entries.
 fn moment(text: &str) -> Result<String, String> {
-    moment::parse(text)?;
+    if moment::time_of_day(text, SystemTime::now()).is_none() {
+        moment::parse(text)?;
+    }
     Ok(text.into())
 }
 
 impl Arguments {
-    fn query(&self, after: u64) -> Vec<(&str, String)> {
+    /// `--since` and `--until`, with dates for times of day. The period is the latest that has begun.
+    fn period(&self) -> [Option<String>; 2] {
+        let dated = |text: &Option<String>, latest| {
+            let time = moment::time_of_day(text.as_ref()?, latest);
+            time.map(|it| humantime::format_rfc3339(it).to_string())
+                .or(text.clone())
+        };
+        let since = dated(&self.since, SystemTime::now());
+        let start = since.as_ref().and_then(|it| moment::parse(it).ok());
+        let latest = start.and_then(|it| it.checked_add(Duration::from_secs(24 * 3600 - 1)));
+        [
+            since,
+            dated(&self.until, latest.unwrap_or_else(SystemTime::now)),
+        ]
+    }
+
+    fn query(&self, [since, until]: &[Option<String>; 2], after: u64) -> Vec<(&str, String)> {
         let filters = [
-            ("since", &self.since),
-            ("until", &self.until),
+            ("since", since),
+            ("until", until),
             ("member", &self.member),
             ("service", &self.service),
         ];
@@ -73,8 +92,9 @@ impl Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let time = |text: &Option<String>| moment::parse(text.as_ref()?).ok();
-    if time(&arguments.since)
-        .zip(time(&arguments.until))
+    let period = arguments.period();
+    if time(&period[0])
+        .zip(time(&period[1]))
         .is_some_and(|(since, until)| since > until)
     {
         return Err(Failure::new(
@@ -86,7 +106,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (mut names, mut after, mut end, mut count) = (FullNames::default(), 0, u64::MAX, 0);
     while after <= end {
         let mut page: Page = client
-            .get_blocking("/v1/history", &arguments.query(after), Duration::ZERO)
+            .get_blocking(
+                "/v1/history",
+                &arguments.query(&period, after),
+                Duration::ZERO,
+            )
             .map_err(explain)?;
         (after, end, count) = (page.next, end.min(page.head), count + page.events.len());
         let lines = if arguments.format == Format::Text {

@@ -32,8 +32,7 @@ pub(super) struct LocalAgent {
 impl LocalAgent {
     /// The agent that `RUMORD_CONFIG` or the packaged file describes, if this user can read that.
     pub(super) fn find() -> Option<Self> {
-        let named = env::var_os("RUMORD_CONFIG").filter(|path| !path.is_empty());
-        let path = PathBuf::from(named.unwrap_or_else(|| PACKAGED.into()));
+        let path = default_config();
         if !(path.is_file() || path.is_dir()) || File::open(&path).is_err() {
             return None;
         }
@@ -81,6 +80,12 @@ impl LocalAgent {
             false => format!("{scheme}://{}", self.address),
         }
     }
+}
+
+/// The path in `RUMORD_CONFIG`, or else the packaged file.
+pub(super) fn default_config() -> PathBuf {
+    let named = env::var_os("RUMORD_CONFIG").filter(|path| !path.is_empty());
+    named.unwrap_or_else(|| PACKAGED.into()).into()
 }
 
 /// Sends `request` to the agent's socket at `path`, and waits up to `wait` for the reply.

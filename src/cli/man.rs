@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Command, CommandFactory, ValueHint};
+use clap::{Args, Command, ValueHint};
 use clap_mangen::Man;
 
-use super::{Cli, Failure, print};
+use super::{Failure, print};
 
 /// The footer of each page.
 const SOURCE: &str = concat!("rumord ", env!("CARGO_PKG_VERSION"));
@@ -31,7 +31,7 @@ struct Page {
 /// # Errors
 /// Stdout or a file cannot be written.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut root = Cli::command().disable_help_subcommand(true);
+    let mut root = super::command().disable_help_subcommand(true);
     root.build();
     let mut pages = Vec::new();
     render(&root, "", &mut pages)?;

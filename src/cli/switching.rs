@@ -1,4 +1,4 @@
-//! Usage errors that name the equivalents of Serf's and Consul's commands and flags.
+//! Usage errors that name the equivalents of Serf's and Consul's commands and flags, and of common guesses.
 
 use clap::Command;
 
@@ -9,6 +9,12 @@ type Advice = (&'static str, &'static str);
 #[rustfmt::skip]
 const COMMANDS: &[(&str, &[Advice])] = &[
     ("", &[
+        ("status health", "use `rumord info` for this agent, `rumord members` for the cluster, or `rumord doctor` for problems"),
+        ("logs log", "use `rumord history` or `rumord watch`; the agent writes its log to stderr, which journalctl shows under systemd"),
+        ("events", "use `rumord history` or `rumord watch` to read events, and `rumord event NAME` to send one"),
+        ("list ls nodes peers", "use `rumord members`, or `rumord service list`"),
+        ("start run serve", "use `rumord agent`, or `rumord dev` for a local cluster"),
+        ("stop", "use `rumord leave`"),
         ("monitor", "use `rumord watch` for events; the agent writes its log to stderr"),
         ("force-leave", "use `rumord forget NAME`"),
         ("catalog", "use `rumord members`, `rumord service summary` or `rumord service list`"),

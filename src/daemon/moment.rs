@@ -14,6 +14,18 @@ pub(crate) fn parse(text: &str) -> Result<SystemTime, InvalidValue> {
         .ok_or_else(|| InvalidValue::new("time", text, expected))
 }
 
+/// Parses a time of day such as `17:30`, with an optional offset, as its last occurrence up to `latest`.
+#[cfg(feature = "daemon")]
+pub(crate) fn time_of_day(text: &str, latest: SystemTime) -> Option<SystemTime> {
+    const DAY: u64 = 24 * 3600;
+    let text = text.trim().to_ascii_uppercase();
+    let padding = "0".repeat(2_usize.checked_sub(text.find(':')?)?);
+    // On the second day, no offset leads before the epoch.
+    let first = timestamp(&format!("1970-01-02T{padding}{text}"))?;
+    let days = latest.duration_since(first).ok()?.as_secs() / DAY;
+    first.checked_add(Duration::from_secs(days * DAY))
+}
+
 fn timestamp(text: &str) -> Option<SystemTime> {
     const MIDNIGHT: &str = "T00:00:00";
     let (date, rest) = text
@@ -32,5 +44,30 @@ fn timestamp(text: &str) -> Option<SystemTime> {
         "+" => local.checked_sub(offset),
         "-" => local.checked_add(offset),
         _ => None,
+    }
+}
+
+#[cfg(all(test, feature = "daemon"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_of_day_is_its_last_occurrence() {
+        let now = timestamp("2026-12-28T12:00").unwrap();
+        for (text, expected) in [
+            ("9:30", Some("2026-12-28T09:30")),
+            ("12:00", Some("2026-12-28T12:00")),
+            ("17:30:15z", Some("2026-12-27T17:30:15")),
+            ("12:30+01:00", Some("2026-12-28T11:30")),
+            ("24:30", None),
+            ("2h", None),
+            ("2026-12-28T09:30", None),
+        ] {
+            assert_eq!(
+                time_of_day(text, now),
+                expected.and_then(timestamp),
+                "{text}"
+            );
+        }
     }
 }

@@ -16,6 +16,7 @@ mod isolation;
 mod library;
 #[cfg(feature = "locks")]
 mod locks;
+mod manual;
 mod packaging;
 #[path = "../../benches/hostile/payload.rs"]
 mod payload;

@@ -5,7 +5,7 @@ use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, history, problems};
 use support::tools::clean;
-use support::{Agent, Dir, count, poll};
+use support::{Agent, Dir, count, key_file, keygen, poll};
 
 use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
@@ -110,11 +110,20 @@ fn a_partition_raises_one_alert(cut: usize) {
         return;
     };
     let (mut lab, seed, dir) = (Lab::new(5), v4(1).to_string(), Dir::new());
+    let keys = key_file(&dir, "keys", &[&keygen()]);
     for (number, host) in (1..).zip(&mut lab.hosts) {
         let (name, data) = (format!("n{number}"), dir.path(&format!("n{number}")));
         let is_voter = cfg!(feature = "locks") && (number == 1 || number > 3);
-        let flags = ["--join", &seed, "--data-dir", &data, "--voter"];
-        host.start(&name, &flags[..4 + usize::from(is_voter)]);
+        let flags = [
+            "--join",
+            &seed,
+            "--data-dir",
+            &data,
+            "--key-file",
+            &keys,
+            "--voter",
+        ];
+        host.start(&name, &flags[..6 + usize::from(is_voter)]);
     }
     all_alive(&lab);
     let init = ["voters", "init", "n1", "n4", "n5"];

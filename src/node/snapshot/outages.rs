@@ -160,10 +160,7 @@ impl Outages {
             .into_iter()
             .filter(|it| it.health() == Health::Critical)
         {
-            // A new definition, as in a deployment, starts its checks again.
-            let before = old
-                .instance(instance.id())
-                .filter(|it| it.has_definition_of(instance));
+            let before = old.instance(instance.id());
             if before.is_none_or(|it| it.health() == Health::Critical) || new.is_drained(instance) {
                 continue;
             }

@@ -202,3 +202,50 @@ fn version_and_help_are_available() {
         );
     }
 }
+
+#[test]
+fn common_guesses_work_or_name_the_command_that_was_meant() {
+    let (agent, dir) = (support::Agent::start("n1", &[]), support::Dir::new());
+    let run = |line: &str| agent.command(&Vec::from_iter(line.split(' ')));
+    let stderr = |output: std::process::Output| String::from_utf8(output.stderr).unwrap();
+    for line in ["members --json", "service list --json", "info --json"] {
+        let text = support::tools::clean(&run(line));
+        assert!(
+            serde_json::from_str::<serde_json::Value>(&text).is_ok(),
+            "{text}"
+        );
+    }
+    assert!(stderr(run("status")).contains("`rumord info`"));
+    assert!(stderr(run("logs")).contains("`rumord history`"));
+    assert!(stderr(run("event list")).contains("sent an event called \"list\""));
+    assert_eq!(stderr(run("event list payload")), "");
+
+    let minute = |offset: i64| {
+        let now = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap()
+            .as_secs()
+            .cast_signed()
+            / 60
+            + offset;
+        format!("{}:{:02}", now / 60 % 24, now % 60)
+    };
+    for (since, until, count) in [(-5, 5, 2), (-9, -5, 0)] {
+        let line = format!(
+            "history --kind user --since {} --until {}",
+            minute(since),
+            minute(until)
+        );
+        let output = run(&line);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout).lines().count(),
+            count,
+            "{line}"
+        );
+    }
+
+    let config = dir.write("rumord.toml", "cluster = 'a'");
+    let check = support::binary::run(&["config", "check"], &[("RUMORD_CONFIG", &config)]);
+    assert_eq!(support::tools::clean(&check), format!("{config}: ok\n"));
+}

@@ -206,13 +206,15 @@ fn a_key_file_from_before_a_rotation_gets_the_advice_to_update_it() {
     clean(&node.agent.command(&["keys", "install", &new]));
     clean(&node.agent.command(&["keys", "use", &new]));
     let advice = format!("put {} first", ring(&node.agent)[0]);
-    for command in ["reload", "doctor"] {
+    for (command, expected) in [("reload", 0), ("doctor", 1)] {
         let (code, text) = node.run(&[command]);
-        assert!(code == 0 && text.contains(&advice), "{text}");
+        assert!(code == expected && text.contains(&advice), "{text}");
         assert!(!text.contains("keys remove"), "{text}");
     }
     write_keys(&keys, &[&new, &old]);
-    assert!(!node.run(&["doctor"]).1.contains(&advice));
+    poll("the repair", || {
+        (!node.run(&["doctor"]).1.contains(&advice)).then_some(())
+    });
     assert_eq!(node.run(&["reload"]), (0, "reloaded\n".into()));
     fs::remove_file(&keys).unwrap();
     assert!(node.run(&["doctor"]).1.contains("cannot be read"));

@@ -163,6 +163,16 @@ impl Walk {
         self.expect(201, route, &service);
         let checked = Request::new("PUT", path).json(r#"{"port": 80, "checks": [{"ttl": "1h"}]}"#);
         self.expect(200, route, &checked);
+        self.expect(
+            409,
+            "/v1/services/{name}",
+            &Request::new("DELETE", "/v1/services/web"),
+        );
+        self.expect(
+            200,
+            "/v1/services/{name}",
+            &Request::new("DELETE", "/v1/services/gone"),
+        );
         let report = Request::new("PUT", "/v1/self/checks/service:web").json("{}");
         self.expect(204, "/v1/self/checks/{id}", &report);
         for method in ["POST", "DELETE"] {

@@ -106,13 +106,20 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
         "p",
         &format!("Rounds differ in length. {}.", rounds.join(". ")),
     );
-    let rumord = groups.partition_point(|group| group.spreader == Spreader::Product);
-    page.charts(&[
-        chart::by_size(groups, Metric::Rounds),
-        chart::informed(groups),
-        chart::by_size(groups, Metric::Hops),
-        chart::by_size(&groups[..rumord], Metric::Time),
-    ]);
+    // Rounds of the two protocols differ in length, so they never share an axis.
+    let protocols = || groups.chunk_by(|one, other| one.spreader == other.spreader);
+    let of_protocol = |draw: fn(&[Group]) -> Chart| {
+        protocols().map(move |groups| {
+            let chart = draw(groups);
+            let title = format!("{}: {}", groups[0].protocol(), chart.title.to_lowercase());
+            Chart { title, ..chart }
+        })
+    };
+    let times = of_protocol(|groups| chart::by_size(groups, Metric::Time));
+    let hops = chart::by_size(groups, Metric::Hops);
+    page.charts(&Vec::from_iter(
+        times.chain(of_protocol(chart::informed)).chain([hops]),
+    ));
     page.element("p", COST);
     for group in groups {
         let rows = group.rows.iter().map(|row| {

@@ -11,7 +11,7 @@ fn the_page_is_self_contained_and_its_command_reproduces_it() {
                --zone-latency 1500us --jitter 100us --threads 1",
     );
     let page = space.read("report.html");
-    assert_eq!(page.matches("<svg").count(), 9);
+    assert_eq!(page.matches("<svg").count(), 10);
     for expected in [
         "lines predicted",
         "agrees with log2 N + ln N",

@@ -1,0 +1,119 @@
+//! Runs the `console` examples of the task pages, and compares their output with the manual's.
+
+use std::fs;
+use std::path::Path;
+
+use support::tools::{self, repository};
+use support::{Dir, Run, binary, namespace};
+
+const SEPARATOR: &str = "@@\n";
+
+/// Each command of a page, with its output.
+fn examples(page: &str) -> Vec<(String, String)> {
+    let manual = fs::read_to_string(repository(&format!("docs/{page}.md"))).unwrap();
+    let blocks = manual.split("```console\n").skip(1);
+    let mut examples: Vec<(String, String)> = Vec::new();
+    for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")) {
+        match (line.strip_prefix("$ "), examples.last_mut()) {
+            (Some(command), _) => examples.push((command.into(), String::new())),
+            (None, Some((_, output))) => *output += &format!("{line}\n"),
+            (None, None) => panic!("{page} has output without a command"),
+        }
+    }
+    examples
+}
+
+/// Omits what differs between runs: numbers, IDs, times, the lock group's leader, the order of the
+/// lines, and warnings.
+fn shape(output: &str) -> Vec<String> {
+    fn mask(word: &str) -> &str {
+        let has_digit = word.contains(|it: char| it.is_ascii_digit());
+        let is_number =
+            word.starts_with(|it: char| it.is_ascii_digit()) || (has_digit && word.len() >= 16);
+        match word {
+            "-" | "leader" | "follower" => "#",
+            _ if is_number && !word.starts_with("127.") => "#",
+            _ => word,
+        }
+    }
+    let lines = output.lines().filter(|line| !line.starts_with("rumord: "));
+    let shaped = |line: &str| {
+        let words = line.split([' ', '"', ':', ',']).filter(|it| !it.is_empty());
+        Vec::from_iter(words.map(mask)).join(" ")
+    };
+    let mut lines = Vec::from_iter(lines.map(shaped));
+    lines.sort();
+    lines
+}
+
+fn check(page: &str) {
+    let needed = [
+        ("curl", "curl"),
+        ("jq", "jq"),
+        ("dig", "bind9-dnsutils"),
+        ("python3", "python3"),
+    ];
+    if !needed
+        .iter()
+        .all(|(program, package)| tools::has(program, package))
+    {
+        return;
+    }
+    namespace::isolate(|| {
+        let (examples, dir) = (examples(page), Dir::new());
+        assert!(!examples.is_empty(), "{page} has no examples");
+        let programs = Path::new(binary::path()).parent().unwrap().display();
+        let mut script = format!(
+            "export no_proxy='*' PATH='{programs}':$PATH\npage={page}\n. '{}'\n",
+            repository("tests/fixtures/manual.sh")
+        );
+        for (command, _) in &examples {
+            let quoted = command.replace('\'', r"'\''");
+            script +=
+                &format!("echo -n '{SEPARATOR}'\n{{ {command}\n}} 2>&1 || echo \"exit code $?\"\n");
+            script += &format!("settle '{quoted}'\n");
+        }
+        let mut bash = tools::command("bash");
+        let output = bash.args(["-c", &script]).current_dir(&dir).run();
+        let printed = tools::clean(&output);
+        let outputs = Vec::from_iter(printed.split(SEPARATOR).skip(1));
+        assert_eq!(outputs.len(), examples.len(), "{printed}");
+        for ((command, expected), actual) in examples.iter().zip(outputs) {
+            assert_eq!(shape(actual), shape(expected), "{command}\n{actual}");
+        }
+    });
+}
+
+macro_rules! pages {
+    ($($(#[$condition:meta])? $page:ident,)*) => {$(
+        $(#[$condition])?
+        #[test]
+        fn $page() {
+            check(&stringify!($page).replace('_', "-"));
+        }
+    )*};
+}
+
+pages! {
+    coordinates,
+    discovery,
+    events,
+    handlers,
+    idempotency,
+    #[cfg(feature = "locks")]
+    leader_election,
+    #[cfg(feature = "locks")]
+    lock_command,
+    #[cfg(feature = "locks")]
+    locks,
+    members,
+    monitoring,
+    network,
+    queries,
+    restarts,
+    security,
+    services,
+    settings,
+    tags,
+    troubleshooting,
+}
