@@ -4,7 +4,7 @@
 # every `by (job)` and `on (job)` below.
 #
 # An alert for a symptom is silent while one for its cause applies. In order, the causes of differing
-# views are RumordPartitioned, RumordAlone and RumordAgentsExcluded.
+# views are RumordPartitioned or RumordAddressUnreachable, RumordAlone and RumordAgentsExcluded.
 groups:
   - name: rumord
     rules:
@@ -18,13 +18,18 @@ groups:
       - record: rumord:agents_excluded
         expr: count by (job) (rumord_build_info) - max by (job) (rumord_members{status="alive"}) > 0
 
+      # A known cause for which running members are listed as dead. Members that failed together are
+      # none unless the other side is seen running, because they may stay dead for a day.
+      - record: rumord:verdicts_explained
+        expr: rumord:partitioned and (rumord:agents_excluded or max by (job) (rumord_problems{kind="isolated"}) > 0) or max by (job) (rumord_problems{kind="address-unreachable"}) > 0
+
       # Prometheus Operator gives every series its own label `service`, and renames ours to
       # `exported_service`. This restores our label, including the empty one.
       - record: rumord:service_down
         expr: max by (job, instance, service) (label_replace(rumord_service_down{exported_service!=""}, "service", "$1", "exported_service", "(.*)") or label_replace(rumord_service_down{exported_service=""} and on (job, instance, service) rumord_build_info, "service", "", "job", ".*") or (rumord_service_down{exported_service=""} unless on (job, instance, service) rumord_build_info))
 
       - alert: RumordViewsDiffer
-        expr: max by (job) (rumord_members{status="alive"}) - min by (job) (rumord_members{status="alive"}) > 0 unless on (job) (rumord:partitioned or rumord:alone or rumord:agents_excluded)
+        expr: max by (job) (rumord_members{status="alive"}) - min by (job) (rumord_members{status="alive"}) > 0 unless on (job) (rumord:verdicts_explained or rumord:alone or rumord:agents_excluded)
         for: 2m
         labels:
           severity: critical
@@ -40,7 +45,7 @@ groups:
 
       # Ephemeral members are exempt.
       - alert: RumordMemberDead
-        expr: max by (job) (rumord_members{status="dead"} unless on (job, instance) max by (job, instance) (rumord_problems{kind=~"member-dead|isolated"}) == 0) > 0 unless on (job) rumord:partitioned
+        expr: max by (job) (rumord_members{status="dead"} unless on (job, instance) max by (job, instance) (rumord_problems{kind=~"member-dead|isolated"}) == 0) > 0 unless on (job) rumord:verdicts_explained
         for: 1m
         labels:
           severity: warning
@@ -54,7 +59,8 @@ groups:
 
       # The end of an outage that has had its alert is no further one.
       - alert: RumordFalseDeath
-        expr: sum by (job) (increase(rumord_false_deaths_total[1h])) > 0 unless on (job) max_over_time(ALERTS{alertname=~"RumordPartitioned|RumordMemberDead|RumordAlone|RumordAgentsExcluded", alertstate="firing"}[65m])
+        expr: sum by (job) (increase(rumord_false_deaths_total[1h])) > 0 unless on (job) max_over_time(ALERTS{alertname=~"RumordPartitioned|RumordAddressUnreachable|RumordMemberDead|RumordAlone|RumordAgentsExcluded", alertstate="firing"}[65m])
+        for: 2m
         labels:
           severity: warning
         annotations:
@@ -83,7 +89,7 @@ groups:
             rumord_timer_lateness_seconds shows the delay.
 
       - alert: RumordUnreachable
-        expr: max by (job, transport) (rumord_unreachable_pairs) > 0
+        expr: max by (job, transport) (rumord_unreachable_pairs) > 0 unless on (job) rumord:verdicts_explained
         for: 10m
         labels:
           severity: warning
@@ -95,7 +101,7 @@ groups:
           runbook: "Run `rumord reachability` on any member to see the pairs and the likely cause."
 
       - alert: RumordAlone
-        expr: rumord:alone unless on (job) rumord:partitioned
+        expr: rumord:alone unless on (job) rumord:verdicts_explained
         for: 2m
         labels:
           severity: critical
@@ -120,15 +126,15 @@ groups:
             loopback by default.
 
       # A member that is dead or has left cannot be scraped either, so this needs a running one that
-      # is missing.
+      # is missing. If some members are no targets, remove the targets of departed ones.
       - alert: RumordScrapeFailing
-        expr: up == 0 and on (job) max by (job) (rumord_members{status="alive"}) > count by (job) (rumord_build_info) unless on (job) rumord:partitioned
+        expr: max by (job) (rumord_members{status="alive"}) - count by (job) (rumord_build_info) > 0 and on (job) up == 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped"
-          description: "Its agent seems to be running, but alerts about it cannot fire."
+          summary: "A running agent of {{ $labels.job }} cannot be scraped"
+          description: "The alerts about that agent cannot fire."
           runbook: "The targets page of Prometheus shows the error. Check the token, certificate and firewall."
 
       - alert: RumordRejecting
@@ -276,8 +282,18 @@ groups:
           description: "The cluster may be partitioned, and those members may still be running."
           runbook: "`rumord doctor` names them. Check the network before you forget any of them."
 
+      - alert: RumordAddressUnreachable
+        expr: max by (job, instance) (rumord_problems{kind="address-unreachable"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Members cannot reach {{ $labels.instance }} at its advertised address"
+          description: "They keep declaring it dead, although it is running."
+          runbook: "`rumord doctor` on the host shows the address. Correct `advertise` or the firewall."
+
       - alert: RumordAgentsExcluded
-        expr: rumord:agents_excluded unless on (job) (rumord:partitioned or rumord:alone)
+        expr: rumord:agents_excluded unless on (job) (rumord:verdicts_explained or rumord:alone)
         for: 2m
         labels:
           severity: critical
@@ -287,9 +303,10 @@ groups:
           runbook: "Run `rumord doctor` on a host that `rumord members --status alive` omits."
 
       # At least half of the agents must agree, because the others may be cut off from the service.
+      # One agent is enough for a service that has disappeared, because newer ones never saw it.
       # RumordPartitioned covers a service that is healthy on the other side of a partition.
       - alert: RumordServiceDown
-        expr: max by (job, service) (rumord:service_down) > 0 unless 2 * count by (job, service) (rumord:service_down > 0) < on (job) group_left count by (job) (rumord:service_down{service=""}) unless on (job, service) (label_replace(rumord_service_healthy_instances > 0, "service", "$1", "name", "(.*)") and on (job) rumord:partitioned)
+        expr: (max by (job, service) (rumord:service_down) > 0 unless 2 * count by (job, service) (rumord:service_down > 0) < on (job) group_left count by (job) (rumord:service_down{service=""}) or max by (job, service) (label_replace(rumord_service_lost > 0, "service", "$1", "name", "(.*)"))) unless on (job, service) (label_replace(rumord_service_healthy_instances > 0, "service", "$1", "name", "(.*)") and on (job) rumord:partitioned)
         for: 1m
         labels:
           severity: critical
@@ -299,7 +316,7 @@ groups:
           runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."
 
       - alert: RumordServiceDegraded
-        expr: max by (job) (rumord_problems{kind="service-degraded"}) > 0 unless on (job) rumord:partitioned
+        expr: max by (job) (rumord_problems{kind="service-degraded"}) > 0 unless on (job) (rumord:partitioned unless max by (job) (rumord_checks{health="critical"}) > 0)
         for: 10m
         labels:
           severity: warning
@@ -309,7 +326,7 @@ groups:
           runbook: "`rumord service summary` names the services and their failing checks."
 
       - alert: RumordServiceFlapping
-        expr: max by (job) (increase(rumord_service_flaps_total[10m])) > 0
+        expr: max by (job) (increase(rumord_service_flaps_total[10m])) > 0 unless max by (job) (rumord_problems{kind="service-flapping"}) == 0
         labels:
           severity: warning
         annotations:
@@ -328,7 +345,7 @@ groups:
           runbook: "`rumord doctor` names the member. Check its log, unless it was removed on purpose."
 
       - alert: RumordMemberUnstable
-        expr: max by (job, kind) (rumord_problems{kind=~"member-flapping|member-crashing"}) > 0
+        expr: max by (job, kind) (rumord_problems{kind=~"member-flapping|member-crashing"}) > 0 unless on (job, kind) (rumord_problems{kind="member-flapping"} and on (job) rumord:verdicts_explained)
         for: 1m
         labels:
           severity: warning

@@ -539,10 +539,10 @@ tests:
       - eval_time: 16m
         alertname: RumordScrapeFailing
         exp_alerts:
-          - exp_labels: {severity: warning, job: rumord, instance: b}
+          - exp_labels: {severity: warning, job: rumord}
             exp_annotations:
-              summary: "b cannot be scraped"
-              description: "Its agent seems to be running, but alerts about it cannot fire."
+              summary: "A running agent of rumord cannot be scraped"
+              description: "The alerts about that agent cannot fire."
               runbook: "The targets page of Prometheus shows the error. Check the token, certificate and firewall."
 
   - name: a service that is down on both sides of a partition
@@ -555,6 +555,42 @@ tests:
       - eval_time: 5m
         alertname: RumordServiceDown
       - eval_time: 9m
+        alertname: RumordServiceDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, service: db}
+            exp_annotations:
+              summary: "Service db has no healthy instance"
+              description: "An alert without a name stands for the services beyond the first 20."
+              runbook: "Run `rumord doctor` and `rumord history --service NAME`. If the service is gone for good, run `rumord service retire NAME`."
+
+  - name: an unreachable address
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="b", kind="address-unreachable"}', values: 0x3 1x9}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RumordAddressUnreachable
+      - eval_time: 6m
+        alertname: RumordAddressUnreachable
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, instance: b}
+            exp_annotations:
+              summary: "Members cannot reach b at its advertised address"
+              description: "They keep declaring it dead, although it is running."
+              runbook: "`rumord doctor` on the host shows the address. Correct `advertise` or the firewall."
+
+  - name: one agent is enough for a service that has disappeared
+    interval: 1m
+    input_series:
+      - {series: 'rumord_service_down{job="rumord", instance="a", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="b", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="c", service=""}', values: 0x9}
+      - {series: 'rumord_service_down{job="rumord", instance="a", service="db"}', values: 1x9}
+      - {series: 'rumord_service_lost{job="rumord", instance="a", name="db"}', values: _x5 1x4}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RumordServiceDown
+      - eval_time: 8m
         alertname: RumordServiceDown
         exp_alerts:
           - exp_labels: {severity: critical, job: rumord, service: db}

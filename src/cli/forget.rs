@@ -87,7 +87,8 @@ fn warn_of_partition<'a>(client: &Client, members: impl IntoIterator<Item = &'a 
     let Ok(reachability) = client.get::<Reachability>("/v1/reachability") else {
         return;
     };
-    let together = &reachability.failed_together;
+    let mut together = reachability.failed_together;
+    together.sort_unstable();
     let is_among = |name: &str| together.iter().any(|it| it.eq_ignore_ascii_case(name));
     if members.into_iter().any(is_among) {
         print_stderr(&format!(

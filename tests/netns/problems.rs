@@ -196,6 +196,11 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
             .iter()
             .all(|it| it["kind"] != "address-unreachable")
     );
+    let mut recording = Recording::new();
+    let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
+    if let Some(recording) = &mut recording {
+        recording.outage(&scrapes(), r#"alertname="RumordAddressUnreachable""#, 1);
+    }
     lab.hosts[2].ip(&format!("address add {wrong}/32 dev eth0\n"));
     poll("the repair", || {
         let found = lab.hosts[2].ask(problems);
@@ -204,4 +209,7 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
             .all(|it| it["kind"] != "address-unreachable")
             .then_some(())
     });
+    if let Some(recording) = recording {
+        recording.verify();
+    }
 }

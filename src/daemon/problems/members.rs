@@ -88,21 +88,31 @@ fn partition(group: &[&Member<'_>]) -> Finding {
 /// of it at once.
 pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot: &Snapshot) {
     let members = || snapshot.members.iter().filter(|it| !it.stored);
-    let dead = members().filter(|it| it.status == Status::Dead).count();
+    let is_isolated = problems.iter().any(|it| it.kind() == Some(Kind::Isolated));
+    let partitions = problems
+        .iter()
+        .filter(|it| it.kind() == Some(Kind::Partition));
+    let cut_off = match is_isolated {
+        true => members().filter(|it| it.status == Status::Dead).count(),
+        false => partitions
+            .map(|it| it.members.len())
+            .max()
+            .unwrap_or_default(),
+    };
     let running = members().filter(|it| it.status.is_active()).count();
-    let is_cut = |it: &Finding| matches!(it.kind(), Some(Kind::Isolated | Kind::Partition));
-    if dead < running.max(2) || !problems.iter().any(is_cut) {
+    if cut_off < running.max(2) {
         return;
     }
-    let is_symptom = |it: &Finding| {
-        matches!(
-            it.kind(),
-            Some(Kind::MemberDead | Kind::LocksUnavailable | Kind::VoterUnreachable)
-        )
-    };
+    let kinds = [
+        Kind::Isolated,
+        Kind::Partition,
+        Kind::MemberDead,
+        Kind::LocksUnavailable,
+        Kind::VoterUnreachable,
+    ];
     for problem in problems
         .iter_mut()
-        .filter(|it| is_cut(it) || is_symptom(it))
+        .filter(|it| it.kind().is_some_and(|it| kinds.contains(&it)))
     {
         problem.remedy = SMALLER_SIDE_REMEDY.into();
     }

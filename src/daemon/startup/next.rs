@@ -111,7 +111,11 @@ impl Parts {
     fn record(&self, obstacle: Option<String>) {
         let finding = obstacle.clone().map(|message| {
             let title = "The agent's next start would fail";
-            Finding::from_message(FindingKind::StartBlocked, title, &without_value(message))
+            let mut message = without_value(message);
+            if !message.contains("; ") {
+                message += "; run `rumord config check`, and correct what it names";
+            }
+            Finding::from_message(FindingKind::StartBlocked, title, &message)
         });
         let previous = std::mem::replace(&mut *locked(&self.latest), finding.clone());
         if let Some(obstacle) = obstacle.filter(|_| previous != finding) {

@@ -72,7 +72,11 @@ impl Outages {
             end => end,
         };
         if member.status == Status::Left {
-            let end = self.ended.insert(name.clone(), End::Left);
+            // A member that leaves was running, even if this node could not reach it.
+            let end = self
+                .ended
+                .insert(name.clone(), End::Left)
+                .filter(|&it| it != End::Failed);
             return self.remove(name, standing(end), old, old.instances());
         }
         let is_same_process = old.generation() == new.generation();
@@ -86,7 +90,8 @@ impl Outages {
         if is_same_process && !is_planned {
             self.count_failures(name, [old, new], keys);
         }
-        if member.status == Status::Dead && !member.isolated_verdict {
+        // A crashed agent may restart before it is dead. One that announces a restart stays alive.
+        if member.status != Status::Alive && !member.isolated_verdict {
             let end = if is_planned {
                 End::Planned
             } else {
@@ -116,15 +121,20 @@ impl Outages {
         services: &'a ServiceIndex,
         instances: impl Iterator<Item = IndexedInstance<'a>>,
     ) {
-        let is_failing = |it: &IndexedInstance<'_>| {
-            let has_failed = end.map_or(it.health() == Health::Critical, |end| end == End::Failed);
-            has_failed && !services.is_drained(*it)
-        };
         let instances = instances.filter(|_| end != Some(End::Left));
-        let (failing, planned): (Vec<_>, Vec<_>) = instances.partition(is_failing);
-        for instance in failing.iter().chain(&planned) {
+        let (drained, others): (Vec<_>, Vec<_>) =
+            instances.partition(|&it| services.is_drained(it));
+        for instance in drained.iter().chain(&others) {
             self.failures
                 .remove(&(member.clone(), instance.id().into()));
+        }
+        let is_failing = |it: &IndexedInstance<'_>| {
+            end.map_or(it.health() == Health::Critical, |end| end == End::Failed)
+        };
+        let (failing, healthy): (Vec<_>, Vec<_>) = others.into_iter().partition(is_failing);
+        // Among instances that disappear together, the one that received traffic last decides.
+        for instance in drained {
+            self.retire(instance.name());
         }
         for instance in failing {
             let loss = Loss {
@@ -133,7 +143,7 @@ impl Outages {
                 member: member.clone(),
                 reason: match instance.health() {
                     Health::Critical => instance.reason(),
-                    _ => "the member was dead".into(),
+                    _ => "its member had failed".into(),
                 },
                 time: SystemTime::now(),
                 at: Instant::now(),
@@ -141,7 +151,7 @@ impl Outages {
             self.losses.insert(loss.service.to_ascii_lowercase(), loss);
             trim(&mut self.losses, |it| Some(it.at));
         }
-        for instance in planned {
+        for instance in healthy {
             self.retire(instance.name());
         }
     }

@@ -207,7 +207,7 @@ fn version_and_help_are_available() {
 fn common_guesses_work_or_name_the_command_that_was_meant() {
     let (agent, dir) = (support::Agent::start("n1", &[]), support::Dir::new());
     let run = |line: &str| agent.command(&Vec::from_iter(line.split(' ')));
-    let stderr = |output: std::process::Output| String::from_utf8(output.stderr).unwrap();
+    let stderr = |output: Output| String::from_utf8(output.stderr).unwrap();
     for line in ["members --json", "service list --json", "info --json"] {
         let text = support::tools::clean(&run(line));
         assert!(
@@ -246,6 +246,6 @@ fn common_guesses_work_or_name_the_command_that_was_meant() {
     }
 
     let config = dir.write("rumord.toml", "cluster = 'a'");
-    let check = support::binary::run(&["config", "check"], &[("RUMORD_CONFIG", &config)]);
+    let check = binary::run(&["config", "check"], &[("RUMORD_CONFIG", &config)]);
     assert_eq!(support::tools::clean(&check), format!("{config}: ok\n"));
 }

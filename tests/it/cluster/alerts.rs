@@ -235,11 +235,7 @@ fn a_failing_scrape_of_a_running_agent_alerts_and_that_of_a_dead_one_does_not() 
     let mut scrapes = scrape(&agents);
     recording.quiet(&scrapes, 5);
     scrapes[1] = None;
-    recording.outage(
-        &scrapes,
-        r#"alertname="RumordScrapeFailing",instance="n2""#,
-        5,
-    );
+    recording.outage(&scrapes, r#"alertname="RumordScrapeFailing""#, 5);
     recording.quiet(&scrape(&agents), 5);
     agents[1].kill();
     for agent in [&agents[0], &agents[2]] {
@@ -318,4 +314,28 @@ fn a_rolling_restart_a_deployment_and_a_scale_down_raise_nothing() {
     }
     recording.quiet(&scrape(&agents), 30);
     recording.verify();
+}
+
+#[test]
+fn neither_a_drained_neighbour_nor_a_quick_restart_hides_a_loss() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents = cluster.start::<3>();
+    change(&agents[1], "service add api --port 1");
+    for line in [
+        "add db --id a --port 1 --check-ttl 1h",
+        "add db --id b --port 2",
+        "disable b",
+    ] {
+        change(&agents[2], &format!("service {line}"));
+    }
+    stop(&mut agents[2], Signal::TERM);
+    await_loss(&agents[..2]);
+    agents[1].kill();
+    agents[0].wait_for("a suspicion", |table| {
+        member(table, "n2")["status"] != "alive"
+    });
+    cluster.restart(&mut agents, 1);
+    poll("the loss", || {
+        (agents[0].metric("rumord_service_lost", &["api"]) == 1.0).then_some(())
+    });
 }

@@ -5,7 +5,6 @@ use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, Metric};
 use crate::commands::converge::{chart, conclusion};
 use crate::commands::textbook;
-use crate::experiments::converge::Spreader;
 use crate::report::html::Page;
 use crate::report::svg::{Chart, Series, short};
 

@@ -29,6 +29,7 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
         problem_gauges(&problems),
         service_gauges(&app.view()),
         healthy_gauge(&app.view(), &problems),
+        lost_gauge(&app.view(), &problems),
         flap_counter(&app),
         voters_gauge(&app).await,
         #[cfg(feature = "daemon")]
@@ -64,6 +65,30 @@ fn label(name: &str, value: &str) -> String {
     format!("{{{name}=\"{value}\"}}")
 }
 
+/// A sample for each of the first few `services`, and one without a name that counts the rest.
+fn named<'a>(key: &str, mut services: impl Iterator<Item = &'a str>) -> Vec<(String, usize)> {
+    let first = services.by_ref().take(NAMED_SERVICES_MAX);
+    let mut samples = Vec::from_iter(first.map(|it| (label(key, it), 1)));
+    samples.push((label(key, ""), services.count()));
+    samples
+}
+
+fn down_services(problems: &[Finding]) -> impl Iterator<Item = &str> {
+    let down = problems
+        .iter()
+        .filter(|it| it.kind() == Some(FindingKind::ServiceDown));
+    down.filter_map(|it| it.service.as_deref())
+}
+
+fn lost_gauge(view: &View, problems: &[Finding]) -> String {
+    let is_lost = |name: &&str| ServiceTable::of(view).instances(name).next().is_none();
+    gauge(
+        "rumord_service_lost",
+        "1 for up to 20 services whose last instance was failing when it disappeared; the empty name counts the rest.",
+        named("name", down_services(problems).filter(is_lost)),
+    )
+}
+
 fn problem_gauges(problems: &[Finding]) -> String {
     let of_kind = |kind: FindingKind| problems.iter().filter(move |it| it.kind == kind.as_str());
     let counts = FindingKind::ALL
@@ -77,20 +102,17 @@ fn problem_gauges(problems: &[Finding]) -> String {
             );
             (labels, of_kind(kind).count())
         });
-    let mut down = of_kind(FindingKind::ServiceDown).filter_map(|it| it.service.as_deref());
-    let mut names = Vec::from_iter(
-        down.by_ref()
-            .take(NAMED_SERVICES_MAX)
-            .map(|it| (label("service", it), 1)),
-    );
-    names.push((label("service", ""), down.count()));
     let help =
         "1 for up to 20 services without a healthy instance; the empty name counts the rest.";
     gauge(
         "rumord_problems",
         "Problems that this agent lists, except those of locks.",
         counts,
-    ) + &gauge("rumord_service_down", help, names)
+    ) + &gauge(
+        "rumord_service_down",
+        help,
+        named("service", down_services(problems)),
+    )
 }
 
 fn service_gauges(view: &View) -> String {
@@ -130,10 +152,7 @@ fn healthy_gauge(view: &View, problems: &[Finding]) -> String {
         let name = table.instances(name).next()?.indexed.name();
         Some((routable(table.instances(name)).len(), name))
     });
-    let down = problems
-        .iter()
-        .filter(|it| it.kind() == Some(FindingKind::ServiceDown));
-    let down = down.filter_map(|it| Some((0, it.service.as_deref()?)));
+    let down = down_services(problems).map(|name| (0, name));
     let fewest = BTreeSet::from_iter(listed.chain(down))
         .into_iter()
         .take(COUNTED_SERVICES_MAX);

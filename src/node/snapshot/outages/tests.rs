@@ -138,3 +138,18 @@ fn a_full_map_keeps_its_newest_entries() {
     trim(&mut map, |at| Some(*at));
     assert!(map.keys().copied().eq(ENTRIES_MAX / 2..=ENTRIES_MAX));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_behind_a_partition_is_planned() {
+    let network = TestNetwork::new(6);
+    let [observer, _bystander, host] = cluster(&network).await;
+    let _neighbour = network.node("n4").join(["n1"]).spawn().await.unwrap();
+    sleep(SETTLE).await;
+    network.partition(&["n1", "n2"], &["n3", "n4"]);
+    sleep(SETTLE).await;
+    host.leave().await.unwrap();
+    network.heal();
+    sleep(SETTLE * 3).await;
+    assert_eq!(observer.snapshot().count(Status::Left), 1);
+    assert!(!is_lost(&observer).await);
+}
