@@ -63,6 +63,7 @@ mod watch;
 use std::error::Error;
 use std::process::ExitCode;
 
+use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -282,11 +283,15 @@ fn add_json_flags(command: clap::Command) -> clap::Command {
     else {
         return command;
     };
-    let format = format.get_id().clone();
+    let (format, heading) = (
+        format.get_id().clone(),
+        format.get_help_heading().map(String::from),
+    );
     let json = Arg::new("json")
         .long("json")
         .action(ArgAction::SetTrue)
         .conflicts_with(&format)
+        .help_heading(heading.map_or(Resettable::Reset, |it| Resettable::Value(it.into())))
         .help("Short for --format json");
     // Unlike `mut_arg`, this keeps the order of the arguments.
     let imply = |arg: Arg| match *arg.get_id() == format {

@@ -52,6 +52,13 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
             let default = [super::local::default_config()];
+            if paths.is_empty() && !default[0].exists() {
+                let message = format!(
+                    "no path was given, and {} does not exist; pass one, or set RUMORD_CONFIG",
+                    default[0].display()
+                );
+                return Err(Failure::new(super::EXIT_CONFIG, escape(&message)));
+            }
             let paths = if paths.is_empty() {
                 &default[..]
             } else {

@@ -71,7 +71,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     print(&format!("{text}\n"))?;
     let name = arguments.name.as_str();
-    if arguments.payload.is_none() && matches!(name, "list" | "ls" | "show" | "tail" | "watch") {
+    if arguments.payload.is_none()
+        && matches!(name, "history" | "list" | "ls" | "show" | "tail" | "watch")
+    {
         print_stderr(&format!(
             "note: this sent an event called {name:?}; to read events, run `rumord history --kind user` \
              or `rumord watch`"

@@ -50,13 +50,14 @@ pub(super) struct Arguments {
 /// Keeps the text, because the agent's clock dates the entries.
 fn moment(text: &str) -> Result<String, String> {
     if moment::time_of_day(text, SystemTime::now()).is_none() {
-        moment::parse(text)?;
+        moment::parse(text).map_err(|error| format!("{error}, or a time of day such as 17:30"))?;
     }
     Ok(text.into())
 }
 
 impl Arguments {
-    /// `--since` and `--until`, with dates for times of day. The period is the latest that has begun.
+    /// `--since` and `--until`, with dates for times of day. Each means its last occurrence, except
+    /// that `--until` means the first one after a `--since` that is not a duration.
     fn period(&self) -> [Option<String>; 2] {
         let dated = |text: &Option<String>, latest| {
             let time = moment::time_of_day(text.as_ref()?, latest);
@@ -64,7 +65,14 @@ impl Arguments {
                 .or(text.clone())
         };
         let since = dated(&self.since, SystemTime::now());
-        let start = since.as_ref().and_then(|it| moment::parse(it).ok());
+        let is_duration = |text: &&String| {
+            text.trim()
+                .ends_with(|it: char| it.is_alphabetic() && !"Zz".contains(it))
+        };
+        let start = since
+            .as_ref()
+            .filter(|it| !is_duration(it))
+            .and_then(|it| moment::parse(it).ok());
         let latest = start.and_then(|it| it.checked_add(Duration::from_secs(24 * 3600 - 1)));
         [
             since,
@@ -125,7 +133,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     if count == 0 && arguments.format == Format::Text {
-        print_stderr("no retained entry matches");
+        let bounds = ["since", "until"].into_iter().zip(&period);
+        let bounds = bounds.filter_map(|(name, time)| Some(format!(" {name} {}", time.as_ref()?)));
+        print_stderr(&escape(&format!(
+            "no retained entry matches{}",
+            String::from_iter(bounds)
+        )));
     }
     Ok(())
 }

@@ -28,6 +28,7 @@ const COMMANDS: &[(&str, &[Advice])] = &[
         ("tls", "use your own CA; see --tls-cert in `rumord agent --help`"),
         ("connect intention peering", "there is no service mesh"),
     ]),
+    ("tags", &[("list ls show get", "use `rumord members`, or `rumord info` for this agent")]),
     ("config", &[
         ("read write list delete", "there are no central entries; `rumord config default` prints the agent's settings"),
     ]),

@@ -13,11 +13,10 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::encoding::{self, InstanceRef, Reader, Texts, letter, read_states};
+use super::encoding::{self, CheckRef, InstanceRef, Reader, Texts, letter, read_states};
 use super::{compare_folded, compression};
 use crate::member::{
-    Attribute, CHECKS_MAX, ChangedKey, Check, CheckRef, Generation, Health, Metadata,
-    ServiceInstance, Tags,
+    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, Metadata, ServiceInstance, Tags,
 };
 use crate::sorted::outer_join;
 
