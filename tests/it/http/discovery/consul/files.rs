@@ -198,5 +198,10 @@ fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
     }
     clean(&agent.command(&["reload"]));
     assert_eq!(offered(), json!(["api", "flag", "twice", "typo"]));
+    // A service that was failing when its definition was removed stays down until it is retired.
+    let problems = support::problems::problems(&agent);
+    for service in problems.iter().filter_map(|it| it["service"].as_str()) {
+        clean(&agent.command(&["service", "retire", service]));
+    }
     clean(&agent.command(&["doctor"]));
 }
