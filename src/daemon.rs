@@ -62,6 +62,8 @@ pub mod store;
 mod subprocess;
 #[cfg(feature = "metrics")]
 pub mod telemetry;
+#[cfg(feature = "daemon")]
+mod throttle;
 
 #[cfg(feature = "store")]
 pub use self::embedded::{EmbeddedAgent, OpenError};

@@ -13,13 +13,12 @@ mod tests;
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::daemon::mutex::locked;
+use crate::daemon::throttle::Throttle;
 
 /// The minimum gives every quota a slot. The maximum bounds memory and child processes.
 const SLOTS_MIN: usize = 32;
@@ -28,7 +27,6 @@ const SLOTS_MAX: usize = 512;
 const QUICK: Duration = Duration::from_millis(250);
 /// The length of a silent check's attempts. One that needs longer recovers in a full slot.
 const SILENT_ATTEMPT: Duration = Duration::from_secs(1);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The slots of all checks. A slot stands for one descriptor.
 pub(crate) struct CheckSlots {
@@ -42,7 +40,7 @@ pub(crate) struct CheckSlots {
     silent: Semaphore,
     /// The size of the smallest quota.
     cost_max: u32,
-    warned: Mutex<Option<Instant>>,
+    warnings: Throttle,
 }
 
 /// A check's cost, timing and state, from which [`CheckSlots`] decides when it may run.
@@ -81,7 +79,7 @@ impl CheckSlots {
             slow: share(2),
             silent: share(2),
             cost_max: 2 * sixteenth as u32,
-            warned: Mutex::new(None),
+            warnings: Throttle::default(),
         }
     }
 
@@ -144,9 +142,7 @@ impl CheckSlots {
     }
 
     fn warn(&self) {
-        let mut warned = locked(&self.warned);
-        if warned.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
-            *warned = Some(Instant::now());
+        if self.warnings.is_due() {
             tracing::warn!(
                 "too many health checks hang, so their results are late; shorten their timeouts"
             );

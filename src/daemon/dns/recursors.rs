@@ -6,7 +6,6 @@
 mod exchange;
 mod failover;
 mod lookups;
-mod throttle;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,12 +16,12 @@ use tokio::time::{Instant, timeout_at};
 
 use self::failover::{DEADLINE, Failover};
 use self::lookups::{Lookups, Ticket};
-use self::throttle::Throttle;
 use super::answer::{Draft, Need};
 use super::upstream::Response;
 use crate::daemon::descriptors;
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::RecursorOutcome;
+use crate::daemon::throttle::Throttle;
 
 /// Maximum running lookups in each budget.
 const LOOKUPS_MAX: usize = 256;

@@ -25,9 +25,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon",
-        "build choice descriptors digest files moment mutex subprocess json credentials telemetry \
-         keyring checks handlers store registry catalog consul_format dns settings seeds locks \
-         election problems history http startup process embedded agent",
+        "build choice descriptors digest files moment mutex throttle subprocess json credentials \
+         telemetry keyring checks handlers store registry catalog consul_format dns settings seeds \
+         locks election problems history http startup process embedded agent",
     ),
     (
         "crate::daemon::locks",

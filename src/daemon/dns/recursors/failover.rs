@@ -11,10 +11,10 @@ use domain::base::iana::OptRcode;
 use tokio::time::timeout;
 
 use super::exchange::{Failure, exchange};
-use super::throttle::Throttle;
 use crate::daemon::dns::upstream::{Query, Response};
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::RecursorOutcome;
+use crate::daemon::throttle::Throttle;
 
 /// The time for all attempts, which is below the 5 s timeout of stub resolvers.
 pub(super) const DEADLINE: Duration = Duration::from_millis(4500);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::daemon::mutex::locked;
+use super::mutex::locked;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
