@@ -124,8 +124,8 @@ pub(crate) fn client_address(text: &str) -> &str {
     first.unwrap_or(text)
 }
 
-/// Parses a network in CIDR notation, or a single IP address. Also returns the prefix length.
-pub(super) fn network(text: &str) -> Result<(Network, u8), String> {
+/// Parses a network in CIDR notation, or a single IP address.
+pub(super) fn network(text: &str) -> Result<Network, String> {
     let cidr = match text.parse().map(|ip: IpAddr| ip.to_canonical()) {
         Ok(ip) if ip.is_unspecified() => {
             return Err(invalid("network", text, &format!("{ip}/0 for all hosts")));
@@ -134,9 +134,8 @@ pub(super) fn network(text: &str) -> Result<(Network, u8), String> {
         Ok(IpAddr::V6(ip)) => format!("{ip}/128"),
         Err(_) => text.to_owned(),
     };
-    let prefix = cidr.split_once('/').and_then(|it| it.1.parse().ok());
     let expected = "one such as 172.17.0.0/16, or an IP address";
-    (cidr.parse().ok().zip(prefix)).ok_or_else(|| invalid("network", text, expected))
+    cidr.parse().map_err(|_| invalid("network", text, expected))
 }
 
 /// Parses host names without ports, and returns them in lower case.

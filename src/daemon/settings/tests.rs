@@ -486,6 +486,7 @@ fn likely_mistakes_produce_warnings() {
             ":3: join is part of [tags]",
         ),
         ("data_dir = '~/data'", "not expanded"),
+        ("http_write_from = ['172.17.0.0/16']", "omits loopback"),
     ] {
         let warnings = warnings_for(text);
         assert!(
@@ -497,6 +498,9 @@ fn likely_mistakes_produce_warnings() {
         "pause_tolerance = '10s'",
         "profile = 'wan'\npause_tolerance = '7s'",
         "tags = { cluster = 'a', roles = 'web,db' }",
+        "http_write_from = ['172.17.0.0/16', '127.0.0.0/8']",
+        "http_write_from = ['172.17.0.0/16']\nhttp = '172.17.0.1'",
+        "http_write_from = ['172.17.0.0/16']\nhttp_token_file = '/etc/tokens'",
     ] {
         assert!(warnings_for(intended).is_empty(), "{intended}");
     }

@@ -1,13 +1,14 @@
 //! Warnings about settings that are valid but probably unintended.
 
 use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::error::Location;
 use super::keys::{self, Key};
 use super::sources::{RawSettings, Value};
-use super::{AgentConfig, Profile, tag_list_warning};
+use super::{AgentConfig, HttpWrites, Profile, tag_list_warning};
 use crate::daemon::credentials::file::misplaced_secret;
 use crate::daemon::handlers::{Action, Recipient};
 use crate::daemon::subprocess;
@@ -33,6 +34,14 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
             "{place}: dns_forward_from has no effect without recursors; set them"
         ));
     }
+    if let Some(Value { place, .. }) = raw.last("http_write_from")
+        && refuses_local_writes(config)
+    {
+        warnings.push(format!(
+            "{place}: http_write_from omits loopback, so commands on this host cannot change \
+             anything; add 127.0.0.1"
+        ));
+    }
     for Value { text, place } in raw.all("tag") {
         warnings.extend(tag_list_warning(text).map(|warning| format!("{place}: {warning}")));
     }
@@ -44,6 +53,17 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
         }
     }
     warnings
+}
+
+/// Whether the agent listens on loopback, and accepts writes only from other networks.
+fn refuses_local_writes(config: &AgentConfig) -> bool {
+    let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
+    let is_listed = |ip| config.http_write_from.scopes_of(ip).is_some();
+    config.http_writes != HttpWrites::Off
+        && !config.http_security.authenticates()
+        && config.http.iter().any(|it| is_local(it.ip()))
+        && !is_listed(Ipv4Addr::LOCALHOST.into())
+        && !is_listed(Ipv6Addr::LOCALHOST.into())
 }
 
 /// Detects files that pin the defaults of `other` although a different profile is selected.

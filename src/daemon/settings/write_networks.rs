@@ -10,7 +10,6 @@ use crate::node::Network;
 #[derive(Clone, Debug, PartialEq)]
 struct Entry {
     network: Network,
-    prefix: u8,
     scopes: Scopes,
 }
 
@@ -34,13 +33,13 @@ impl WriteNetworks {
     /// The scopes of the smallest network that contains `peer`. Among equal networks, the last counts.
     pub(crate) fn scopes_of(&self, peer: IpAddr) -> Option<&Scopes> {
         let matching = self.0.iter().filter(|it| it.network.contains(peer));
-        Some(&matching.max_by_key(|it| it.prefix)?.scopes)
+        Some(&matching.max_by_key(|it| it.network.prefix())?.scopes)
     }
 }
 
 fn entry(text: &str) -> Result<Entry, String> {
     let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    let (network, prefix) = network(first)?;
+    let network = network(first)?;
     let scopes = match rest {
         "" => Ok(Scopes::all()),
         _ if items(rest).any(|word| word == "read") => {
@@ -53,7 +52,6 @@ fn entry(text: &str) -> Result<Entry, String> {
     };
     Ok(Entry {
         network,
-        prefix,
         scopes: scopes.map_err(|problem| format!("invalid entry {text:?}: {problem}"))?,
     })
 }

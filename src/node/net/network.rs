@@ -22,6 +22,12 @@ impl Network {
         equal_bits >= self.prefix
     }
 
+    /// The number of leading bits that its addresses share.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn prefix(&self) -> u32 {
+        self.prefix
+    }
+
     /// Whether all addresses of `other` are in this network.
     #[cfg(feature = "daemon")]
     pub(crate) fn includes(&self, other: &Network) -> bool {

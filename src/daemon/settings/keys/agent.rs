@@ -343,7 +343,7 @@ pub(super) static KEYS: &[Key] = &[
         default: |_| None,
         set: |settings, text| {
             for item in text.split(',') {
-                let (network, _) = addresses::network(item.trim())?;
+                let network = addresses::network(item.trim())?;
                 settings.dns_forward_from.push(network);
             }
             Ok(())
