@@ -13,7 +13,9 @@ use crate::node::RegisterError;
 /// The reason why the registry refused a change.
 #[derive(Debug, Error)]
 pub(crate) enum RegistryError {
-    #[error("this node has no service instance {0:?}; GET /v1/services lists the instance IDs")]
+    #[error(
+        "this node has no service instance {0:?}; `rumord service list` shows the IDs and their members"
+    )]
     UnknownService(String),
     #[error("this node has no check {0:?}; GET /v1/self/checks lists the check IDs")]
     UnknownCheck(String),

@@ -456,7 +456,9 @@ fn check_name(name: &str) -> Result<NodeName, Problem> {
 
 fn no_service(id: &str) -> Problem {
     check_name(id).err().unwrap_or_else(|| {
-        let detail = format!("this node has no service {id}; GET /v1/services lists the instances");
+        let detail = format!(
+            "this node has no service {id}; `rumord service list` shows the IDs and their members"
+        );
         Problem::new(StatusCode::NOT_FOUND, detail)
     })
 }
