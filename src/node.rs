@@ -49,6 +49,8 @@ pub use events::health::HealthEvent;
 pub use events::log::{EventLog, KeyConflict, LogEntry, Logged, RejectedEvent};
 pub use events::store::{AcceptError, Accepted, Draft};
 pub use events::update::MemberUpdate;
+#[cfg(feature = "serde")]
+pub(crate) use events::update::{Change, InstanceChange};
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 #[cfg(feature = "locks")]
 pub(crate) use net::channels::connection::Channel;
@@ -76,6 +78,7 @@ pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
     interests::{Interest, InterestGuard, Interests, ServiceKey},
+    outages::Loss,
     row_history::RowCursor,
 };
 #[doc(no_inline)]
@@ -89,7 +92,3 @@ pub use {diagnostics::*, storage::*};
 pub async fn read_stream_frame(sent: &mut &[u8]) -> io::Result<Option<Vec<u8>>> {
     net::stream::read_frame(sent).await
 }
-#[cfg(feature = "serde")]
-pub(crate) use events::update::{Change, InstanceChange};
-#[cfg(feature = "status")]
-pub(crate) use snapshot::outages::Loss;

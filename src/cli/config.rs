@@ -51,20 +51,8 @@ pub(super) enum Command {
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
-            let default = [super::local::default_config()];
-            if paths.is_empty() && !default[0].exists() {
-                let message = format!(
-                    "no path was given, and {} does not exist; pass one, or set RUMORD_CONFIG",
-                    default[0].display()
-                );
-                return Err(Failure::new(super::EXIT_CONFIG, escape(&message)));
-            }
-            let paths = if paths.is_empty() {
-                &default[..]
-            } else {
-                paths
-            };
-            let (warnings, skipped) = check::findings(paths)?;
+            let paths = or_default(paths)?;
+            let (warnings, skipped) = check::findings(&paths)?;
             for warning in warnings {
                 print_stderr(&format!("warning: {}", escape(&warning)));
             }
@@ -85,4 +73,20 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Default => print(&default_file()),
     }
+}
+
+/// The given `paths`, or else the local agent's configuration.
+fn or_default(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
+    if !paths.is_empty() {
+        return Ok(paths.into());
+    }
+    let default = super::local::default_config();
+    if default.exists() {
+        return Ok(vec![default]);
+    }
+    let message = format!(
+        "no path was given, and {} does not exist; pass one, or set RUMORD_CONFIG",
+        default.display()
+    );
+    Err(Failure::new(super::EXIT_CONFIG, escape(&message)))
 }

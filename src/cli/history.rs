@@ -65,14 +65,7 @@ impl Arguments {
                 .or(text.clone())
         };
         let since = dated(&self.since, SystemTime::now());
-        let is_duration = |text: &&String| {
-            text.trim()
-                .ends_with(|it: char| it.is_alphabetic() && !"Zz".contains(it))
-        };
-        let start = since
-            .as_ref()
-            .filter(|it| !is_duration(it))
-            .and_then(|it| moment::parse(it).ok());
+        let start = since.as_deref().and_then(moment::timestamp);
         let latest = start.and_then(|it| it.checked_add(Duration::from_secs(24 * 3600 - 1)));
         [
             since,

@@ -10,15 +10,14 @@ pub(crate) fn parse(text: &str) -> Result<SystemTime, InvalidValue> {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH));
     }
     let expected = "a duration such as 2h, or a time such as 2026-12-28T09:30:00Z";
-    timestamp(&text.trim().to_ascii_uppercase())
-        .ok_or_else(|| InvalidValue::new("time", text, expected))
+    timestamp(text).ok_or_else(|| InvalidValue::new("time", text, expected))
 }
 
 /// Parses a time of day such as `17:30`, with an optional offset, as its last occurrence up to `latest`.
 #[cfg(feature = "daemon")]
 pub(crate) fn time_of_day(text: &str, latest: SystemTime) -> Option<SystemTime> {
     const DAY: u64 = 24 * 3600;
-    let text = text.trim().to_ascii_uppercase();
+    let text = text.trim();
     let padding = "0".repeat(2_usize.checked_sub(text.find(':')?)?);
     // On the second day, no offset leads before the epoch.
     let first = timestamp(&format!("1970-01-02T{padding}{text}"))?;
@@ -26,8 +25,10 @@ pub(crate) fn time_of_day(text: &str, latest: SystemTime) -> Option<SystemTime> 
     first.checked_add(Duration::from_secs(days * DAY))
 }
 
-fn timestamp(text: &str) -> Option<SystemTime> {
+/// Parses a date with an optional time and offset.
+pub(crate) fn timestamp(text: &str) -> Option<SystemTime> {
     const MIDNIGHT: &str = "T00:00:00";
+    let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text
         .split_at_checked("2026-12-28".len())
         .filter(|_| text.is_ascii())?;

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::introductions::Introductions;
 use super::publisher::Publisher;
-use crate::member::{EventRange, EventRef, NodeName, ServiceIndex, UserEvent};
+use crate::member::{ChangedKey, EventRange, EventRef, NodeName, ServiceIndex, UserEvent};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::expiry::Expiry;
@@ -32,6 +32,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum stalled transfers that one log line names.
 const NAMED_MAX: usize = 5;
+
+/// A member's old and new index, and the keys that differ. Its first index has no such keys.
+type Reindexed = ([Arc<ServiceIndex>; 2], Arc<[ChangedKey]>);
 
 /// A result from the store.
 pub(super) enum StoreInput {
@@ -230,13 +233,7 @@ impl EventPipeline {
         if let Some(first) = first {
             self.log.append_now(Logged::Member(first));
         }
-        let [old, new] = self.reindex(&event.member).unwrap_or_default();
-        let keys = old
-            .as_ref()
-            .zip(new.as_ref())
-            .map(|(old, new)| new.changes_since(old))
-            .unwrap_or_default();
-        let services = [old, new].map(Option::unwrap_or_default);
+        let (services, keys) = self.reindex(&event.member).unwrap_or_default();
         let services = services.each_ref().map(|it| &**it);
         #[cfg(feature = "status")]
         if let Some(member) = self.snapshot.load().member(&event.member) {
@@ -254,8 +251,8 @@ impl EventPipeline {
         self.log_grown = true;
     }
 
-    /// Brings the index of a member up to date, and returns the previous one with it.
-    fn reindex(&self, name: &NodeName) -> Option<[Option<Arc<ServiceIndex>>; 2]> {
+    /// Brings the index of a member up to date, and returns what has changed since the last call.
+    fn reindex(&self, name: &NodeName) -> Option<Reindexed> {
         let snapshot = self.snapshot.load();
         let Some(member) = snapshot.member(name) else {
             self.services.remove(name);
@@ -263,7 +260,8 @@ impl EventPipeline {
         };
         let new = self.services.read(name, member.metadata.as_ref()?, None);
         let old = self.services.replace(name, Arc::clone(&new));
-        Some([old, Some(new)])
+        let keys = old.as_ref().map(|old| new.changes_since(old));
+        Some(([old.unwrap_or_default(), new], keys.unwrap_or_default()))
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.

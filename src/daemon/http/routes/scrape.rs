@@ -24,12 +24,13 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
     let kind = HeaderValue::from_static(METRICS_TYPE);
     let snapshot = app.sampled().await;
     let problems = problems::known(&app, &snapshot).await;
+    let view = app.view();
     let body = [
         app.metrics.render(&snapshot),
         problem_gauges(&problems),
-        service_gauges(&app.view()),
-        healthy_gauge(&app.view(), &problems),
-        lost_gauge(&app.view(), &problems),
+        service_gauges(&view),
+        healthy_gauge(&view, &problems),
+        lost_gauge(&view, &problems),
         flap_counter(&app),
         voters_gauge(&app).await,
         #[cfg(feature = "daemon")]
