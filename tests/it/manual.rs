@@ -8,16 +8,15 @@ use support::{Dir, Run, binary, namespace};
 
 const SEPARATOR: &str = "@@\n";
 
-/// Each command of a page, with its output.
-fn examples(page: &str) -> Vec<(String, String)> {
-    let manual = fs::read_to_string(repository(&format!("docs/{page}.md"))).unwrap();
+/// Each command in the text of a page, with its output.
+pub fn examples(manual: &str) -> Vec<(String, String)> {
     let blocks = manual.split("```console\n").skip(1);
     let mut examples: Vec<(String, String)> = Vec::new();
     for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")) {
         match (line.strip_prefix("$ "), examples.last_mut()) {
             (Some(command), _) => examples.push((command.into(), String::new())),
             (None, Some((_, output))) => *output += &format!("{line}\n"),
-            (None, None) => panic!("{page} has output without a command"),
+            (None, None) => panic!("output without a command: {line}"),
         }
     }
     examples
@@ -60,7 +59,8 @@ fn check(page: &str) {
         return;
     }
     namespace::isolate(|| {
-        let (examples, dir) = (examples(page), Dir::new());
+        let manual = fs::read_to_string(repository(&format!("docs/{page}.md"))).unwrap();
+        let (examples, dir) = (examples(&manual), Dir::new());
         assert!(!examples.is_empty(), "{page} has no examples");
         let programs = Path::new(binary::path()).parent().unwrap().display();
         let mut script = format!(

@@ -1,9 +1,8 @@
 //! Network faults in the list of problems and in the history.
 
-use serde_json::Value;
 use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
-use support::problems::{await_problem, failed_checks, history, problems};
+use support::problems::{await_problem, failed_checks, has_problem, history, lasting, problems};
 use support::tools::clean;
 use support::{Agent, Dir, count, key_file, keygen, poll};
 
@@ -133,11 +132,9 @@ fn a_partition_raises_one_alert(cut: usize) {
     let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
     let await_calm = || {
         let is_calm = |agent: &Agent| {
-            let of_load =
-                |it: &Value| it["kind"] == "agent-stalling" || it["kind"] == "voter-impaired";
             let [voter, quorum] =
                 ["voter", "quorum"].map(|it| agent.metric(&format!("rumord_lock_{it}"), &[]));
-            problems(agent).iter().all(of_load) && voter <= quorum
+            lasting(agent).is_empty() && voter <= quorum
         };
         lab.on_all(|host| poll("no problem", || host.ask(is_calm).then_some(())));
         clean(&lab.hosts[0].client(&["wait", "--converged"]));
@@ -190,12 +187,8 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     lab.hosts[2].start("n3", &["--join", &seed, "--advertise", &wrong]);
     let problem = lab.hosts[2].ask(|agent| await_problem(agent, "address-unreachable", "address"));
     assert!(problem["detail"].to_string().contains(&wrong), "{problem}");
-    assert!(
-        lab.hosts[0]
-            .ask(problems)
-            .iter()
-            .all(|it| it["kind"] != "address-unreachable")
-    );
+    let is_listed = |agent: &Agent| has_problem(agent, "address-unreachable");
+    assert!(!lab.hosts[0].ask(is_listed));
     let mut recording = Recording::new();
     let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
     if let Some(recording) = &mut recording {
@@ -203,11 +196,7 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     }
     lab.hosts[2].ip(&format!("address add {wrong}/32 dev eth0\n"));
     poll("the repair", || {
-        let found = lab.hosts[2].ask(problems);
-        found
-            .iter()
-            .all(|it| it["kind"] != "address-unreachable")
-            .then_some(())
+        (!lab.hosts[2].ask(is_listed)).then_some(())
     });
     if let Some(recording) = recording {
         recording.verify();

@@ -18,7 +18,7 @@ fn stdout(output: Output) -> String {
 }
 
 fn run(agent: &Agent, line: &str) -> String {
-    stdout(agent.command(&line.split(' ').collect::<Vec<_>>()))
+    stdout(agent.command_line(line))
 }
 
 fn names(table: &str) -> Vec<&str> {

@@ -8,7 +8,7 @@ use support::tools::clean;
 use support::{Agent, binary, poll};
 
 fn command(agent: &Agent, line: &str) -> Output {
-    agent.command(&line.split(' ').collect::<Vec<_>>())
+    agent.command_line(line)
 }
 
 fn run(agent: &Agent, line: &str) -> String {

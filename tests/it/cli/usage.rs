@@ -206,7 +206,7 @@ fn version_and_help_are_available() {
 #[test]
 fn common_guesses_work_or_name_the_command_that_was_meant() {
     let (agent, dir) = (support::Agent::start("n1", &[]), support::Dir::new());
-    let run = |line: &str| agent.command(&Vec::from_iter(line.split(' ')));
+    let run = |line: &str| agent.command_line(line);
     let stderr = |output: Output| String::from_utf8(output.stderr).unwrap();
     for line in ["members --json", "service list --json", "info --json"] {
         let text = support::tools::clean(&run(line));

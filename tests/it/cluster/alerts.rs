@@ -5,14 +5,14 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::json;
 use support::alerts::{Recording, scrape};
-use support::problems::{await_problem, failed_checks, history, problems};
+use support::problems::{await_problem, failed_checks, has_problem, history};
 use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, key_file, keygen, member, poll};
 
 const DB_DOWN: &str = r#"alertname="RumordServiceDown",service="db""#;
 
 fn run(agent: &Agent, line: &str) -> String {
-    clean(&agent.command(&Vec::from_iter(line.split(' '))))
+    clean(&agent.command_line(line))
 }
 
 /// Runs a command, and waits until all members have its effect.
@@ -22,7 +22,7 @@ fn change(agent: &Agent, line: &str) {
 }
 
 fn await_absence(agents: &[Agent], kind: &str) {
-    let is_listed = |agent| problems(agent).iter().any(|it| it["kind"] == kind);
+    let is_listed = |agent| has_problem(agent, kind);
     poll(kind, || (!agents.iter().any(is_listed)).then_some(()));
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
-use support::problems::{await_problem, failed_checks, problems};
+use support::problems::{await_problem, failed_checks, has_problem};
 use support::{Agent, Dir, Starting, all_alive, binary, count, poll};
 
 /// A script that counts its runs, and then does what the test has written to `action`.
@@ -242,9 +242,5 @@ fn the_loss_of_all_peers_runs_the_command_and_its_failure_is_a_problem() {
     script.set(&format!("echo {}", replacement.gossip));
     assert!(agent.command(&["reload"]).status.success());
     replacement.wait_for("n2", |table| count(table, "alive") == 2);
-    assert!(
-        problems(&agent)
-            .iter()
-            .all(|it| it["kind"] != "join-command-failing")
-    );
+    assert!(!has_problem(&agent, "join-command-failing"));
 }

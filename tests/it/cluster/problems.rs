@@ -4,28 +4,19 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
-use support::problems::{await_problem, failed_checks, history, problems};
+use serde_json::json;
+use support::problems::{await_problem, failed_checks, history, lasting};
 use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, member, poll};
 
 use super::logging::start_logging_to;
 
 fn run(agent: &Agent, line: &str) {
-    clean(&agent.command(&Vec::from_iter(line.split(' '))));
+    clean(&agent.command_line(line));
 }
 
 fn await_status(agent: &Agent, name: &str, status: &str) {
     agent.wait_for(status, |table| member(table, name)["status"] == status);
-}
-
-/// The problems, except the stalls and the slow disk of a busy test machine.
-fn lasting(agent: &Agent) -> Vec<Value> {
-    let of_load = |it: &Value| it["kind"] == "agent-stalling" || it["kind"] == "voter-impaired";
-    problems(agent)
-        .into_iter()
-        .filter(|it| !of_load(it))
-        .collect()
 }
 
 #[test]

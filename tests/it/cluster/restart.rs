@@ -38,7 +38,7 @@ fn states(agent: &Agent) -> String {
 
 #[track_caller]
 fn run(agent: &Agent, line: &str) {
-    let output = agent.command(&Vec::from_iter(line.split(' ')));
+    let output = agent.command_line(line);
     assert!(output.status.success(), "{line}: {output:?}");
 }
 

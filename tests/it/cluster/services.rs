@@ -24,7 +24,7 @@ fn put(agent: &Agent, path: &str, body: &Value) -> (u16, String) {
 
 /// Runs a command whose arguments are separated by spaces, and returns its output.
 fn run(agent: &Agent, line: &str) -> String {
-    let output = agent.command(&line.split(' ').collect::<Vec<_>>());
+    let output = agent.command_line(line);
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

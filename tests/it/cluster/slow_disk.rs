@@ -5,7 +5,7 @@ use std::{fs, thread};
 
 use serde_json::json;
 use support::http::Client;
-use support::problems::{await_problem, failed_checks, problems};
+use support::problems::{await_problem, failed_checks, has_problem};
 use support::{Agent, disk, poll};
 
 const EVENT: &str = r#"{"name": "keyed"}"#;
@@ -19,11 +19,7 @@ fn user_events(agent: &Agent) -> Vec<String> {
 }
 
 fn await_recovery(agent: &Agent) {
-    let is_failing = || {
-        problems(agent)
-            .iter()
-            .any(|it| it["kind"] == "store-failing")
-    };
+    let is_failing = || has_problem(agent, "store-failing");
     poll("the recovery", || (!is_failing()).then_some(()));
     assert_eq!(agent.metric("rumord_store_failing", &[]), 0.0);
 }

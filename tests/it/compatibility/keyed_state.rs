@@ -78,7 +78,7 @@ fn an_older_agent_joins_members_whose_tags_exceed_a_record() {
             "service disable web",
             "maintenance on --for 1m --reason kernel",
         ] {
-            let output = owner.command(&Vec::from_iter(command.split(' ')));
+            let output = owner.command_line(command);
             assert!(output.status.success(), "{output:?}");
         }
         register(&owner, "db", 0);

@@ -3,6 +3,8 @@
 use support::Agent;
 use support::tools::{clean, has, repository, run};
 
+use crate::manual::examples;
+
 #[test]
 fn the_curl_examples_print_what_the_manual_shows() {
     if !has("curl", "curl") || !has("jq", "jq") {
@@ -16,15 +18,10 @@ fn the_curl_examples_print_what_the_manual_shows() {
         .replace("127.0.0.1:7481", &n1.http)
         .replace("127.0.0.1:7490", &n2.gossip)
         .replace("127.0.0.1:7491", &n2.http);
-    let blocks = manual.split("```console\n").skip(1);
+    let examples = examples(&manual);
     let mut script = vec!["export no_proxy='*'"];
-    let mut expected = Vec::new();
-    for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")) {
-        match line.strip_prefix("$ ") {
-            Some(command) => script.push(command),
-            None => expected.push(line),
-        }
-    }
+    script.extend(examples.iter().map(|(command, _)| command.as_str()));
+    let expected = Vec::from_iter(examples.iter().flat_map(|(_, output)| output.lines()));
     assert!(script.len() > 15, "the examples were not found");
     let output = clean(&run("sh", &["-c", &script.join("\n")], ""));
     assert_eq!(output.lines().collect::<Vec<_>>(), expected);

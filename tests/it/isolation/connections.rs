@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use support::process::raise_descriptor_limit;
 use support::{Agent, BOUND, Dir, cpu, namespace, poll, tools};
 
 /// A connection that is kept alive.
@@ -85,12 +85,6 @@ fn pipelined_requests_are_answered_in_order_on_every_connection() {
         assert!(client.head() > 0);
         assert_eq!(client.body(), "ok\n");
     }
-}
-
-fn raise_descriptor_limit() {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
 }
 
 /// Returns the memory of each of `count` watchers, after a change has woken them all at once.

@@ -134,6 +134,11 @@ impl Agent {
         binary::run(&[arguments, &["--http", &url]].concat(), &[])
     }
 
+    /// Like [`command`](Self::command), for arguments that are separated by spaces.
+    pub fn command_line(&self, line: &str) -> Output {
+        self.command(&Vec::from_iter(line.split(' ')))
+    }
+
     /// The process id.
     pub fn pid(&self) -> u32 {
         self.process.id()

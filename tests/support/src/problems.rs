@@ -11,6 +11,20 @@ pub fn problems(agent: &Agent) -> Vec<Value> {
     body["problems"].as_array().expect("a list").clone()
 }
 
+/// The problems, except the stalls and the slow disk of a busy test machine.
+pub fn lasting(agent: &Agent) -> Vec<Value> {
+    let of_load = |it: &Value| it["kind"] == "agent-stalling" || it["kind"] == "voter-impaired";
+    problems(agent)
+        .into_iter()
+        .filter(|it| !of_load(it))
+        .collect()
+}
+
+/// Whether a problem of `kind` is listed.
+pub fn has_problem(agent: &Agent, kind: &str) -> bool {
+    problems(agent).iter().any(|it| it["kind"] == kind)
+}
+
 /// Waits until the list and its metric have a problem of `kind` whose title contains `title`.
 #[track_caller]
 pub fn await_problem(agent: &Agent, kind: &str, title: &str) -> Value {

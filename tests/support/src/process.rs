@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::{poll, watchdog};
 
@@ -208,4 +208,11 @@ fn copy_log(label: &str, stderr: ChildStderr) {
     for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
         eprintln!("{label} {}", String::from_utf8_lossy(&line));
     }
+}
+
+/// Lets the test process open as many files as its hard limit allows.
+pub fn raise_descriptor_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
 }
