@@ -82,16 +82,6 @@ impl Listener {
         connections_max: usize,
     ) -> Self {
         let prepare = |socket: TcpListener| {
-            // The kernel would queue megabytes for each slow reader, and charge them to the container.
-            #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024);
-            // Keepalive and the user timeout end the connections of hosts that have vanished.
-            let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE_TIME);
-            #[cfg(target_os = "linux")]
-            let keepalive = keepalive.with_interval((SILENCE_TIMEOUT - KEEPALIVE_TIME) / 4);
-            let _ = socket2::SockRef::from(&socket).set_tcp_keepalive(&keepalive);
-            #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
             let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
             (socket, hosts)
         };
@@ -110,6 +100,7 @@ impl Listener {
                 self.sockets.rotate_left(1);
                 let (socket, hosts) = &self.sockets[0];
                 if let Poll::Ready((stream, from)) = socket.poll_accept(context)? {
+                    configure(&stream);
                     let peer = Peer {
                         ip: from.ip().to_canonical(),
                         hosts: *hosts,
@@ -138,6 +129,24 @@ impl Listener {
     }
 }
 
+/// Sets the options of an accepted socket. Those of a listener would miss the clients that connected
+/// while the agent was starting.
+fn configure(stream: &TcpStream) {
+    // Responses are written in large pieces, so Nagle's algorithm would only delay them.
+    let _ = stream.set_nodelay(true);
+    let socket = socket2::SockRef::from(stream);
+    // The kernel would queue megabytes for each slow reader, and charge them to the container.
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_notsent_lowat(128 * 1024);
+    // Keepalive and the user timeout end the connections of hosts that have vanished.
+    let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE_TIME);
+    #[cfg(target_os = "linux")]
+    let keepalive = keepalive.with_interval((SILENCE_TIMEOUT - KEEPALIVE_TIME) / 4);
+    let _ = socket.set_tcp_keepalive(&keepalive);
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
+}
+
 impl Connection {
     pub(crate) fn new(
         stream: TcpStream,
@@ -145,8 +154,6 @@ impl Connection {
         pause_timeout: Duration,
         app: &App,
     ) -> Self {
-        // Responses are written in large pieces, so Nagle's algorithm would only delay them.
-        let _ = stream.set_nodelay(true);
         Connection {
             stream,
             state: Arc::clone(state),
@@ -248,5 +255,26 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_connects_before_the_server_starts_can_time_out_too() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = socket.local_addr().unwrap();
+        let _early = TcpStream::connect(address).await.unwrap();
+        let mut listener = Listener::new([socket], 8);
+        let _late = TcpStream::connect(address).await.unwrap();
+        for client in ["early", "late"] {
+            let (stream, _) = listener.accept().await.unwrap();
+            let socket = socket2::SockRef::from(&stream);
+            assert!(socket.keepalive().unwrap(), "{client}");
+            #[cfg(target_os = "linux")]
+            assert_eq!(socket.tcp_user_timeout().unwrap(), Some(SILENCE_TIMEOUT));
+        }
     }
 }
