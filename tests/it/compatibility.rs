@@ -31,10 +31,17 @@ enum Release {
     V0_2,
     V0_3,
     V0_4,
+    V0_5,
 }
 
 impl Release {
-    const ALL: [Release; 4] = [Release::V0_1, Release::V0_2, Release::V0_3, Release::V0_4];
+    const ALL: [Release; 5] = [
+        Release::V0_1,
+        Release::V0_2,
+        Release::V0_3,
+        Release::V0_4,
+        Release::V0_5,
+    ];
 
     /// This release and all later ones.
     fn and_later(self) -> impl Iterator<Item = Release> {
@@ -53,6 +60,7 @@ impl Release {
             Release::V0_2 => "RUMORD_RELEASE_0_2_BIN",
             Release::V0_3 => "RUMORD_RELEASE_0_3_BIN",
             Release::V0_4 => "RUMORD_RELEASE_0_4_BIN",
+            Release::V0_5 => "RUMORD_RELEASE_0_5_BIN",
         };
         let program = std::env::var(variable).ok();
         if program.is_none() {
@@ -70,6 +78,7 @@ impl Release {
             Release::V0_2 => "c86b679",
             Release::V0_3 => "f80374af",
             Release::V0_4 => "335f60c2",
+            Release::V0_5 => "8357ec18",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

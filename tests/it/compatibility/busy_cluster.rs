@@ -138,7 +138,13 @@ fn converge(owners: &mut [Owner], what: &str, change: impl Fn(&mut Owner) + Sync
 }
 
 fn change_everything(flags: &[&str]) {
-    let [Some(first), Some(second), Some(third), Some(fourth)] = Release::ALL.map(Release::program)
+    let [
+        Some(first),
+        Some(second),
+        Some(third),
+        Some(fourth),
+        Some(fifth),
+    ] = Release::ALL.map(Release::program)
     else {
         return;
     };
@@ -151,6 +157,7 @@ fn change_everything(flags: &[&str]) {
         ("v2", &*second),
         ("v3", &*third),
         ("v4", &*fourth),
+        ("v5", &*fifth),
         ("new1", binary::path()),
         ("new2", binary::path()),
     ] {

@@ -6,8 +6,9 @@ use super::Release;
 
 #[test]
 fn doctor_finds_a_dead_member_through_a_released_agent() {
-    for program in [Release::V0_1, Release::V0_3, Release::V0_4]
+    for program in [Release::V0_1]
         .into_iter()
+        .chain(Release::V0_3.and_later())
         .filter_map(Release::program)
     {
         let [n1, _n2, n3] = Cluster::new(&["--profile", "local"])

@@ -21,6 +21,11 @@ fn a_rolling_upgrade_from_0_4_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_4);
 }
 
+#[test]
+fn a_rolling_upgrade_from_0_5_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_5);
+}
+
 fn upgrade_and_roll_back(release: Release) {
     let Some(released) = release.program() else {
         return;

@@ -89,7 +89,10 @@ fn saved_checks_that_exceed_the_current_limits_open_whole() {
 
 #[test]
 fn an_address_that_is_only_text_hides_no_other_instance_and_misleads_no_released_agent() {
-    for released in Release::V0_2.and_later().filter_map(Release::program) {
+    for release in Release::V0_2.and_later() {
+        let Some(released) = release.program() else {
+            continue;
+        };
         let dir = Dir::new();
         let flags = ["--data-dir", &dir.path("data")];
         let mut owner = Agent::start("n1", &flags);
@@ -105,7 +108,11 @@ fn an_address_that_is_only_text_hides_no_other_instance_and_misleads_no_released
             });
         };
         let old = Starting::spawn_program(&[&released], "n2", &["--join", &owner.gossip]).ready();
-        expect(&old, "address.invalid.");
+        let shown = match release >= Release::V0_5 {
+            true => "http://localhost",
+            false => "address.invalid.",
+        };
+        expect(&old, shown);
         assert_eq!(get_json(&old, "/v1/members/n1")["services"], json!([]));
 
         // The text also survives a rollback.

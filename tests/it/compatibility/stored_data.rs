@@ -3,7 +3,10 @@
 use std::fs;
 use std::time::UNIX_EPOCH;
 
-use serde_json::Value;
+use rumord::daemon::store::SqliteStore;
+use rumord::node::storage::Store;
+use rumord::protocol::Peers;
+use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::http::JSON;
 use support::{Agent, Dir, Starting, member, poll, tools};
@@ -34,13 +37,13 @@ fn start(dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
     Starting::spawn_by(wrapper, "n1", &[common.as_flattened(), flags].concat()).ready()
 }
 
-/// Like [`start`], for `n2`.
-fn start_second(dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
+/// Like [`start`], for another member.
+fn start_as(name: &str, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
     let common = [
-        ["--data-dir", &dir.path("copy/data-n2")],
+        ["--data-dir", &dir.path(&format!("copy/data-{name}"))],
         ["--key-file", &dir.path("copy/gossip.key")],
     ];
-    Starting::spawn_by(wrapper, "n2", &[common.as_flattened(), flags].concat()).ready()
+    Starting::spawn_by(wrapper, name, &[common.as_flattened(), flags].concat()).ready()
 }
 
 /// The clock setting for shortly after the recording, for records that expire. Returns `None` if
@@ -147,6 +150,9 @@ fn assert_registrations_kept(release: Release) {
         &recorded(release, "registrations.json"),
         "registrations",
     );
+    if release >= Release::V0_5 {
+        assert_eq!(registrations["docs"]["Address"], "http://localhost");
+    }
     let mut checks = recorded(release, "checks.json");
     for (index, check) in checks.as_array_mut().unwrap().iter_mut().enumerate() {
         // These run again, and the wording of their errors may change.
@@ -172,7 +178,7 @@ fn an_announced_restart_is_resumed() {
         let Some(clock) = clock_after_recording(release) else {
             return;
         };
-        let agent = start_second(&dir, &tools::with_fake_clock(&clock), &[]);
+        let agent = start_as("n2", &dir, &tools::with_fake_clock(&clock), &[]);
         for (path, file) in [
             ("/v1/agent/services", "n2-registrations.json"),
             ("/v1/self/checks", "n2-checks.json"),
@@ -195,7 +201,7 @@ fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
         };
         let wrapper = tools::with_fake_clock(&clock);
         let first = start(&dir, &wrapper, &[]);
-        let second = start_second(&dir, &wrapper, &["--join", &first.gossip]);
+        let second = start_as("n2", &dir, &wrapper, &["--join", &first.gossip]);
         support::all_alive([&first, &second]);
         tools::clean(&first.command(&["event", "deploy", "upgraded"]));
         let payloads = |agent: &Agent| {
@@ -209,7 +215,76 @@ fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
         expected.extend((release >= Release::V0_4).then_some("unshared"));
         expected.push("upgraded");
         assert_eq!(payloads(&first), expected);
+        if release >= Release::V0_5 {
+            expected.insert(3, "rejected");
+        }
         assert_eq!(payloads(&second), expected[1..]);
+    }
+}
+
+/// `n1` rejected an event of `n2`, whose idempotency key belonged to an earlier event.
+#[test]
+fn a_rejected_event_stays_a_conflict_and_is_reported_as_missed() {
+    for release in Release::V0_5.and_later() {
+        let dir = copy(release);
+        let Some(clock) = clock_after_recording(release) else {
+            return;
+        };
+        let wrapper = tools::with_fake_clock(&clock);
+        let first = start(&dir, &wrapper, &[]);
+        let second = start_as("n2", &dir, &wrapper, &["--join", &first.gossip]);
+        let path = format!("/v1/events/{}", recorded(release, "n2-rejected.json")["id"]);
+        poll("the rejection by n1", || {
+            (get_json(&second, &path)["missed"] == json!(["n1"])).then_some(())
+        });
+        let log = get_json(&first, "/v1/events?kind=conflict,gap");
+        let [conflict] = &log["events"].as_array().unwrap()[..] else {
+            panic!("{log}");
+        };
+        assert_eq!([&conflict["kind"], &conflict["origin"]], ["conflict", "n2"]);
+        assert_eq!(
+            conflict["rejected"]["winner_id"],
+            user_events(&first)[0]["id"]
+        );
+    }
+}
+
+/// `n4` published three events within seconds, while its wall clock stepped by months.
+#[test]
+fn events_and_keys_keep_their_age_on_the_expiry_clock() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    for release in Release::V0_5.and_later() {
+        let dir = copy(release);
+        let agent = start_as("n4", &dir, &tools::with_fake_clock("FAKETIME=+1y"), &[]);
+        let replays = ["+0", "-30d", "+30d"].map(|offset| {
+            let request = json!({"name": "step", "payload": offset}).to_string();
+            let replay = agent.post_once("/v1/events", &request, &format!("at{offset}"));
+            replay.unwrap().json()
+        });
+        assert_eq!(json!(replays), recorded(release, "n4-published.json"));
+        assert_eq!(user_events(&agent).len(), 3);
+    }
+}
+
+#[test]
+fn the_last_run_is_kept() {
+    for release in Release::V0_5.and_later() {
+        let dir = copy(release);
+        let (data, now) = (dir.path("copy/data-n5"), UNIX_EPOCH.elapsed().unwrap());
+        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
+        let run = store.load_last_run();
+        assert!(run.has_left);
+        assert_eq!(run.join, ["127.0.9.6:7480", "127.0.9.7:7480"]);
+        let view = run.view.unwrap();
+        assert_eq!(view.peers, Peers::Departed);
+        assert_eq!(view.left, ["n6".parse().unwrap()]);
+        let forgotten = view
+            .forgotten
+            .iter()
+            .map(|it| format!("{} {}", it.name, it.address));
+        assert_eq!(Vec::from_iter(forgotten), ["n7 127.0.9.7:7480"]);
     }
 }
 
@@ -241,7 +316,7 @@ fn scoped_tokens_keep_their_rights() {
             "--http-reads",
             "authenticated",
         ];
-        let agent = start_second(&dir, &[], &flags);
+        let agent = start_as("n2", &dir, &[], &flags);
         let requests = recorded(release, "scopes.json");
         assert!(requests[0].is_object(), "{requests}");
         for request in requests.as_array().unwrap() {
@@ -265,13 +340,11 @@ fn voters_and_a_held_lock_are_kept() {
 /// 0.3.0, that includes verifying the checksum of every row.
 #[cfg(feature = "locks")]
 fn assert_lock_kept(release: Release) {
-    use serde_json::json;
-
     use support::locks::Api;
 
     let dir = copy(release);
     let first = start(&dir, &[], &["--voter"]);
-    let _second = start_second(&dir, &[], &["--voter", "--join", &first.gossip]);
+    let _second = start_as("n2", &dir, &[], &["--voter", "--join", &first.gossip]);
     let (api, path) = (Api::new(&first.http), "/v1/locks/backup");
     let held = recorded(release, "lock.json");
     assert_contains(&api.get(path), &held, "lock");
