@@ -42,8 +42,20 @@ fn apply(loads: &[&(dyn Fn() + Sync)], observe: impl Fn()) {
 }
 
 #[test]
+#[ignore = "needs a release build; tests/run-slow --long runs it"]
+fn all_loads_disturb_nothing_at_the_default_thread_priorities() {
+    assert_undisturbed(|_| {});
+}
+
+/// Three hosts and all clients share these processors. In an unoptimised build, a protocol thread that
+/// had to wait for the loaded agent's workers would send its acks late, and be rightly suspected.
+#[test]
 #[ignore = "slow"]
 fn slow_a_minute_of_all_loads_disturbs_nothing() {
+    assert_undisturbed(cpu::background_workers);
+}
+
+fn assert_undisturbed(prepare: fn(&Agent)) {
     let _turn = cpu::exclusive();
     lookups::with_silent_resolver(|| {
         let dir = Dir::new();
@@ -51,9 +63,7 @@ fn slow_a_minute_of_all_loads_disturbs_nothing() {
         let limited = ["sh", "-c", r#"ulimit -S -n 1024 && exec "$@""#, "sh"];
         let flags = ["--key-file", &keys, "--data-dir", &data];
         let agent = Starting::spawn_by(&limited, "n1", &flags).ready();
-        // Three hosts and all clients share these processors. A protocol thread that had to wait for
-        // the other hosts' work would send its acks late, and be rightly suspected.
-        cpu::background_workers(&agent);
+        prepare(&agent);
         http::store_large_events(&agent);
         let flags = ["--key-file", &keys, "--join", &agent.gossip];
         let peers = ["n2", "n3"].map(|name| Agent::start(name, &flags));
