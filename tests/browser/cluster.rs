@@ -1,7 +1,5 @@
 //! The page against real agents.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use support::{Agent, count, member};
 
 use crate::browser::Browser;
@@ -9,12 +7,15 @@ use crate::browser::Browser;
 /// The maximum delay between the API and the page showing a death.
 const BEHIND_MS_MAX: f64 = 2_000.0;
 
-/// Records the time at which each row first shows its member as dead.
+/// Records the time at which each row first shows its member as dead. The clock counts timer
+/// ticks, so it stands still while the page waits for a processor.
 const NOTE_DEATHS: &str = "
+    window.clock = 0;
+    setInterval(() => window.clock += 50, 50);
     window.deadAt = {};
     new MutationObserver(() => {
       for (const row of document.querySelectorAll('tr[data-name][data-status=dead]')) {
-        window.deadAt[row.dataset.name] ??= Date.now();
+        window.deadAt[row.dataset.name] ??= window.clock;
       }
     }).observe(document.getElementById('table'), { subtree: true, attributes: true });";
 
@@ -54,16 +55,11 @@ fn rows(status: &str) -> String {
     format!("document.querySelectorAll('#table tr[data-status={status}]').length")
 }
 
-fn since_1970() -> f64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap().as_secs_f64() * 1000.0
-}
-
 /// Kills an agent and returns the page's delay behind the API, in milliseconds.
 fn display_delay(browser: &Browser, agents: &mut [Agent], place: usize, name: &str) -> f64 {
     agents[place].kill();
     agents[0].wait_for("the death", |table| member(table, name)["status"] == "dead");
-    let told = since_1970();
+    let told = browser.eval("window.clock").as_f64().unwrap();
     let noted = format!("window.deadAt['{name}']");
     browser.wait_for(&format!("{noted} !== undefined"));
     let behind = browser.eval(&noted).as_f64().unwrap() - told;

@@ -150,9 +150,9 @@ fn a_stalled_stream_resumes_or_gets_a_reset() {
     let (mut seen, mut resets, mut line) = (from, 0, Vec::new());
     let mut bytes = vec![0; 65_536];
     // Keep-alive comments restart the timeout of the socket.
-    let began = Instant::now();
+    let mut advanced = Instant::now();
     while seen < end {
-        assert!(began.elapsed() < 5 * BOUND, "stuck at {seen} of {end}");
+        assert!(advanced.elapsed() < BOUND, "stuck at {seen} of {end}");
         let count = stream.read(&mut bytes).unwrap();
         assert!(count > 0, "ended at {seen} of {end}");
         for &byte in &bytes[..count] {
@@ -170,7 +170,9 @@ fn a_stalled_stream_resumes_or_gets_a_reset() {
                 let jumps = id > seen + 1;
                 assert!(id >= seen, "{id} after {seen}");
                 resets -= i32::from(jumps);
-                seen = id;
+                if id > seen {
+                    (seen, advanced) = (id, Instant::now());
+                }
             }
         }
     }

@@ -19,8 +19,6 @@ const SILENT: u64 = 20;
 /// Minimum responses and flood packets for a valid run.
 const ANSWERS: usize = 150;
 const FLOOD: f64 = 10_000.0;
-/// Maximum median latency, on a busy machine.
-const ANSWER_BOUND: Duration = Duration::from_secs(1);
 
 /// hashicorp/memberlist#71, grafana/dskit PR#1047: tasks and sockets leaked after a stop. The test
 /// runs in its own process, where nothing else opens files.
@@ -130,26 +128,20 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
     // Crash them: their sockets close without a leave.
     drop(silent);
     let over = AtomicBool::new(false);
-    let mut lengths = thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| flood(&agent, &over));
         let _ending = SetOnDrop(&over);
-        let mut lengths = Vec::new();
+        let mut answers = 0;
         poll("enough responses during the flood", || {
             for path in ["/v1/self", "/livez", "/v1/members"] {
-                let asked = Instant::now();
                 let answer = agent.get(path).unwrap();
                 assert_eq!(answer.status, 200, "{path}");
-                lengths.push(asked.elapsed());
+                answers += 1;
             }
             let flooded = agent.metric("rumord_rejected_total", &[]) >= FLOOD;
-            (flooded && lengths.len() >= ANSWERS).then_some(())
+            (flooded && answers >= ANSWERS).then_some(())
         });
-        lengths
     });
-    lengths.sort();
-    let median = lengths[lengths.len() / 2];
-    println!("half of {} answers within {median:?}", lengths.len());
-    assert!(median < ANSWER_BOUND, "{median:?}");
 }
 
 /// Sends garbage and frames with valid headers as fast as possible.

@@ -1,6 +1,7 @@
 //! Imports run one way. Test code is exempt.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use syn::visit::{self, Visit};
 use syn::{ItemMod, ItemUse, UseTree};
@@ -201,25 +202,25 @@ fn is_forbidden(module: &str, import: &str) -> bool {
             .any(|(library, owner)| is_within(import, library) && !is_within(module, owner))
 }
 
-fn production_sources() -> Files {
+/// The imports of the production code. Parsing takes seconds, so the tests share the result.
+static PRODUCTION: LazyLock<Imports> = LazyLock::new(|| {
+    support::cpu::background();
     let mut sources = read_files("src/", ".rs");
     sources.retain(|file, _| !file.contains("/tests") && !file.ends_with("/testing.rs"));
     sources.remove("src/main.rs");
-    sources
-}
+    Imports::of(&sources)
+});
 
 #[test]
 fn imports_follow_the_layers() {
-    support::cpu::background();
-    let violations = Imports::of(&production_sources()).forbidden();
+    let violations = PRODUCTION.forbidden();
     assert!(violations.is_empty(), "forbidden imports: {violations:#?}");
 }
 
 /// A module that its row omits would be unchecked.
 #[test]
 fn layers_list_every_child_module() {
-    support::cpu::background();
-    let modules = Imports::of(&production_sources()).paths;
+    let modules = &PRODUCTION.paths;
     for (parent, children) in LAYERS {
         let mut listed: Vec<_> = children.split_whitespace().collect();
         listed.sort_unstable();

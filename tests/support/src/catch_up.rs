@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::{Agent, Cluster, Dir, poll};
+use crate::{Agent, Cluster, Dir, poll_with_progress};
 
 /// Concurrent publishers, enough for the store to group its commits.
 const CONNECTIONS: usize = 32;
@@ -54,7 +54,9 @@ pub fn publish_many(agent: &Agent, events: u64, payload_bytes: usize) {
     let publisher = || {
         let client = agent.client();
         while started.fetch_add(1, Ordering::Relaxed) < events {
-            poll("an accepted event", || {
+            // The other publishers may take every free place for a long time.
+            let progress = || started.load(Ordering::Relaxed);
+            poll_with_progress("an accepted event", progress, || {
                 let answer = client.post("/v1/events", &body).expect("POST /v1/events");
                 assert!(matches!(answer.status, 201 | 429), "{answer:?}");
                 (answer.status == 201).then_some(())
@@ -89,11 +91,8 @@ pub fn for_each_entry(agent: &Agent, payload_bytes: usize, mut visit: impl FnMut
 
 /// Waits, for as long as it makes progress, until this process has logged `events` events.
 fn wait_for_events(agent: &Agent, events: u64) {
-    let mut logged = 0;
-    while logged < events {
-        logged = poll(&format!("more than {logged} of {events} events"), || {
-            let now = agent.metric("rumord_events_total", &["kind=\"user\""]) as u64;
-            (now > logged).then_some(now)
-        });
-    }
+    let logged = || agent.metric("rumord_events_total", &["kind=\"user\""]) as u64;
+    poll_with_progress(&format!("{events} events"), logged, || {
+        (logged() >= events).then_some(())
+    });
 }

@@ -12,18 +12,34 @@ pub const BOUND: Duration = Duration::from_secs(60);
 
 /// Calls `attempt` until it returns a value.
 #[track_caller]
-pub fn poll<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+pub fn poll<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
+    poll_with_progress(what, || (), attempt)
+}
+
+/// Like [`poll`], for work whose length depends on the processor's speed. It times out only if
+/// `progress` has not changed for [`BOUND`].
+#[track_caller]
+pub fn poll_with_progress<P: PartialEq, T>(
+    what: &str,
+    progress: impl Fn() -> P,
+    mut attempt: impl FnMut() -> Option<T>,
+) -> T {
     watchdog::watch();
     let start = Instant::now();
-    while start.elapsed() < BOUND {
+    let (mut reached, mut deadline) = (progress(), start + BOUND);
+    loop {
         if let Some(value) = attempt() {
             return value;
+        }
+        if Instant::now() >= deadline {
+            let current = progress();
+            assert!(current != reached, "timed out waiting for: {what}");
+            (reached, deadline) = (current, Instant::now() + BOUND);
         }
         // Back off, so that long waits leave the processor to other tests.
         let pause = start.elapsed() / 10;
         thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(50)));
     }
-    panic!("timed out waiting for: {what}");
 }
 
 /// Waits for a connection, whose reads and writes time out. Leaves `listener` non-blocking.

@@ -166,10 +166,9 @@ async fn a_stalled_reader_is_disconnected() {
     let api = Api::serve_with(snapshot(), Writes::On, adjust).await;
     let mut reader = Reader::open(&api, "/v1/events", "").await;
     reader.until("retry:").await;
-    // Overfill the socket buffers of a client that no longer reads.
-    let start = std::time::Instant::now();
+    // Overfill the socket buffers of a client that no longer reads. The server shares this thread, so
+    // an append that waited for it would never return.
     append(&api, EVENTS_MAX);
-    assert!(start.elapsed() < SOON, "appending waits for nobody");
     assert_eq!(api.node.log.head(), EVENTS_MAX as u64);
     let cut = async {
         loop {

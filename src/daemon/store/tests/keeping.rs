@@ -1,7 +1,7 @@
 //! Members and events across restarts, and while the disk fails.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
@@ -65,15 +65,10 @@ impl Fed {
     }
 
     pub(super) fn settle(&self, what: &str, holds: impl Fn(&StoreCondition) -> bool) {
-        let start = Instant::now();
-        while !holds(&self.store.condition()) {
-            assert!(
-                start.elapsed() < SOON,
-                "{what}: {:?}",
-                self.store.condition()
-            );
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        let unsaved = || self.store.condition().unsaved_events;
+        support::poll_with_progress(what, unsaved, || {
+            holds(&self.store.condition()).then_some(())
+        });
     }
 }
 
@@ -182,16 +177,21 @@ fn cluster_name_may_change_while_the_store_is_empty() {
     );
 }
 
+/// The transactions on an open database: the field `iChange` of SQLite's WAL-index header.
+fn commits(dir: &TestDir) -> usize {
+    let index = fs::read(dir.file().with_extension("db-shm")).expect("read the WAL index");
+    u32::from_ne_bytes(index[8..12].try_into().expect("four bytes")) as usize
+}
+
 #[test]
 fn bursts_are_batched_and_expired_events_are_deleted() {
     let dir = TestDir::new();
     let (run, _) = Fed::open(&dir, "default", NOW);
-    let start = Instant::now();
-    let last = run.append(EVENTS_MAX + 10_000);
-    let taken = start.elapsed();
-    // Some 26,000 appends: a commit for each would take minutes.
-    assert!(taken < SOON, "{taken:?}");
+    let appends = EVENTS_MAX + 10_000;
+    let last = run.append(appends);
     run.settle("written", |condition| condition.unsaved_events == 0);
+    let commits = commits(&dir);
+    assert!((1..appends / 10).contains(&commits), "{commits} commits");
     run.store.close();
     drop(run);
     let (_, restored) = Fed::open(&dir, "default", NOW);
