@@ -122,7 +122,8 @@ fn the_page_shows_a_death_within_two_seconds_of_the_api() {
 
 /// The agent that serves the page restarts at the same address.
 #[test]
-fn the_page_reconnects_after_its_agent_restarts() {
+#[ignore = "slow"]
+fn slow_the_page_reconnects_after_its_agent_restarts() {
     let mut first = Agent::start("n1", &["--profile", "local"]);
     let second = Agent::start("n2", &["--profile", "local", "--join", &first.gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);

@@ -59,7 +59,8 @@ fn assert_readable(browser: &Browser, what: &str) {
 }
 
 #[test]
-fn both_schemes_can_be_read_and_a_choice_is_remembered() {
+#[ignore = "slow"]
+fn slow_both_schemes_can_be_read_and_a_choice_is_remembered() {
     let mock = scenes::troubled();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -90,7 +91,8 @@ fn both_schemes_can_be_read_and_a_choice_is_remembered() {
 }
 
 #[test]
-fn the_calm_overview_can_be_read() {
+#[ignore = "slow"]
+fn slow_the_calm_overview_can_be_read() {
     let mock = scenes::calm();
     let Some(browser) = Browser::open(&mock.address) else {
         return;

@@ -139,7 +139,8 @@ fn member_data_is_never_parsed_as_markup() {
 
 /// The policy is a second line of defence against injection.
 #[test]
-fn the_content_policy_blocks_markup_from_strings() {
+#[ignore = "slow"]
+fn slow_the_content_policy_blocks_markup_from_strings() {
     let mock = MockApi::serve(vec![member("n1", "alive")]);
     let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;

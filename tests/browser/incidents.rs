@@ -7,7 +7,8 @@ use support::tools::clean;
 use crate::browser::Browser;
 
 #[test]
-fn a_partition_and_an_outage_show_on_a_phone_and_in_the_history() {
+#[ignore = "slow"]
+fn slow_a_partition_and_an_outage_show_on_a_phone_and_in_the_history() {
     let agents: [_; 5] = Cluster::new(&["--profile", "local"]).start();
     for (index, service) in [(0, "db"), (1, "web"), (4, "web")] {
         clean(&agents[index].command(&["service", "add", service, "--port", "80"]));

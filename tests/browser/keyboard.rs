@@ -37,7 +37,8 @@ fn assert_names(browser: &Browser, names: &str) {
 }
 
 #[test]
-fn the_keyboard_reaches_everything() {
+#[ignore = "slow"]
+fn slow_the_keyboard_reaches_everything() {
     let mock = six();
     let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
@@ -94,7 +95,8 @@ fn the_keyboard_reaches_everything() {
 }
 
 #[test]
-fn the_keyboard_reaches_every_view_and_its_filter() {
+#[ignore = "slow"]
+fn slow_the_keyboard_reaches_every_view_and_its_filter() {
     let mock = scenes::troubled();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -138,7 +140,8 @@ fn the_keyboard_reaches_every_view_and_its_filter() {
 }
 
 #[test]
-fn every_column_sorts_both_ways_by_keyboard() {
+#[ignore = "slow"]
+fn slow_every_column_sorts_both_ways_by_keyboard() {
     let mock = six();
     let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;

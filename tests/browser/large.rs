@@ -60,7 +60,8 @@ fn thousand(status: impl Fn(usize) -> &'static str) -> Vec<Value> {
 }
 
 #[test]
-fn updates_render_only_the_visible_rows() {
+#[ignore = "slow"]
+fn slow_updates_render_only_the_visible_rows() {
     let mock = MockApi::serve(thousand(|_| "alive"));
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -138,7 +139,8 @@ fn churn(answers: &mut Answers, round: usize) {
 }
 
 #[test]
-fn the_work_of_an_update_is_bounded_in_every_view() {
+#[ignore = "slow"]
+fn slow_the_work_of_an_update_is_bounded_in_every_view() {
     let mock = MockApi::serve(Vec::new());
     mock.change(|answers| churn(answers, 0));
     let Some(browser) = Browser::open(&mock.address) else {

@@ -8,7 +8,8 @@ use crate::scenes::{self, VIEWS};
 const FAULTS: &str = include_str!("layout.js");
 
 #[test]
-fn nothing_overlaps_or_overflows_in_any_view() {
+#[ignore = "slow"]
+fn slow_nothing_overlaps_or_overflows_in_any_view() {
     let mock = scenes::troubled();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -41,7 +42,8 @@ fn nothing_overlaps_or_overflows_in_any_view() {
 }
 
 #[test]
-fn nine_members_fit_a_laptop_screen() {
+#[ignore = "slow"]
+fn slow_nine_members_fit_a_laptop_screen() {
     let mock = scenes::troubled();
     let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
         return;
@@ -57,7 +59,8 @@ fn nine_members_fit_a_laptop_screen() {
 }
 
 #[test]
-fn the_layout_check_finds_each_kind_of_fault() {
+#[ignore = "slow"]
+fn slow_the_layout_check_finds_each_kind_of_fault() {
     let mock = scenes::calm();
     let Some(browser) = Browser::open(&mock.address) else {
         return;

@@ -5,7 +5,8 @@ use support::{Cluster, poll};
 use crate::browser::Browser;
 
 #[test]
-fn holders_and_a_lost_quorum_are_shown() {
+#[ignore = "slow"]
+fn slow_holders_and_a_lost_quorum_are_shown() {
     let cluster = Cluster::new(&[]).voters(3);
     let agent = cluster.launch(0, &[]);
     let Some(browser) = Browser::open_at(&agent.http, "#/locks") else {

@@ -18,7 +18,8 @@ fn cloud_member((pool, number): (&str, u8)) -> Value {
 }
 
 #[test]
-fn long_names_and_maintenance_are_visible_at_390_pixels() {
+#[ignore = "slow"]
+fn slow_long_names_and_maintenance_are_visible_at_390_pixels() {
     let mut members = [("api", 2), ("api", 10), ("web", 2), ("web", 10)].map(cloud_member);
     members[1]["maintenance"] = json!({"until": AT, "reason": "new disk"});
     let mock = MockApi::serve(members.to_vec());

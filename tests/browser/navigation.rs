@@ -9,7 +9,8 @@ use crate::scenes;
 const CURRENT_TAB: &str = "#tabs [aria-current=page]";
 
 #[test]
-fn the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
+#[ignore = "slow"]
+fn slow_the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
     let name = "a/b?q=100% #c";
     let mock = scenes::calm();
     mock.change(|answers| {
@@ -47,7 +48,8 @@ fn the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
 }
 
 #[test]
-fn a_bare_name_opens_that_member_and_a_bad_link_is_harmless() {
+#[ignore = "slow"]
+fn slow_a_bare_name_opens_that_member_and_a_bad_link_is_harmless() {
     let mock = scenes::calm();
     mock.change(|answers| {
         answers.members[4]["name"] = "services".into();
@@ -74,7 +76,8 @@ fn a_bare_name_opens_that_member_and_a_bad_link_is_harmless() {
 }
 
 #[test]
-fn paused_events_hold_still_and_catch_up() {
+#[ignore = "slow"]
+fn slow_paused_events_hold_still_and_catch_up() {
     let event = |name| json!({"time": AT, "kind": "user", "uid": name, "name": name});
     let mock = scenes::calm();
     mock.change(|answers| answers.events.push(event("first")));

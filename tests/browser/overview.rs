@@ -7,7 +7,8 @@ use crate::mock::{AT, instance, problem};
 use crate::scenes;
 
 #[test]
-fn every_problem_is_listed_by_severity_with_a_link_to_its_view() {
+#[ignore = "slow"]
+fn slow_every_problem_is_listed_by_severity_with_a_link_to_its_view() {
     let mock = scenes::troubled();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -43,7 +44,8 @@ fn every_problem_is_listed_by_severity_with_a_link_to_its_view() {
 }
 
 #[test]
-fn only_the_agents_list_decides_whether_all_is_well() {
+#[ignore = "slow"]
+fn slow_only_the_agents_list_decides_whether_all_is_well() {
     let mock = scenes::calm();
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -75,7 +77,8 @@ fn only_the_agents_list_decides_whether_all_is_well() {
 }
 
 #[test]
-fn locks_that_cannot_be_loaded_are_not_reported_as_free() {
+#[ignore = "slow"]
+fn slow_locks_that_cannot_be_loaded_are_not_reported_as_free() {
     let mock = scenes::calm();
     mock.change(|answers| answers.broken = Some("/v1/voters"));
     let Some(browser) = Browser::open_at(&mock.address, "#/locks") else {
@@ -87,7 +90,8 @@ fn locks_that_cannot_be_loaded_are_not_reported_as_free() {
 }
 
 #[test]
-fn an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
+#[ignore = "slow"]
+fn slow_an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
     let mock = scenes::calm();
     mock.change(|answers| {
         answers.group = Value::Null;

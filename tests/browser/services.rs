@@ -5,7 +5,8 @@ use support::Agent;
 use crate::browser::Browser;
 
 #[test]
-fn a_failing_instance_is_listed_first_with_its_reason_as_text() {
+#[ignore = "slow"]
+fn slow_a_failing_instance_is_listed_first_with_its_reason_as_text() {
     let agent = Agent::start("n1", &["--service", "api=5001,api=5002"]);
     let Some(browser) = Browser::open_at(&agent.http, "#/services") else {
         return;

@@ -7,7 +7,8 @@ use crate::browser::Browser;
 const ENTER: char = '\u{e007}';
 
 #[test]
-fn the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
+#[ignore = "slow"]
+fn slow_the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     let dir = Dir::new();
     let file = dir.secret("tokens", "a:viewer read\nb:sender events\n");
     let flags = ["--http-token-file", &file, "--http-reads", "authenticated"];

@@ -94,7 +94,8 @@ fn keys_follow_the_weights() {
 /// The figures of the module's documentation; run with `--nocapture` to see them.
 #[test]
 #[expect(clippy::disallowed_types, reason = "prints the cost of a lookup")]
-fn a_hundred_members_share_evenly() {
+#[ignore = "slow"]
+fn slow_a_hundred_members_share_evenly() {
     let ring = Ring::new(cluster(0, 100, 1));
     let mut held: BTreeMap<&NodeName, usize> = BTreeMap::new();
     let began = std::time::Instant::now();

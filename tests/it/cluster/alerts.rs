@@ -247,7 +247,8 @@ fn a_failing_scrape_of_a_running_agent_alerts_and_that_of_a_dead_one_does_not() 
 
 #[cfg(feature = "locks")]
 #[test]
-fn stopping_all_voters_alerts_until_they_are_back() {
+#[ignore = "slow"]
+fn slow_stopping_all_voters_alerts_until_they_are_back() {
     let Some(mut recording) = Recording::new() else {
         return;
     };
@@ -277,7 +278,8 @@ fn stopping_all_voters_alerts_until_they_are_back() {
 }
 
 #[test]
-fn a_rolling_restart_a_deployment_and_a_scale_down_raise_nothing() {
+#[ignore = "slow"]
+fn slow_a_rolling_restart_a_deployment_and_a_scale_down_raise_nothing() {
     let Some(mut recording) = Recording::new() else {
         return;
     };

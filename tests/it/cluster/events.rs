@@ -186,7 +186,8 @@ fn text(bytes: &[u8]) -> String {
 /// tendermint/tendermint#2600, prometheus/prometheus#496, aws/amazon-vpc-cni-k8s#112: names of
 /// peers, events or errors became labels, and the series grew without a limit.
 #[test]
-fn client_input_creates_no_metric_series() {
+#[ignore = "slow"]
+fn slow_client_input_creates_no_metric_series() {
     let agent = Agent::start("n1", &[]);
     publish(&agent, "warm");
     let series = || {

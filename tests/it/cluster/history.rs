@@ -162,7 +162,8 @@ fn filters_select_by_time_member_and_service() {
 }
 
 #[test]
-fn pages_neither_lose_nor_repeat_the_retained_notes() {
+#[ignore = "slow"]
+fn slow_pages_neither_lose_nor_repeat_the_retained_notes() {
     let cluster = Cluster::new(&[]).persistent();
     let mut agent = cluster.launch(0, &[]);
     let client = agent.client();

@@ -60,7 +60,8 @@ fn a_restart_changes_the_case_of_a_name_everywhere() {
 /// hostile`. Mutated messages come from many hosts, to stay below the per-host rate limit. Garbage
 /// comes from one, to exceed it.
 #[test]
-fn a_flood_changes_nothing_and_kills_nobody() {
+#[ignore = "slow"]
+fn slow_a_flood_changes_nothing_and_kills_nobody() {
     let _turn = cpu::heavy();
     let agents = three("lan");
     let to = agents[0].gossip.parse().unwrap();

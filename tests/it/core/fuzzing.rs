@@ -43,37 +43,44 @@ fn play(run: fn(&[u8]), seeds: &[Vec<u8>], mutations: usize) {
 }
 
 #[test]
-fn frames() {
+#[ignore = "slow"]
+fn slow_frames() {
     play(frames::frame, &seeds::frames(), 50_000);
 }
 
 #[test]
-fn bodies() {
+#[ignore = "slow"]
+fn slow_bodies() {
     play(frames::body, &seeds::bodies(), 50_000);
 }
 
 #[test]
-fn streams() {
+#[ignore = "slow"]
+fn slow_streams() {
     play(crate::cases::streams::run, &seeds::streams(), 3000);
 }
 
 #[test]
-fn cores() {
+#[ignore = "slow"]
+fn slow_cores() {
     play(crate::cases::script::run, &seeds::scripts(), 1000);
 }
 
 #[test]
-fn running_clusters() {
+#[ignore = "slow"]
+fn slow_running_clusters() {
     play(peers::run, &peers::seeds(), 1000);
 }
 
 #[test]
-fn metadata_patches() {
+#[ignore = "slow"]
+fn slow_metadata_patches() {
     play(patches::run, &patches::seeds(), 1500);
 }
 
 #[test]
-fn service_attributes() {
+#[ignore = "slow"]
+fn slow_service_attributes() {
     let seeds = services::seeds();
     assert!(
         seeds
@@ -95,7 +102,8 @@ fn lock_messages() {
 }
 
 #[test]
-fn requests() {
+#[ignore = "slow"]
+fn slow_requests() {
     play(crate::cases::http::run, &seeds::requests(), 36_000);
 }
 

@@ -188,7 +188,8 @@ fn large_responses_use_tcp() {
 
 /// A flood of digests costs a bounded amount of hashing; the rest is dropped and counted.
 #[test]
-fn a_flood_of_digests_is_cut_off() {
+#[ignore = "slow"]
+fn slow_a_flood_of_digests_is_cut_off() {
     support::cpu::background();
     let mut node = acquainted(500);
     let sums = Summary::Buckets(vec![BucketSum(1); 512].into());

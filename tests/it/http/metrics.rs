@@ -111,7 +111,8 @@ fn required_metrics_exist_from_the_start() {
 
 /// Label cardinality is fixed. See prometheus/consul_exporter#213.
 #[test]
-fn neither_members_nor_requests_add_a_series() {
+#[ignore = "slow"]
+fn slow_neither_members_nor_requests_add_a_series() {
     let _turn = cpu::heavy();
     let first = Agent::start("n1", &[]);
     let alone = series(&metrics(&first));

@@ -136,14 +136,16 @@ fn start_with_tls() -> (
 }
 
 #[test]
-fn tls_adds_only_its_own_state_to_a_watcher() {
+#[ignore = "slow"]
+fn slow_tls_adds_only_its_own_state_to_a_watcher() {
     let _turn = cpu::heavy();
     let (agent, connect) = start_with_tls();
     assert!(kib_per_watcher(&agent, 1024, || connect(&agent)) < 34);
 }
 
 #[test]
-fn tls_connections_that_open_together_stay_open_for_their_first_request() {
+#[ignore = "slow"]
+fn slow_tls_connections_that_open_together_stay_open_for_their_first_request() {
     let _turn = cpu::exclusive();
     raise_descriptor_limit();
     let (agent, connect) = start_with_tls();

@@ -274,7 +274,8 @@ fn patterns_are_compiled_without_delaying_other_work() {
 }
 
 #[test]
-fn a_change_ends_only_the_filtered_watch_that_it_concerns() {
+#[ignore = "slow"]
+fn slow_a_change_ends_only_the_filtered_watch_that_it_concerns() {
     let _turn = cpu::heavy();
     let [agent, peer] = pair();
     register_instances(&agent, &agent);
@@ -296,7 +297,8 @@ fn a_filter_that_would_run_for_long_is_refused() {
 }
 
 #[test]
-fn large_events_are_replayed_in_bounded_memory() {
+#[ignore = "slow"]
+fn slow_large_events_are_replayed_in_bounded_memory() {
     let _turn = cpu::heavy();
     let [agent] = Cluster::new(&[]).persistent().start();
     store_large_events(&agent);
@@ -304,7 +306,8 @@ fn large_events_are_replayed_in_bounded_memory() {
 }
 
 #[test]
-fn an_amplified_response_is_streamed() {
+#[ignore = "slow"]
+fn slow_an_amplified_response_is_streamed() {
     let _turn = cpu::heavy();
     let [owner, reader] = pair();
     register_amplifier(&owner, &reader);
@@ -325,7 +328,8 @@ fn a_streamed_response_is_complete() {
 }
 
 #[test]
-fn clients_that_do_not_read_lose_their_share_of_the_memory() {
+#[ignore = "slow"]
+fn slow_clients_that_do_not_read_lose_their_share_of_the_memory() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     // Each response takes 5.5 MB, which is more than a socket holds.

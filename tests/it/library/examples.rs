@@ -99,7 +99,8 @@ async fn start_worker(network: &TestNetwork, host: &str) -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shards_keep_their_progress_through_a_rolling_restart() {
+#[ignore = "slow"]
+async fn slow_shards_keep_their_progress_through_a_rolling_restart() {
     support::cpu::background();
     let (network, hosts) = (TestNetwork::new(1), ["n0", "n1", "n2"]);
     let mut nodes = Vec::new();
@@ -120,7 +121,8 @@ async fn shards_keep_their_progress_through_a_rolling_restart() {
 /// Adding or removing one of N instances moves at most 1/N + 10 % of the shards, all to or from
 /// that instance.
 #[tokio::test(start_paused = true)]
-async fn shards_move_no_more_than_they_must_and_keep_their_progress() {
+#[ignore = "slow"]
+async fn slow_shards_move_no_more_than_they_must_and_keep_their_progress() {
     support::cpu::background();
     let network = TestNetwork::new(1);
     let worker = |host| start_worker(&network, host);

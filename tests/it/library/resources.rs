@@ -112,7 +112,8 @@ fn files() -> usize {
 /// hashicorp/consul#4011, #8504, canonical/microcloud#845: status calls hung while gossip was
 /// heavy, or while dead members were being asked.
 #[test]
-fn status_is_answered_during_a_flood_and_with_silent_members() {
+#[ignore = "slow"]
+fn slow_status_is_answered_during_a_flood_and_with_silent_members() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     let runtime = tokio::runtime::Runtime::new().unwrap();

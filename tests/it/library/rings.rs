@@ -72,7 +72,8 @@ async fn a_wait_ends_for_a_value_outside_the_table() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_shard_ends_with_one_owner_after_joins_leaves_and_crashes() {
+#[ignore = "slow"]
+async fn slow_every_shard_ends_with_one_owner_after_joins_leaves_and_crashes() {
     support::cpu::background();
     const HOSTS: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "n6"];
     for seed in 0..20 {

@@ -37,7 +37,8 @@ fn history(seed: u64) -> [String; 5] {
 }
 
 #[test]
-fn a_seed_decides_the_whole_run() {
+#[ignore = "slow"]
+fn slow_a_seed_decides_the_whole_run() {
     support::cpu::background();
     let runs = [1, 2, 3].map(history);
     assert!(runs.iter().all(|logs| logs[2].contains("deploy")));

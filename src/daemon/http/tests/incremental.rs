@@ -151,7 +151,8 @@ async fn read_all(api: &Api) -> Vec<Answer> {
 }
 
 #[tokio::test]
-async fn results_equal_a_rebuild_and_their_indexes_advance_only_with_them() {
+#[ignore = "slow"]
+async fn slow_results_equal_a_rebuild_and_their_indexes_advance_only_with_them() {
     for seed in 0..4 {
         let (mut rng, mut start) = (Rng::seed_from_u64(seed), offering());
         start.members.truncate(3);

@@ -210,7 +210,8 @@ async fn status_requests_do_not_keep_an_unreachable_leader_in_office() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_with_a_slow_disk_is_reported_and_loses_office() {
+#[ignore = "slow"]
+async fn slow_a_voter_with_a_slow_disk_is_reported_and_loses_office() {
     for milliseconds in [700, 1400, 2100] {
         survive(
             async |world, host| world.slow_disk(host, milliseconds),

@@ -96,14 +96,16 @@ async fn run(seed: u64) -> Arc<World> {
 }
 
 #[test]
-fn one_seed_gives_one_history() {
+#[ignore = "slow"]
+fn slow_one_seed_gives_one_history() {
     let trace = |seed| format!("{:?}", run(seed).history);
     let [first, second] = [0, 0].map(trace);
     assert!(first.contains("Granted") && first == second);
 }
 
 #[test]
-fn histories_are_linearizable_and_leases_never_overlap() {
+#[ignore = "slow"]
+fn slow_histories_are_linearizable_and_leases_never_overlap() {
     let seeds = std::env::var("LOCK_SEEDS").unwrap_or("0..3".into());
     let (first, end) = seeds.split_once("..").unwrap();
     let (mut leases, mut expiries, mut snapshots) = (0, 0, 0);

@@ -11,7 +11,8 @@ use crate::daemon::locks::lease::TTL_MIN;
 use crate::daemon::locks::{LOCKS_MAX, Outcome};
 
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_grants_within_five_seconds_and_gives_leases_a_full_ttl() {
+#[ignore = "slow"]
+async fn slow_a_new_leader_grants_within_five_seconds_and_gives_leases_a_full_ttl() {
     for seed in 0..10 {
         let world = World::with_group(seed, 3).await;
         let client = Client::new(&world, 3, "a");

@@ -49,7 +49,8 @@ async fn occupy(world: &Arc<World>) -> Call {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_hundred_waiters_are_served_in_order_with_two_commands_each() {
+#[ignore = "slow"]
+async fn slow_two_hundred_waiters_are_served_in_order_with_two_commands_each() {
     let world = World::with_group(0, 3).await;
     let release = occupy(&world).await;
     let mut waiters = Vec::new();

@@ -82,7 +82,8 @@ async fn init_can_be_repeated_after_a_crash_at_any_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replace_can_be_repeated_after_a_crash_at_any_step() {
+#[ignore = "slow"]
+async fn slow_replace_can_be_repeated_after_a_crash_at_any_step() {
     // An offset of 0 replaces the leader.
     for (crash, offset) in (0..180)
         .step_by(5)

@@ -222,7 +222,8 @@ fn age(dir: &TestDir, by: Duration) {
 /// productdevbook/unemail#107, paveg/hono-idempotency#26, membrane/api-gateway PR#1862: a flood of
 /// keys took all memory, or threw out those that were in use.
 #[tokio::test]
-async fn a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
+#[ignore = "slow"]
+async fn slow_a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
     let dir = TestDir::new();
     let store = SqliteStore::open(&dir.data(), "default", NOW, || 1).expect("opened");
     drop(store);

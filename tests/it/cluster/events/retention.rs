@@ -123,7 +123,8 @@ fn events_from_eight_generations_arrive_in_order() {
 }
 
 #[test]
-fn a_member_catches_up_on_more_bytes_than_fit_in_memory() {
+#[ignore = "slow"]
+fn slow_a_member_catches_up_on_more_bytes_than_fit_in_memory() {
     let _turn = cpu::heavy();
     catch_up::run(Dir::new(), 600, 65_000);
 }
@@ -277,7 +278,8 @@ fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
 }
 
 #[test]
-fn health_changes_do_not_reset_a_reader_of_user_events() {
+#[ignore = "slow"]
+fn slow_health_changes_do_not_reset_a_reader_of_user_events() {
     let _turn = cpu::heavy();
     let dir = Dir::new();
     let (config, data) = (busy_config(&dir), dir.path("n1"));

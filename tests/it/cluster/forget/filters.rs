@@ -123,7 +123,8 @@ fn a_missing_or_dangerous_selection_is_a_usage_error() {
 }
 
 #[test]
-fn more_members_than_the_agent_can_track_are_forgotten_and_confirmed() {
+#[ignore = "slow"]
+fn slow_more_members_than_the_agent_can_track_are_forgotten_and_confirmed() {
     const DEPARTED: usize = 140;
     let _slot = cpu::heavy();
     let agents: [_; 2] = Cluster::new(&[]).start();

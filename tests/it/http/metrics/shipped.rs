@@ -126,7 +126,8 @@ fn promtool_understands_every_query_of_the_dashboard() {
 }
 
 #[test]
-fn alerts_pass_promtool_checks_and_tests() {
+#[ignore = "slow"]
+fn slow_alerts_pass_promtool_checks_and_tests() {
     if !has("promtool", "prometheus") {
         return;
     }

@@ -196,7 +196,8 @@ fn consul_watch_runs_its_handler_only_for_its_own_service() {
 }
 
 #[test]
-fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
+#[ignore = "slow"]
+fn slow_thousands_of_queries_block_cheaply_while_other_clients_are_served() {
     let _turn = cpu::heavy();
     const WATCHERS: usize = 4200;
     raise_descriptor_limit();
