@@ -11,6 +11,8 @@
 //! 3. Send everything in `transmits`. Datagrams may be lost. For a stream, pass in each response as
 //!    `Input::Reply`, and always finish with `Input::ExchangeEnded`, even on failure.
 //! 4. Never let time go backwards.
+//!
+//! To restart a node, pass its `saved_state` to `Node::start`, with a higher generation.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +23,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumord::member::{Generation, NodeId, NodeName, Status};
 use rumord::protocol::{
-    Bootstrap, Config, Event, ExchangeId, Identity, Input, Node, Outbox, StreamId, Transmit,
+    Config, Effects, Event, ExchangeId, Identity, Input, Node, Outbox, SavedState, Startup,
+    StreamId, Transmit,
 };
 use rumord::time::Instant;
 
@@ -82,29 +85,42 @@ struct Host {
     changes: Sender<Change>,
 }
 
+/// The data that a real host would write to its disk.
+#[derive(Default)]
+pub struct Disk {
+    generation: Generation,
+    saved: SavedState,
+}
+
 /// A running host. Dropping it simulates a crash.
 pub struct Running {
     /// Its address.
     pub address: SocketAddr,
     stop: Sender<()>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<JoinHandle<Disk>>,
+}
+
+impl Running {
+    /// Stops the host without notice, and returns its disk.
+    pub fn crash(&mut self) -> Option<Disk> {
+        // An error means that it has ended.
+        let _ = self.stop.send(());
+        self.thread.take()?.join().ok()
+    }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // An error means that it has ended.
-        let _ = self.stop.send(());
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        self.crash();
     }
 }
 
-/// Starts a host of this number, which joins through `join`.
+/// Starts a host of this number, which joins through `join` or the members on its `disk`.
 pub fn start(
     network: &Network,
     number: u16,
     join: Option<SocketAddr>,
+    disk: Disk,
     changes: Sender<Change>,
 ) -> Result<Running, Box<dyn std::error::Error>> {
     let address = SocketAddr::from(([127, 0, 0, 1], 1000 + number));
@@ -113,18 +129,17 @@ pub fn start(
     let identity = Identity {
         name: name.clone(),
         cluster: "example".into(),
-        generation: Generation(since_epoch.as_secs()),
+        generation: Generation(since_epoch.as_secs().max(disk.generation.0 + 1)),
         node_id: NodeId(number.into()),
         address,
         tags: Default::default(),
         services: Vec::new(),
     };
-    let bootstrap = match join {
-        Some(_) => Bootstrap::Join,
-        None => Bootstrap::Alone,
-    };
-    let seed = u64::from(number);
-    let node = Node::new(identity, Config::local(), bootstrap, seed, Instant::ORIGIN)?;
+    let mut startup = Startup::new(number.into(), since_epoch);
+    startup.join.extend(join.map(Into::into));
+    startup.saved = disk.saved;
+    let effects = &mut Effects::new();
+    let node = Node::start(identity, Config::local(), startup, Instant::ORIGIN, effects)?;
     let mut host = Host {
         node,
         name,
@@ -138,11 +153,14 @@ pub fn start(
     };
     let (stop, stopped) = mpsc::channel();
     let thread = thread::spawn(move || {
-        host.feed(Input::WallClock { since_epoch });
         let join: Vec<SocketAddr> = join.into_iter().collect();
         host.feed(Input::Join { addresses: &join });
         while stopped.try_recv().is_err() {
             host.turn();
+        }
+        Disk {
+            generation: host.node.state().generation,
+            saved: host.node.saved_state(host.now()),
         }
     });
     Ok(Running {
@@ -249,13 +267,14 @@ impl Host {
     }
 }
 
-/// Starts three hosts, crashes one, and returns the status changes that they observe.
+/// Starts three hosts, crashes and restarts one, and returns the status changes that they observe.
 pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let network = Network::default();
     let (changes, received) = mpsc::channel();
-    let first = start(&network, 1, None, changes.clone())?;
-    let second = start(&network, 2, Some(first.address), changes.clone())?;
-    let third = start(&network, 3, Some(second.address), changes)?;
+    let start = |number, join, disk| start(&network, number, join, disk, changes.clone());
+    let first = start(1, None, Disk::default())?;
+    let second = start(2, Some(first.address), Disk::default())?;
+    let mut third = start(3, Some(second.address), Disk::default())?;
     let mut lines = Vec::new();
     let mut until = |matches: fn(&Change) -> bool, wanted: usize| {
         let mut seen = std::collections::BTreeSet::new();
@@ -270,12 +289,18 @@ pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Erro
     };
     // Each of three hears of two others.
     until(|change| change.status == Status::Alive, 6)?;
-    drop(third);
+    let disk = third.crash().ok_or("the host has panicked")?;
     until(
         |change| change.status == Status::Dead && change.of.as_str() == "n3",
         2,
     )?;
-    drop((first, second));
+    // The saved members lead back to the cluster without a join address.
+    let third = start(3, None, disk)?;
+    until(
+        |change| change.status == Status::Alive && change.of.as_str() == "n3",
+        2,
+    )?;
+    drop((first, second, third));
     Ok(lines)
 }
 

@@ -40,6 +40,8 @@ mod metadata;
 mod outbox;
 mod probe;
 mod queries;
+mod saved;
+mod startup;
 mod stats;
 mod sync;
 mod table;
@@ -65,9 +67,7 @@ pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
-pub use input::{
-    Bootstrap, EventMark, Identity, Input, LastView, MetadataChange, NodeError, Peers, TrafficTally,
-};
+pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
 pub use lifecycle::{ClusterView, Forgetting, Rival};
 pub use outbox::{
     Accusation, CasePhase, CaseReport, Decision, Event, EventKind, Evidence, ExchangeId,
@@ -77,6 +77,8 @@ pub use outbox::{
     VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use probe::SharedSettings;
+pub use saved::{LastRun, LastView, Peers, SavedState, StoredAges};
+pub use startup::{JoinEntry, Startup};
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
@@ -134,7 +136,31 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node that starts at `now`. All its random choices derive from `rng_seed`.
+    /// Starts a node at `now`, for the first time or from its [saved state](Node::saved_state). It appends
+    /// events and notifications to `effects`, but sends nothing yet.
+    ///
+    /// # Errors
+    /// The configuration or the identity is invalid.
+    pub fn start(
+        identity: Identity,
+        config: Config,
+        startup: Startup,
+        now: Instant,
+        effects: &mut Effects,
+    ) -> Result<Self, NodeError> {
+        let bootstrap = match startup.join.is_empty() {
+            true => Bootstrap::Alone,
+            false => Bootstrap::Join,
+        };
+        let mut node = Node::new(identity, config, bootstrap, startup.rng_seed, now)?;
+        node.cx.swap_effects(effects);
+        node.subsystems.start(&mut node.cx, startup);
+        node.cx.swap_effects(effects);
+        Ok(node)
+    }
+
+    /// Creates a node without a wall clock or saved state; see [`start`](Node::start). All its random
+    /// choices derive from `rng_seed`.
     ///
     /// # Errors
     /// The configuration or the identity is invalid.

@@ -10,8 +10,8 @@ use rumord::member::{
     Tags, UserEvent,
 };
 use rumord::protocol::{
-    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Notification, Outbox,
-    QueryAnswer, RELEASE_UNIX_SECONDS, StreamId, Transmit, WatchAction, WatchEnd,
+    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Notification,
+    QueryAnswer, RELEASE_UNIX_SECONDS, Startup, StreamId, Transmit, WatchAction, WatchEnd,
 };
 use rumord::time::Instant;
 use rumord::wire::ClusterTag;
@@ -59,16 +59,15 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
         tags,
         services: Vec::new(),
     };
-    let node = Node::new(identity, Config::lan(), bootstrap, number.into(), START);
-    let mut node = node.expect("the identity is valid");
-    let since_epoch = Duration::from_secs(GENERATION.0);
-    node.handle(START, Input::WallClock { since_epoch }, &mut Outbox::new());
-    let ring = ring();
-    node.handle(START, Input::Keyring { ring: &ring }, &mut Outbox::new());
-    for command in [Command::ServeQueries, Command::EnableWatches] {
-        node.handle_command(START, command, &mut Effects::new());
+    let mut startup = Startup::new(number.into(), Duration::from_secs(GENERATION.0));
+    if bootstrap == Bootstrap::Join {
+        startup.join.push(address(1).into());
     }
-    node
+    startup.keyring = Some(ring());
+    startup.serves_queries = true;
+    startup.detects_exits = true;
+    let node = Node::start(identity, Config::lan(), startup, START, &mut Effects::new());
+    node.expect("the identity is valid")
 }
 
 /// The answer of a handler that returns its input, if `notification` is a query.

@@ -99,7 +99,6 @@ pub(super) struct Parts {
     pub(super) coordinates: watch::Sender<Coordinates>,
     pub(super) responders: Arc<Responders>,
     pub(super) events: EventPipeline,
-    pub(super) recorder: RunRecorder,
     pub(super) traffic: Traffic,
 }
 
@@ -137,7 +136,7 @@ impl Driver {
             core: Core::new(parts.core),
             wall_clock_at: parts.clock.now() + WALL_CLOCK_PERIOD,
             clock: parts.clock,
-            recorder: parts.recorder,
+            recorder: RunRecorder::default(),
             transport: parts.transport,
             advertised: parts.advertised,
             joins: Joins::new(options.join, parts.family, options.host),
@@ -167,18 +166,8 @@ impl Driver {
 
     /// Runs until the node has left, or every handle is gone.
     async fn serve(&mut self, requests: &mut Inbox) -> StopCause {
-        let since_epoch = self.clock.source.since_epoch();
-        self.execute(Input::WallClock { since_epoch });
-        self.execute(Command::AttachEventStore {
-            gaps: &self.store.load_gaps(),
-        });
-        self.execute(Command::OfferEventsOf(&self.store.load_origins()));
-        if let Some(upto) = self.store.load_handover() {
-            self.execute(Command::RestoreHandover(upto));
-        }
         self.record_run();
         self.events.index_local();
-        self.execute(Command::ServeQueries);
         let mut is_flooded = false;
         loop {
             self.run_due();

@@ -1,57 +1,86 @@
-//! Decides whether a node returns to the cluster of its previous run, and saves this run's.
-//!
-//! A stop and a start needs the saved peers, in case the seeds are down. A host that has moved must not
-//! contact them, or it would merge two clusters. The join list tells the two apart.
+//! Reads the core's startup options from the store, and saves this run's place in its cluster.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use super::discovery::resolve;
-use super::events::store::{LastRun, Store};
+use super::events::store::{Restored, Store};
 use super::options::NodeConfig;
-use super::snapshot::Remembered;
-use crate::member::{Status, keyed_hash};
-use crate::protocol::Node;
+use crate::member::{Remembered, keyed_hash};
+use crate::protocol::{JoinEntry, LastRun, Node, SavedState};
 
 /// The hash domain of a join command, which may contain a secret.
 const COMMAND_DOMAIN: u64 = 40;
+/// Maximum former peers that a warning names.
+const NAMED_MAX: usize = 5;
+
+/// The configured join addresses and join command.
+pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
+    let addresses = options.join.iter().map(|text| {
+        JoinEntry::new(
+            text.clone(),
+            resolve::literals(std::slice::from_ref(text)).pop(),
+        )
+    });
+    let hash = |it: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, it.as_bytes()));
+    let command = options
+        .join_command
+        .iter()
+        .map(|it| JoinEntry::new(hash(it), None));
+    addresses.chain(command).collect()
+}
+
+/// Completes `restored` from the store, given the wall-clock time `now`.
+pub(super) fn saved_state(
+    options: &NodeConfig,
+    restored: &Restored,
+    now: SystemTime,
+) -> SavedState {
+    let members = restored.members.iter().map(|member| Remembered {
+        name: member.name.clone(),
+        address: member.address,
+        node_id: member.node_id,
+        generation: member.generation,
+        silence: now.duration_since(member.last_seen).unwrap_or_default(),
+        stored: true,
+    });
+    SavedState {
+        members: members.collect(),
+        last_run: options.store.load_last_run(),
+        has_known_others: restored.has_known_others(&options.name),
+        events: restored.user_events.clone(),
+        marks: restored.marks.clone(),
+        gaps: options.store.load_gaps(),
+        origins: options.store.load_origins(),
+        handed_over: options.store.load_handover(),
+        ages: options.store.load_ages(),
+    }
+}
+
+/// Tells the operator how to return to the `former` peers, since a replaced seed looks like a move.
+pub(super) fn warn_of_move(mut former: Vec<Remembered>) {
+    former.sort_by_key(|it| it.silence);
+    let (names, addresses): (Vec<_>, Vec<_>) = former
+        .iter()
+        .take(NAMED_MAX)
+        .map(|it| (it.name.as_str(), it.address.to_string()))
+        .unzip();
+    tracing::warn!(
+        peers = former.len(),
+        "this node left its cluster and has a new join list, so it does not contact its former \
+         peers, such as {}; if it was not meant to move to another cluster, run `rumord join {}`",
+        names.join(", "),
+        addresses.join(" ")
+    );
+}
 
 /// Keeps the store's [`LastRun`] up to date.
+#[derive(Default)]
 pub(super) struct RunRecorder {
-    /// The join list at the start.
-    configured: BTreeSet<String>,
-    address: SocketAddr,
     saved: Option<LastRun>,
 }
 
 impl RunRecorder {
-    /// The node's own `address` is omitted beside others, because it is in the lists of any cluster.
-    pub(super) fn new(options: &NodeConfig, address: SocketAddr) -> Self {
-        let is_other = |it: &&String| resolve::literals(std::slice::from_ref(it)) != [address];
-        let hash = |it: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, it.as_bytes()));
-        let addresses = options
-            .join
-            .iter()
-            .filter(|it| options.join.len() == 1 || is_other(it))
-            .cloned();
-        RunRecorder {
-            configured: addresses
-                .chain(options.join_command.iter().map(hash))
-                .collect(),
-            address,
-            saved: None,
-        }
-    }
-
-    /// Whether the node has left the cluster of the `last` run, and is told to join another.
-    pub(super) fn has_moved(&self, last: &LastRun, peers: &[Remembered]) -> bool {
-        let seeds = resolve::literals(&Vec::from_iter(self.configured.iter().cloned()));
-        (last.has_left || peers.is_empty())
-            && !self.configured.is_empty()
-            && !last.join.iter().any(|it| self.configured.contains(it))
-            && !peers.iter().any(|it| seeds.contains(&it.address))
-    }
-
     /// Passes the state of `core`, whose join list is now `join`, to `store` if it has changed.
     pub(super) fn record<'a>(
         &mut self,
@@ -59,18 +88,9 @@ impl RunRecorder {
         core: &Node,
         join: impl Iterator<Item = &'a String>,
     ) {
-        let mut entries = self.configured.clone();
-        entries.extend(join.cloned());
-        if entries.is_empty() {
-            // The first node of a cluster is its own seed.
-            entries.insert(self.address.to_string());
-        }
-        let run = LastRun {
-            view: core.last_view(),
-            has_left: core.own_status() == Status::Left,
-            join: entries.into_iter().collect(),
-        };
-        // A start with a wrong join list must not erase the way back.
+        let mut run = core.last_run();
+        let entries = BTreeSet::from_iter(join.cloned().chain(run.join));
+        run.join = entries.into_iter().collect();
         if run.view.is_some() && self.saved.as_ref() != Some(&run) {
             store.record_last_run(self.saved.insert(run));
         }

@@ -8,6 +8,5 @@ pub use super::events::log::{
 };
 pub use super::events::marks::{MARK_GENERATIONS_MAX, Marks};
 pub use super::events::memory_store::MemoryStore;
-pub use super::events::store::{
-    Arrival, Durable, Kept, LastRun, Offer, Restored, Store, StoredAges,
-};
+pub use super::events::store::{Arrival, Durable, Kept, Offer, Restored, Store};
+pub use crate::protocol::{LastRun, StoredAges};

@@ -12,11 +12,12 @@ use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox, ProbeLoad};
 use crate::member::{
     Attribute, Coordinate, EventRange, EventRef, Generation, MetadataError, NodeName, QueryError,
-    QueryReply, ServiceChange, ServiceError, UserEvent,
+    QueryReply, Remembered, ServiceChange, ServiceError, UserEvent,
 };
 use crate::wire::QueryHeader;
 
-/// An operation on a node.
+/// An operation on a node. [`Node::start`](super::Node::start) does the work of those that configure or
+/// restore a new node, in the right order.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Command<'a> {
@@ -214,6 +215,9 @@ pub enum Notification {
     RestartAnnounced(NodeName),
     /// A leave or restart ends although only some active members have acknowledged this many local events.
     EventsPartlyHandedOver(usize),
+    /// The node starts without contacting these saved members, because it left them and has a new join
+    /// list. It has moved to another cluster, or else its cluster's only seed was replaced.
+    SavedMembersIgnored(Vec<Remembered>),
 }
 
 /// New identities for the last at-least-once events of a local generation.

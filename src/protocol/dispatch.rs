@@ -7,6 +7,7 @@
 mod datagrams;
 mod probes;
 mod records;
+mod startup;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -204,10 +205,7 @@ impl Subsystems {
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
-            Input::Remember { members } => {
-                piggyback.events.note_remembered(cx, members);
-                lifecycle.restore_peers(cx, members);
-            }
+            Input::Remember { members } => self.restore_members(cx, members),
             Input::Leave { timeout } => {
                 piggyback.gossip.flush_local(cx);
                 lifecycle.begin_handover(cx, Departure::Leave, timeout);

@@ -241,28 +241,3 @@ pub enum NodeError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
 }
-
-/// The other members at the end of a run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Peers {
-    /// Some may have been running.
-    #[default]
-    Running,
-    /// All had left or were dead.
-    Departed,
-    /// The node was a cluster of one.
-    None,
-}
-
-/// The cluster as a member last knew it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct LastView {
-    /// The state of the other members.
-    pub peers: Peers,
-    /// The members that had left, or may have been [scaled down](super::Command::ExpectScaleDowns).
-    pub left: Vec<NodeName>,
-    /// The members that were forgotten during what may have been a partition. They are contacted but
-    /// never listed.
-    pub forgotten: Vec<Remembered>,
-}

@@ -19,6 +19,7 @@ mod forget;
 mod generation;
 mod handover;
 mod join;
+mod join_list;
 mod last_view;
 mod leave;
 mod peer_cache;
@@ -31,8 +32,9 @@ mod seeds;
 mod tests;
 
 use super::context::{Context, Life};
-use super::input::LastView;
 use super::outbox::{ExchangeId, StreamId};
+use super::saved::LastView;
+use super::startup::JoinEntry;
 use super::stats::Rejection;
 use crate::member::NameHash;
 use crate::sorted::{SortedMap, SortedSet};
@@ -67,10 +69,14 @@ pub use {
 /// Joins, admits, leaves and forgets.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
+    /// The join list at the start.
+    join_list: Vec<JoinEntry>,
     seeds: Seeds,
     peer_cache: PeerCache,
     /// Whether a member has admitted this node.
     admitted: bool,
+    /// Whether this run or an earlier one has listed another member.
+    has_known_others: bool,
     /// Whether this node will start after the events of its seed, as of the last command.
     is_new_member: bool,
     view: ClusterView,
@@ -107,9 +113,11 @@ impl Lifecycle {
     /// Creates the state of a node that has not contacted anybody.
     pub fn new(cx: &Context) -> Self {
         Lifecycle {
+            join_list: Vec::new(),
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),
             admitted: false,
+            has_known_others: false,
             is_new_member: cx.life == Life::Joining,
             view: match cx.life {
                 Life::Ready => ClusterView::Whole,

@@ -1,5 +1,7 @@
 //! Read-only views of a node, for snapshots, simulators and tests.
 
+mod saving;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,6 @@ use super::command::EventStall;
 use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
-use super::input::{EventMark, LastView};
 use super::lifecycle::{ClusterView, Forgetting, Rival};
 use super::outbox::Explanation;
 use super::stats::{Queue, Stats};
@@ -277,18 +278,6 @@ impl Node {
         self.subsystems.lifecycle.view()
     }
 
-    /// The view to be restored in the next run. `None` if this node has never been a member.
-    #[must_use]
-    pub fn last_view(&self) -> Option<LastView> {
-        self.subsystems.lifecycle.last_view(&self.cx)
-    }
-
-    /// The status in this node's own record.
-    #[cfg(feature = "runtime")]
-    pub(crate) fn own_status(&self) -> Status {
-        self.cx.own_standing().status
-    }
-
     /// The announced address of `member`, if its metadata should have arrived by now.
     #[cfg(feature = "runtime")]
     pub(crate) fn address_without_metadata(
@@ -522,30 +511,6 @@ impl Node {
     #[must_use]
     pub fn shared_settings(&self) -> &[(NodeName, super::SharedSettings)] {
         self.subsystems.prober.shared_settings()
-    }
-
-    /// The high-water mark of every known event sequence, to be restored in a later run. Events up
-    /// to a mark are not needed any more, including those sent before this node joined.
-    pub fn event_marks(&self) -> impl Iterator<Item = EventMark> + '_ {
-        self.subsystems.piggyback.events.event_marks()
-    }
-
-    /// The time for which `name` has been known under its current node id, to be restored in a later
-    /// run.
-    #[must_use]
-    pub fn peer_age(&self, name: &NodeName, now: Instant) -> Option<Duration> {
-        self.subsystems.piggyback.events.peer_age(name.hash(), now)
-    }
-
-    /// The local event up to which other members have stored all that is owed to them, to be
-    /// restored in a later run.
-    #[must_use]
-    pub fn last_handed_over(&self) -> Option<EventRef> {
-        let awaited = self.subsystems.lifecycle.awaited(&self.cx);
-        self.subsystems
-            .piggyback
-            .events
-            .last_handed_over(&self.cx, &awaited)
     }
 
     /// The local events that have not been sent yet, and whether receivers lag behind.

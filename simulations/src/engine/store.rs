@@ -44,10 +44,8 @@ pub struct EventStore {
     pub(crate) rejected: BTreeSet<EventRef>,
     /// Lost events that no member alive in this node's table retained when it gave up.
     pub(crate) unobtainable: BTreeSet<EventRef>,
-    /// Whether the current process has attached this store to its core.
-    attached: bool,
-    /// The time at which the first of its processes started, in milliseconds.
-    pub(crate) first_start_ms: Option<u64>,
+    /// The start of the first of its processes that knew another member, in milliseconds.
+    pub(crate) first_start_ms: u64,
     /// Whether a reboot or a revert has made the member's age unknown to it.
     pub(crate) has_lost_age: bool,
     /// The time that reverts have hidden from its monotonic clock.
@@ -64,11 +62,9 @@ pub struct EventStore {
 }
 
 impl EventStore {
-    /// The store of `process`, with what an earlier one left.
-    pub(crate) fn of(process: ProcessId, left: Option<&EventStore>) -> Self {
-        let mut store = left.cloned().unwrap_or_default();
+    /// Hands `store` to a new `process`.
+    pub(crate) fn of(process: ProcessId, mut store: EventStore) -> Self {
         store.lineage.push(process);
-        store.attached = false;
         store.not_handed_over = 0;
         store.partly_handed_over = 0;
         store
@@ -248,9 +244,14 @@ impl EventStore {
         self.gaps.iter().any(|gap| gap.contains(event))
     }
 
-    /// Returns the gaps to attach the store with, once per process.
-    pub(crate) fn attach(&mut self) -> Option<&[EventRange]> {
-        (!std::mem::replace(&mut self.attached, true)).then_some(&self.gaps[..])
+    /// The ranges that were lost or rejected.
+    pub(crate) fn undelivered(&self) -> Vec<EventRange> {
+        let rejected = self.rejected.iter().filter_map(|it| self.at.get(it));
+        let rejected = rejected
+            .map(|&index| &self.events[index])
+            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+            .map(|it| EventRange::new(it.origin.clone(), it.generation, it.sequence..=it.sequence));
+        self.gaps.iter().cloned().chain(rejected).collect()
     }
 
     /// The origins of the at-least-once events that were sent at or after `cutoff_ms`.

@@ -3,6 +3,7 @@
 mod commands;
 mod copies;
 mod cpu;
+mod data_dir;
 pub(crate) mod datagrams;
 mod disks;
 mod encryption;
@@ -12,7 +13,6 @@ mod faults;
 mod hosts;
 mod lifecycle;
 mod metadata;
-pub(crate) mod peer_cache;
 mod presets;
 mod queries;
 mod reports;
@@ -345,7 +345,6 @@ impl World {
 
     /// Passes one command to a core and applies the effects.
     pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
-        self.attach_store(id);
         let process = &mut self.processes[id.0];
         let source = watch::Source::of(&command);
         let (revision, cursor) = (process.node.revision(), process.node.table_cursor());
@@ -384,10 +383,7 @@ impl World {
             self.versions
                 .update(&mut self.processes[id.0], cursor, self.now);
         }
-        if self.options.checking == Checking::Everything {
-            let sound = self.checker.inspect(self.now, &self.processes[id.0]);
-            self.report(sound);
-        }
+        self.inspect(id);
         self.arm(id);
         if !stored.is_empty() {
             self.confirm_stored(id, &stored);
@@ -398,6 +394,14 @@ impl World {
             } else if let Some(kept) = &mut self.notifications {
                 kept.push((id, notification));
             }
+        }
+    }
+
+    /// Checks the invariants of a process.
+    fn inspect(&mut self, id: ProcessId) {
+        if self.options.checking == Checking::Everything {
+            let sound = self.checker.inspect(self.now, &self.processes[id.0]);
+            self.report(sound);
         }
     }
 

@@ -8,9 +8,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rumord::member::{Generation, NodeId, NodeName, Remembered, Status};
+use rumord::member::{Generation, NodeId, NodeName, Status};
 use rumord::protocol::{
-    Bootstrap, Config, Event, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS,
+    Config, Effects, Event, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, SavedState,
+    Startup,
 };
 use rumord::time::Instant;
 
@@ -20,7 +21,6 @@ use super::snapshot::{Owners, Seen};
 use super::transitions;
 use super::violation::Violation;
 use crate::engine::world::Tampering;
-use crate::engine::world::peer_cache::known_to;
 
 /// The port of every node.
 const PORT: u16 = 7480;
@@ -45,7 +45,7 @@ pub struct Seat {
     /// The state stored in the data directory.
     generation: Generation,
     node_id: NodeId,
-    remembered: Rc<Vec<Remembered>>,
+    saved: Rc<SavedState>,
     ended_at: Instant,
     /// A hash of the state that determines the process's behaviour.
     hash: u64,
@@ -95,7 +95,7 @@ impl Cluster {
             life: 0,
             generation: Generation::default(),
             node_id: NodeId::default(),
-            remembered: Rc::default(),
+            saved: Rc::default(),
             ended_at: Instant::ORIGIN,
             hash: 0,
         };
@@ -155,7 +155,7 @@ impl Cluster {
         let clock = Generation(wall.as_secs());
         if again == Again::Fresh || held.life == 1 {
             held.node_id = NodeId((seat as u64 + 1) << 32 | u64::from(held.life));
-            held.remembered = Rc::default();
+            held.saved = Rc::default();
             held.generation = clock;
         } else {
             held.generation = clock.max(Generation(held.generation.0 + 1));
@@ -169,13 +169,12 @@ impl Cluster {
             tags: BTreeMap::new(),
             services: Vec::new(),
         };
-        let bootstrap = match join.is_empty() {
-            true => Bootstrap::Alone,
-            false => Bootstrap::Join,
-        };
         let rng_seed = (seat as u64) << 32 | u64::from(held.life);
         let config = Config::clone(&self.config);
-        let node = match Node::new(identity, config, bootstrap, rng_seed, self.now) {
+        let mut startup = Startup::new(rng_seed, wall);
+        startup.join = join.iter().map(|&it| it.into()).collect();
+        startup.saved = SavedState::clone(&held.saved).after(self.now.since(held.ended_at));
+        let node = match Node::start(identity, config, startup, self.now, &mut Effects::new()) {
             Ok(node) => node,
             Err(error) => panic!("{}: {error}", held.name),
         };
@@ -184,11 +183,6 @@ impl Cluster {
         if let Some(own) = held.seen.own() {
             Rc::make_mut(&mut self.owners).note(own);
         }
-        let held = &self.seats[seat];
-        let down = self.now.since(held.ended_at);
-        let members: Vec<Remembered> = held.remembered.iter().map(|it| older(it, down)).collect();
-        self.feed(seat, Input::WallClock { since_epoch: wall })?;
-        self.feed(seat, Input::Remember { members: &members })?;
         self.feed(seat, Input::Join { addresses: join })
     }
 
@@ -211,7 +205,7 @@ impl Cluster {
         let Some(node) = held.node.take() else {
             return Ok(());
         };
-        held.remembered = Rc::new(known_to(&node, self.now, Duration::ZERO));
+        held.saved = Rc::new(node.saved_state(self.now));
         held.generation = held.generation.max(node.state().generation);
         held.ended_at = self.now;
         held.hash = 0;
@@ -368,13 +362,6 @@ impl Cluster {
     #[must_use]
     pub fn shown(&self, node: &Node, seat: usize) -> Option<Status> {
         node.status_of(&self.seats[seat].name)
-    }
-}
-
-fn older(member: &Remembered, down: Duration) -> Remembered {
-    Remembered {
-        silence: member.silence + down,
-        ..member.clone()
     }
 }
 

@@ -176,7 +176,7 @@ impl Sent {
     /// met it, and its own clock dates its first start later. It is then identical to a new member,
     /// which must skip the events.
     fn seems_to_predate(&self, process: &Process) -> bool {
-        let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
+        let first_start = Duration::from_millis(process.store.first_start_ms);
         !self.known.contains(&process.node_id)
             && self.at < Instant::ORIGIN + first_start + process.store.hidden_time
     }
@@ -220,7 +220,7 @@ pub fn none_predates_a_member(
     taken_for_reverted: &BTreeSet<NodeId>,
 ) -> Result<(), String> {
     for process in world.processes().filter(|it| !it.store.has_lost_age) {
-        let first_start = Duration::from_millis(process.store.first_start_ms.unwrap_or(0));
+        let first_start = Duration::from_millis(process.store.first_start_ms);
         for (at, event) in &process.events {
             let Event::User(event) = event else { continue };
             let reference = event.event_ref();

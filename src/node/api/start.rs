@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -19,8 +18,8 @@ use crate::node::driver::transport::Transport;
 use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
 use crate::node::events::first_second::FirstSecond;
-use crate::node::events::store::{self, Restored, StoredAges};
-use crate::node::last_run::RunRecorder;
+use crate::node::events::store::Restored;
+use crate::node::last_run;
 use crate::node::net::address::Host;
 use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
@@ -28,10 +27,7 @@ use crate::node::net::sockets::Sockets;
 use crate::node::options::{GossipAddresses, NodeConfig};
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{
-    self, Bootstrap, Command, Effects, Identity, Input, MetadataChange, NodeError, Outbox,
-};
-use crate::time::Instant;
+use crate::protocol::{self, Effects, Identity, NodeError, Notification, Startup};
 use crate::wire::{ClusterTag, Sealer};
 
 impl NodeConfig {
@@ -60,9 +56,7 @@ async fn assemble(
     let restored = options.store.load();
     let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let recorder = RunRecorder::new(&options, address);
-    let mut core = core(identity, &options, &restored, &recorder, rng_seed, &clock)?;
-    configure(&mut core, &options, clock.now());
+    let core = core(identity, &options, &restored, rng_seed, &clock)?;
     let encryption = encryption(&options, bound);
     let services = ServiceCache::default();
     let publisher = Publisher::new(
@@ -114,24 +108,9 @@ async fn assemble(
         coordinates,
         responders,
         events,
-        recorder,
         traffic: node.traffic.clone(),
     };
     Ok((node, Driver::new(parts, options).run(inbox)))
-}
-
-/// Applies the options that are not part of the core's configuration.
-fn configure(core: &mut protocol::Node, options: &NodeConfig, now: Instant) {
-    if options.exit_detection {
-        core.handle_command(now, Command::EnableWatches, &mut Effects::new());
-    }
-    if options.expects_scale_downs {
-        core.handle_command(now, Command::ExpectScaleDowns, &mut Effects::new());
-    }
-    if let Some(lease) = options.maintenance.clone() {
-        let change = &MetadataChange::BeginMaintenance(lease);
-        core.handle(now, Input::Describe { change }, &mut Outbox::new());
-    }
 }
 
 fn identity(options: &NodeConfig, address: SocketAddr) -> Identity {
@@ -210,71 +189,37 @@ fn encryption(options: &NodeConfig, bound: SocketAddr) -> Encryption {
     encryption
 }
 
-/// Creates the core and restores the stored state.
+/// Starts the core from the stored state.
 fn core(
     identity: Identity,
     options: &NodeConfig,
     restored: &Restored,
-    recorder: &RunRecorder,
     rng_seed: u64,
     clock: &Clock,
 ) -> Result<protocol::Node, StartError> {
-    let bootstrap = if options.join.is_empty() && options.join_command.is_none() {
-        Bootstrap::Alone
-    } else {
-        Bootstrap::Join
+    let startup = Startup {
+        rng_seed,
+        join: last_run::join_list(options),
+        saved: last_run::saved_state(options, restored, clock.wall_now()),
+        since_epoch: clock.source.since_epoch(),
+        keyring: options.keyring.clone(),
+        maintenance: options.maintenance.clone(),
+        stores_events: true,
+        detects_exits: options.exit_detection,
+        serves_queries: true,
+        expects_scale_downs: options.expects_scale_downs,
     };
-    let (ages, now) = (options.store.load_ages(), clock.now());
-    let mut core = protocol::Node::new(identity, options.config.clone(), bootstrap, rng_seed, now)
-        .map_err(|error| match error {
-            NodeError::Config(error) => StartError::Config(error),
-            NodeError::Metadata(error) => StartError::Metadata(error),
-        })?;
-    // These inputs produce no output before the first deadline.
-    let mut outbox = Outbox::new();
-    let is_new = !restored.has_known_others(&options.name);
-    // A new node that has not published starts after the events that its seed has.
-    if !is_new || !restored.marks.is_empty() || !restored.user_events.is_empty() {
-        let known = Input::RestoreEvents {
-            events: &restored.user_events,
-            marks: &restored.marks,
-        };
-        core.handle(now, known, &mut outbox);
-    }
-    if let Some(ring) = &options.keyring {
-        core.handle(now, Input::Keyring { ring }, &mut outbox);
-    }
-    let last = options.store.load_last_run();
-    if !recorder.has_moved(&last, &restored.members) {
-        if let Some(view) = &last.view {
-            core.handle_command(now, Command::RestoreView(view), &mut Effects::new());
+    let (config, mut effects) = (options.config.clone(), Effects::new());
+    let core = protocol::Node::start(identity, config, startup, clock.now(), &mut effects);
+    // The events are not logged, because the first snapshot already shows their result.
+    for notification in effects.notifications {
+        options.observer.notification(&notification);
+        if let Notification::SavedMembersIgnored(former) = notification {
+            last_run::warn_of_move(former);
         }
-        let members = store::remembered(&restored.members, clock.wall_now());
-        core.handle(now, Input::Remember { members: &members }, &mut outbox);
-    } else if !restored.members.is_empty() {
-        tracing::info!(
-            "ignoring the saved members, because this node left and has a new join list"
-        );
     }
-    restore_ages(&mut core, now, &ages, is_new);
-    Ok(core)
-}
-
-/// A node counts as starting now until it has known another member.
-fn restore_ages(core: &mut protocol::Node, now: Instant, ages: &StoredAges, is_new: bool) {
-    let effects = &mut Effects::new();
-    core.handle_command(now, Command::RestoreEventAges(&ages.events), effects);
-    core.handle_command(now, Command::RestorePeerAges(&ages.peers), effects);
-    if let Some(age) = is_new.then_some(Duration::ZERO).or(ages.member) {
-        let (unix_ms, peers) = (0, &[]);
-        core.handle_command(
-            now,
-            Command::SetFirstStart {
-                unix_ms,
-                age,
-                peers,
-            },
-            effects,
-        );
-    }
+    core.map_err(|error| match error {
+        NodeError::Config(error) => StartError::Config(error),
+        NodeError::Metadata(error) => StartError::Metadata(error),
+    })
 }

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
@@ -11,11 +10,11 @@ use tokio::sync::{mpsc, oneshot};
 use super::backlog::Place;
 use super::log::{EventLog, LogEntry, Logged};
 use crate::member::{
-    self, Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeId,
-    NodeName, Uid, UserEvent,
+    Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeId, NodeName,
+    Uid, UserEvent,
 };
 use crate::node::snapshot::{Remembered, Snapshot, StoreCondition};
-use crate::protocol::{EventMark, LastView, Renumbering};
+use crate::protocol::{EventMark, LastRun, Renumbering, StoredAges};
 
 /// Persists a node's state and orders its log. A user event is logged and broadcast only once it is
 /// durable.
@@ -282,46 +281,6 @@ impl Restored {
             || self.marks.iter().any(|it| it.upto.origin != local.hash())
             || self.events.iter().any(is_about_other)
     }
-}
-
-/// A node's place in its cluster at the end of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LastRun {
-    /// The cluster, unless the node has never been a member.
-    pub view: Option<LastView>,
-    /// Whether the node left it.
-    pub has_left: bool,
-    /// The entries of the join list.
-    pub join: Vec<String>,
-}
-
-/// Ages measured across restarts. They must not depend on a clock that can be set.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StoredAges {
-    /// The time since the member's first start, if it is known.
-    pub member: Option<Duration>,
-    /// At-least-once events, each with the time since it was stored.
-    pub events: Vec<(EventRef, Duration)>,
-    /// Stored members, each with the time since it was first stored under its node id.
-    pub peers: Vec<(NodeName, Duration)>,
-}
-
-/// Converts stored members for the core, given the wall-clock time `now`.
-pub(in crate::node) fn remembered(
-    members: &[Remembered],
-    now: SystemTime,
-) -> Vec<member::Remembered> {
-    let one = |member: &Remembered| member::Remembered {
-        name: member.name.clone(),
-        address: member.address,
-        node_id: member.node_id,
-        generation: member.generation,
-        silence: now.duration_since(member.last_seen).unwrap_or_default(),
-        stored: true,
-    };
-    members.iter().map(one).collect()
 }
 
 /// The live node state that a store persists.

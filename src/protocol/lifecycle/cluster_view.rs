@@ -33,6 +33,7 @@ impl Lifecycle {
             self.advance_search(cx, membership, events);
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
+        self.note_others(!cx.is_alone());
         self.is_new_member = cx.life == Life::Joining && events.is_new_member();
         let view = self.decide_view(cx, membership);
         events.set_alone(view == ClusterView::Alone);

@@ -3,7 +3,7 @@
 use super::Lifecycle;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::Context;
-use crate::protocol::input::{LastView, Peers};
+use crate::protocol::saved::{LastView, Peers};
 
 /// The maximum number of members that are saved after their leave. The latest stay.
 const LEFT_MAX: usize = 256;
@@ -55,6 +55,15 @@ impl Lifecycle {
             },
             left,
         })
+    }
+
+    pub fn has_known_others(&self) -> bool {
+        self.has_known_others
+    }
+
+    /// Records whether another member `is_known`, or was to an earlier run.
+    pub fn note_others(&mut self, is_known: bool) {
+        self.has_known_others |= is_known;
     }
 
     /// Records that peers are out of reach, although they may be running.

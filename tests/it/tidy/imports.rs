@@ -16,8 +16,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::protocol",
-        "limits config stats accrual table common outbox input command context coordinates queries \
-         keyring events gossip metadata probe watch membership sync lifecycle dispatch view",
+        "limits config stats accrual table common outbox input saved startup command context \
+         coordinates queries keyring events gossip metadata probe watch membership sync lifecycle \
+         dispatch view",
     ),
     (
         "crate::node",

@@ -92,10 +92,8 @@ impl World {
             origin: process.clock.local(taken),
             ..process.clock
         };
-        process.store = EventStore::of(copy, Some(&process.store));
+        process.store = EventStore::of(copy, process.store);
         process.store.hidden_time += self.now.since(taken);
-        // The copied core is already attached to its store.
-        process.store.attach();
         let stood_still = self.now.since(taken).as_millis() as u64;
         let stored = process.store.stored_ms.values_mut();
         stored.for_each(|at| *at += stood_still);

@@ -1,15 +1,13 @@
 //! Publishing and storing user events.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rumord::member::{Delivery, EventKey, EventName, EventRange, EventRef, Status, UserEvent};
 use rumord::protocol::{Command, Input, Renumbering, StreamId};
 use rumord::situation;
 
-use super::{AddressChoice, World};
+use super::World;
 use crate::engine::process::{Process, ProcessId};
-use crate::engine::store;
 
 impl World {
     /// Publishes one event per body through a process.
@@ -84,73 +82,6 @@ impl World {
         std::iter::successors(Some(event), |it| self.renumbered.get(it).copied())
     }
 
-    /// Restores the events in the data directory of `last`. Another address means another host, whose
-    /// clock says nothing about their ages.
-    pub(super) fn restore_events(
-        &mut self,
-        id: ProcessId,
-        last: ProcessId,
-        address: AddressChoice,
-    ) {
-        let (left, now_ms) = (&self.processes[last.0], self.now_ms());
-        situation::note_if("unsynced-writes-are-lost", || {
-            left.disk.next_sync().is_some()
-        });
-        let marks = left
-            .node
-            .event_marks()
-            .filter_map(|it| left.disk.durable_part(it));
-        let (events, marks) = (left.store.restored(), Vec::from_iter(marks));
-        let handed_over = left.node.last_handed_over();
-        let mut own = store::EventStore::of(id, Some(&left.store));
-        if address != AddressChoice::Kept {
-            own.has_lost_age = true;
-            own.stored_ms.values_mut().for_each(|at| *at = now_ms);
-        }
-        let ages = own.ages(now_ms);
-        let process = &mut self.processes[id.0];
-        process.store = own;
-        let (events, marks) = (&events[..], &marks[..]);
-        self.feed(id, Input::RestoreEvents { events, marks });
-        self.execute(id, Command::RestoreEventAges(&ages));
-        let rejected = Vec::from_iter(self.processes[id.0].store.rejected.iter().copied());
-        self.execute(id, Command::RejectEvents(&rejected));
-        if let Some(upto) = handed_over {
-            self.execute(id, Command::RestoreHandover(upto));
-        }
-    }
-
-    /// Tells a core about its store, unless that has been done.
-    pub(super) fn attach_store(&mut self, id: ProcessId) {
-        let Some(gaps) = self.processes[id.0].store.attach().map(<[_]>::to_vec) else {
-            return;
-        };
-        let (now_ms, cutoff) = (self.now_ms(), self.retention_cutoff_ms());
-        let process = &mut self.processes[id.0];
-        let unix_ms = *process.store.first_start_ms.get_or_insert(now_ms);
-        let local = process.clock.local(self.now);
-        let origins = process.store.origins(cutoff);
-        // A restarted core has been told of an empty store before, and that age must be replaced.
-        let age = match process.store.has_lost_age {
-            true => Duration::MAX,
-            false => Duration::from_millis(now_ms - unix_ms),
-        };
-        let commands = [
-            Command::AttachEventStore { gaps: &gaps },
-            Command::OfferEventsOf(&origins),
-            Command::SetFirstStart {
-                unix_ms,
-                age,
-                peers: &[],
-            },
-        ];
-        for command in commands {
-            process
-                .node
-                .handle_command(local, command, &mut self.effects);
-        }
-    }
-
     /// Answers a core's read from its store.
     pub(super) fn read_events(&mut self, id: ProcessId, stream: StreamId, ranges: &[EventRange]) {
         let (store, cutoff) = (&self.processes[id.0].store, self.retention_cutoff_ms());
@@ -206,7 +137,7 @@ impl World {
             .is_some_and(|it| it.unix_ms < self.retention_cutoff_ms())
     }
 
-    fn retention_cutoff_ms(&self) -> u64 {
+    pub(super) fn retention_cutoff_ms(&self) -> u64 {
         let retention = self.options.config.event_retention.as_millis() as u64;
         self.now_ms().saturating_sub(retention)
     }

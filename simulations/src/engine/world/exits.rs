@@ -131,12 +131,6 @@ impl World {
         }
     }
 
-    pub(super) fn offer_watches(&mut self, id: ProcessId) {
-        if self.exits.enabled {
-            self.execute(id, Command::EnableWatches);
-        }
-    }
-
     pub(super) fn apply_watch_action(&mut self, id: ProcessId, action: WatchAction) {
         match action {
             WatchAction::Connect {

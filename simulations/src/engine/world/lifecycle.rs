@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt};
 use rumord::member::{Generation, Keyring, NameHash, NodeId, NodeName};
-use rumord::protocol::{Bootstrap, Command, Identity, Input, Node, PeriodStart, Roster};
+use rumord::protocol::{Command, Effects, Identity, Input, Node, PeriodStart, Roster, Startup};
 use rumord::time::Instant;
 
+use super::data_dir::DataDir;
 use super::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World, ring_key};
 use crate::engine::cipher::Cipher;
 use crate::engine::process::{Clock, Condition, Lateness, Process, ProcessId};
@@ -94,6 +95,10 @@ impl World {
     /// # Panics
     /// The address is in use, or the node's configuration is invalid.
     pub fn start(&mut self, start: Start) -> ProcessId {
+        self.start_from(start, DataDir::default())
+    }
+
+    fn start_from(&mut self, start: Start, data: DataDir) -> ProcessId {
         let id = ProcessId(self.processes.len());
         let address = start.address.unwrap_or_else(|| unused_address(id));
         assert!(!self.listeners.contains_key(&address), "{address} is taken");
@@ -102,17 +107,15 @@ impl World {
         let node_id = start.node_id.unwrap_or(NodeId(self.nodes_rng.next_u64()));
         let (tags, services) = self.presets.initial(&start.name);
         let identity = Identity {
-            name: start.name,
-            cluster: start.cluster,
+            name: start.name.clone(),
+            cluster: start.cluster.clone(),
             generation,
             node_id,
             address,
             tags,
             services,
         };
-        let ring = start.keyring.unwrap_or_else(first_ring);
-        let mut process = self.new_process(id, identity, &start.join, start.drift_ppm, &ring);
-        process.wall_ahead = start.wall_ahead;
+        let process = self.new_process(id, identity, &start, data);
         self.trace.note(
             self.now,
             Some(&process),
@@ -123,9 +126,8 @@ impl World {
         self.listeners.insert(address, id);
         self.failed_hosts.remove(&address);
         self.changes += 1;
-        self.feed(id, Input::WallClock { since_epoch: wall });
-        self.feed(id, Input::Keyring { ring: &ring });
-        self.offer_watches(id);
+        self.inspect(id);
+        self.arm(id);
         if !start.join.is_empty() {
             self.join(id, &start.join);
         }
@@ -136,31 +138,37 @@ impl World {
         &mut self,
         id: ProcessId,
         identity: Identity,
-        join: &[SocketAddr],
-        drift_ppm: i32,
-        ring: &Arc<Keyring>,
+        start: &Start,
+        data: DataDir,
     ) -> Process {
-        let cipher = Cipher::new(&identity.cluster, Arc::clone(ring), self.options.sealing);
+        let ring = start.keyring.clone().unwrap_or_else(first_ring);
+        let cipher = Cipher::new(&identity.cluster, Arc::clone(&ring), self.options.sealing);
         let seconds = self.nodes_rng.random_range(1..CLOCK_ORIGIN_SECONDS_MAX);
         let clock = Clock {
             started: self.now,
             origin: Instant::ORIGIN + Duration::from_secs(seconds),
-            drift_ppm,
+            drift_ppm: start.drift_ppm,
         };
-        let bootstrap = if join.is_empty() {
-            Bootstrap::Alone
-        } else {
-            Bootstrap::Join
-        };
+        let mut store = EventStore::of(id, data.store);
+        if !data.saved.has_known_others {
+            store.first_start_ms = self.now_ms();
+        }
         let preset = self.presets.configs.get(identity.name.as_str());
         let config = preset.unwrap_or(&self.options.config).clone();
-        let seed = self.nodes_rng.next_u64();
-        let made = Node::new(
+        let mut startup =
+            Startup::new(self.nodes_rng.next_u64(), self.wall_clock(start.wall_ahead));
+        startup.join = start.join.iter().map(|&it| it.into()).collect();
+        startup.saved = data.saved;
+        startup.keyring = Some(ring);
+        startup.stores_events = true;
+        startup.detects_exits = self.exits.enabled;
+        let effects = &mut Effects::new();
+        let made = Node::start(
             identity.clone(),
             config.clone(),
-            bootstrap,
-            seed,
+            startup,
             clock.origin,
+            effects,
         );
         let mut node = match made {
             Ok(node) => node,
@@ -176,19 +184,19 @@ impl World {
             generation: identity.generation,
             node_id: identity.node_id,
             address: identity.address,
-            joins: join.to_vec(),
+            joins: start.join.clone(),
             condition: Condition::Running,
             node,
             config,
             clock,
-            wall_ahead: 0,
+            wall_ahead: start.wall_ahead,
             lateness: Lateness::None,
             events: Vec::new(),
-            store: EventStore::of(id, None),
+            store,
             disk: Default::default(),
             sent: BTreeMap::new(),
             ended_at: None,
-            restored_from: None,
+            restored_from: data.writer,
             changes: 0,
             starved_until: None,
             late: None,
@@ -312,12 +320,11 @@ impl World {
                 .then(|| old.cipher.ring().cloned())
                 .flatten(),
         };
-        let restarted = self.start(start);
-        if restart.node_id == NodeIdChoice::Kept {
-            self.remember(restarted, id);
-            self.restore_events(restarted, id, restart.address);
-        }
-        restarted
+        let data = match restart.node_id {
+            NodeIdChoice::Kept => self.read_data_dir(id, restart.address),
+            NodeIdChoice::Fresh => DataDir::default(),
+        };
+        self.start_from(start, data)
     }
 
     /// Addresses of some members of `cluster` that run.

@@ -1,0 +1,83 @@
+//! Brings a new node into the state in which it starts.
+
+use std::time::Duration;
+
+use super::Subsystems;
+use crate::member::Remembered;
+use crate::protocol::command::Notification;
+use crate::protocol::context::Context;
+use crate::protocol::input::MetadataChange;
+use crate::protocol::metadata;
+use crate::protocol::saved::SavedState;
+use crate::protocol::startup::Startup;
+use crate::situation;
+
+impl Subsystems {
+    /// Applies the options, and restores the saved state.
+    pub fn start(&mut self, cx: &mut Context, startup: Startup) {
+        self.prober.on_wall_clock(cx, startup.since_epoch);
+        self.watches.enabled = startup.detects_exits;
+        if let Some(ring) = &startup.keyring {
+            self.piggyback.keys.install(ring);
+        }
+        if startup.stores_events {
+            self.piggyback.events.attach_store(&startup.saved.gaps);
+        }
+        if startup.serves_queries {
+            self.queries.responder.enable();
+        }
+        if startup.expects_scale_downs {
+            self.lifecycle.expect_scale_downs();
+        }
+        self.lifecycle.set_join_list(cx, startup.join);
+        self.restore_cluster(cx, &startup.saved);
+        self.restore_events(cx, &startup.saved);
+        if let Some(lease) = startup.maintenance {
+            let change = MetadataChange::BeginMaintenance(lease);
+            metadata::change_local(cx, &mut self.piggyback.gossip, &change);
+        }
+        self.finish_command(cx);
+    }
+
+    fn restore_cluster(&mut self, cx: &mut Context, saved: &SavedState) {
+        self.lifecycle.note_others(saved.has_known_others);
+        if !self.lifecycle.is_changing_cluster(saved) {
+            if let Some(view) = &saved.last_run.view {
+                self.lifecycle.restore_view(cx, view);
+            }
+            self.restore_members(cx, &saved.members);
+        } else if !saved.members.is_empty() {
+            situation::note("saved-members-are-ignored");
+            cx.notify(Notification::SavedMembersIgnored(saved.members.clone()));
+        }
+    }
+
+    pub(super) fn restore_members(&mut self, cx: &mut Context, members: &[Remembered]) {
+        self.piggyback.events.note_remembered(cx, members);
+        self.lifecycle.restore_peers(cx, members);
+    }
+
+    /// The members must have been restored, because their ages are added here.
+    fn restore_events(&mut self, cx: &mut Context, saved: &SavedState) {
+        let events = &mut self.piggyback.events;
+        // A new node that has not published starts after the events that its seed has.
+        if saved.has_known_others || !saved.marks.is_empty() || !saved.events.is_empty() {
+            events.on_restore_events(cx, &saved.events, &saved.marks);
+        }
+        events.restore_ages(cx, &saved.ages.events);
+        events.restore_peer_ages(cx, &saved.ages.peers);
+        let age = match saved.has_known_others {
+            true => saved.ages.member,
+            false => Some(Duration::ZERO),
+        };
+        if let Some(age) = age {
+            events.set_first_start(cx, age, &[]);
+        }
+        for origin in &saved.origins {
+            events.retain_origin(cx, origin);
+        }
+        if let Some(upto) = saved.handed_over {
+            events.restore_handover(cx, upto);
+        }
+    }
+}

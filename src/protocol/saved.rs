@@ -1,0 +1,101 @@
+//! The state that a node takes from one run to the next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::input::EventMark;
+use crate::member::{EventRange, EventRef, NodeName, Remembered, UserEvent};
+
+/// Everything that earlier runs have saved, for [`Startup`](super::Startup). The default is a first start.
+///
+/// [`Node::saved_state`](super::Node::saved_state) supplies the core's part. A caller that stores
+/// events adds `events`, `gaps`, `origins`, and the ages of the events and of the member.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SavedState {
+    /// The members that had not left. They are probed, and shown as dead until they reappear.
+    pub members: Vec<Remembered>,
+    /// The node's place in its cluster.
+    pub last_run: LastRun,
+    /// Whether any earlier run knew another member. Until then, every start counts as the first.
+    pub has_known_others: bool,
+    /// The most recent retained events, in sequence order.
+    pub events: Vec<Arc<UserEvent>>,
+    /// The high-water mark of each origin.
+    pub marks: Vec<EventMark>,
+    /// The events that were reported as lost or rejected.
+    pub gaps: Vec<EventRange>,
+    /// The origins of all unexpired events in the store.
+    pub origins: Vec<NodeName>,
+    /// The local event up to which nothing remains to be handed over.
+    pub handed_over: Option<EventRef>,
+    /// The ages of the member, its events and its peers.
+    pub ages: StoredAges,
+}
+
+impl SavedState {
+    /// The same state once the node has been stopped for `downtime`.
+    #[must_use]
+    pub fn after(mut self, downtime: Duration) -> Self {
+        let silences = self.members.iter_mut().map(|it| &mut it.silence);
+        let events = self.ages.events.iter_mut().map(|it| &mut it.1);
+        let peers = self.ages.peers.iter_mut().map(|it| &mut it.1);
+        for age in silences
+            .chain(events)
+            .chain(peers)
+            .chain(&mut self.ages.member)
+        {
+            *age = age.saturating_add(downtime);
+        }
+        self
+    }
+}
+
+/// A node's place in its cluster at the end of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LastRun {
+    /// The cluster, unless the node has never been a member.
+    pub view: Option<LastView>,
+    /// Whether the node left it.
+    pub has_left: bool,
+    /// The entries of the join list.
+    pub join: Vec<String>,
+}
+
+/// Ages measured across restarts. They must not depend on a clock that can be set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredAges {
+    /// The time since the member's first start, if it is known.
+    pub member: Option<Duration>,
+    /// At-least-once events, each with the time since it was stored.
+    pub events: Vec<(EventRef, Duration)>,
+    /// Stored members, each with the time since it was first stored under its node id.
+    pub peers: Vec<(NodeName, Duration)>,
+}
+
+/// The other members at the end of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Peers {
+    /// Some may have been running.
+    #[default]
+    Running,
+    /// All had left or were dead.
+    Departed,
+    /// The node was a cluster of one.
+    None,
+}
+
+/// The cluster as a member last knew it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct LastView {
+    /// The state of the other members.
+    pub peers: Peers,
+    /// The members that had left, or may have been [scaled down](super::Command::ExpectScaleDowns).
+    pub left: Vec<NodeName>,
+    /// The members that were forgotten during what may have been a partition. They are contacted but
+    /// never listed.
+    pub forgotten: Vec<Remembered>,
+}

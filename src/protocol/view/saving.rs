@@ -1,0 +1,94 @@
+//! Views of the state that a caller saves for the next run.
+
+use std::time::Duration;
+
+use crate::member::{EventRef, NodeName, Remembered, Status};
+use crate::protocol::Node;
+use crate::protocol::input::EventMark;
+use crate::protocol::saved::{LastRun, LastView, SavedState, StoredAges};
+use crate::time::Instant;
+
+impl Node {
+    /// The state for the next [start](Node::start), if the node stopped at `now`. It lacks the parts that
+    /// only an event store knows.
+    #[must_use]
+    pub fn saved_state(&self, now: Instant) -> SavedState {
+        let members = self.members_to_save(now);
+        let with_age = |it: &Remembered| Some((it.name.clone(), self.peer_age(&it.name, now)?));
+        SavedState {
+            last_run: self.last_run(),
+            has_known_others: self.subsystems.lifecycle.has_known_others(),
+            marks: self.event_marks().collect(),
+            handed_over: self.last_handed_over(),
+            ages: StoredAges {
+                peers: members.iter().filter_map(with_age).collect(),
+                ..StoredAges::default()
+            },
+            members,
+            ..SavedState::default()
+        }
+    }
+
+    /// The listed members that have not left, and the cached peers.
+    fn members_to_save(&self, now: Instant) -> Vec<Remembered> {
+        let others = self
+            .members(now)
+            .filter(|it| !it.local && it.status != Status::Left);
+        let listed = others.filter_map(|member| {
+            Some(Remembered {
+                address: member.metadata?.address,
+                name: member.name,
+                node_id: member.node_id,
+                generation: member.generation,
+                silence: match member.status {
+                    Status::Dead if !member.isolated_verdict => now.since(member.since),
+                    _ => Duration::ZERO,
+                },
+                stored: true,
+            })
+        });
+        let cached = self.remembered(now).map(|peer| Remembered {
+            stored: true,
+            ..peer
+        });
+        listed.chain(cached).collect()
+    }
+
+    /// The node's place in its cluster, with the join list that it started with. Add the entries that
+    /// were configured since. While it has no view, keep the previous run and its members, so that a
+    /// start with a wrong join list does not erase the way back.
+    #[must_use]
+    pub fn last_run(&self) -> LastRun {
+        self.subsystems.lifecycle.last_run(&self.cx)
+    }
+
+    /// The view to be restored in the next run. `None` if this node has never been a member.
+    #[must_use]
+    pub fn last_view(&self) -> Option<LastView> {
+        self.subsystems.lifecycle.last_view(&self.cx)
+    }
+
+    /// The high-water mark of every known event sequence, to be restored in a later run. Events up
+    /// to a mark are not needed any more, including those sent before this node joined.
+    pub fn event_marks(&self) -> impl Iterator<Item = EventMark> + '_ {
+        self.subsystems.piggyback.events.event_marks()
+    }
+
+    /// The time for which `name` has been known under its current node id, to be restored in a later
+    /// run.
+    #[must_use]
+    pub fn peer_age(&self, name: &NodeName, now: Instant) -> Option<Duration> {
+        self.subsystems.piggyback.events.peer_age(name.hash(), now)
+    }
+
+    /// The local event up to which other members have stored all that is owed to them, to be
+    /// restored in a later run.
+    #[must_use]
+    pub fn last_handed_over(&self) -> Option<EventRef> {
+        let awaited = self.subsystems.lifecycle.awaited(&self.cx);
+        self.subsystems
+            .piggyback
+            .events
+            .last_handed_over(&self.cx, &awaited)
+    }
+}
