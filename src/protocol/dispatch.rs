@@ -158,6 +158,7 @@ impl Subsystems {
             self.depart(cx, departure, timeout);
         }
         self.review(cx);
+        self.watches.follow_arrivals(cx);
         self.piggyback.gossip.run_broadcasts(cx);
         self.arm_timers(cx);
     }

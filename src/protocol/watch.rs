@@ -16,6 +16,7 @@ use super::command::Notification;
 use super::context::{Context, Life};
 use super::gossip::bare_gossip;
 use super::outbox::WatchAction;
+use crate::member::NameHash;
 use crate::wire::{Gossip, WatchHandshake};
 use incoming::IncomingWatches;
 use outgoing::OutgoingWatches;
@@ -34,6 +35,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Watches {
     /// Whether the driver executes [`WatchAction`]s.
     pub enabled: bool,
+    /// Whether a member may have joined or restarted since the watches were last chosen.
+    is_outdated: bool,
     pub outgoing: OutgoingWatches,
     pub incoming: IncomingWatches,
 }
@@ -42,10 +45,24 @@ impl Watches {
     /// Brings the watches into line with the member table.
     pub fn follow_table(&mut self, cx: &mut Context) {
         if self.enabled && cx.life == Life::Ready {
+            self.is_outdated = false;
             self.outgoing.follow_ring(cx);
             self.incoming.sweep(cx);
         } else {
             self.reset(cx);
+        }
+    }
+
+    /// Records that the record of `member` has changed.
+    pub fn note_member(&mut self, cx: &Context, member: NameHash) {
+        self.is_outdated |= self.enabled && cx.table.is_active(member);
+    }
+
+    /// Watches new successors without waiting for the next period. A node that watches nobody could not
+    /// tell the exits of its peers from a firewall.
+    pub fn follow_arrivals(&mut self, cx: &mut Context) {
+        if self.is_outdated && cx.life == Life::Ready {
+            self.follow_table(cx);
         }
     }
 

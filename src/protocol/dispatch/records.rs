@@ -185,6 +185,7 @@ impl Subsystems {
         );
         if changed {
             self.piggyback.events.note_member(cx, member);
+            self.watches.note_member(cx, member);
         }
         changed
     }

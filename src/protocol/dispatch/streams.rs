@@ -261,8 +261,6 @@ impl Subsystems {
         let mut marks = request.extensions.iter();
         self.answer_table(cx, stream, marks.any(|it| it.tag == Extension::NEW_MEMBER));
         self.lifecycle.join_through_any(cx);
-        // A seed that watches nobody yet could not tell the exits of its first peers from a firewall.
-        self.watches.follow_table(cx);
     }
 
     /// Sends a joiner the event marks, the keyring and the table.

@@ -17,6 +17,9 @@ const WATCHED: usize = 2;
 /// The delays between connection attempts after a FIN. An exiting process closes its sockets one by
 /// one, so its listener may still accept the first attempt.
 const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(10)];
+/// The delays after the first failed handshakes of a new watch. Its member may be about to learn of this
+/// node, or to complete its own join.
+const OPENING_DELAYS: &[Duration] = &[Duration::from_millis(10), Duration::from_millis(50)];
 /// The bounds of the reconnect delay.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -56,6 +59,8 @@ struct Watch {
     connection: Option<Connection>,
     /// The reconnect delays drawn since the backoff was reset.
     retries: u32,
+    /// The remaining [`OPENING_DELAYS`], until the watch is first established.
+    opening_delays: &'static [Duration],
     /// The number of failed attempts since a FIN, while the port is being checked.
     rechecks: Option<usize>,
     /// A FIN before this time is not checked, so that a proxy cannot cause a reconnect loop.
@@ -147,6 +152,7 @@ impl OutgoingWatches {
         connection.challenge = None;
         self.closed = None;
         watch.rechecks = None;
+        watch.opening_delays = &[];
         cx.timers.cancel(timer);
         let handshake = WatchHandshake {
             nonce: 0,
@@ -233,6 +239,7 @@ impl Watch {
             subject,
             connection: None,
             retries: 0,
+            opening_delays: OPENING_DELAYS,
             rechecks: None,
             next_check: cx.now,
         };
@@ -305,6 +312,12 @@ impl Watch {
     }
 
     fn on_attempt_failed(&mut self, cx: &mut Context, end: WatchEnd) -> Option<WatchSignal> {
+        if end != WatchEnd::Refused
+            && let Some(&delay) = self.opening_delays.split_off_first()
+        {
+            cx.timers.set(self.timer(), cx.now, delay);
+            return None;
+        }
         let refused = self.rechecks.is_some() && end == WatchEnd::Refused;
         match self.rechecks {
             Some(failed) if !refused && failed < RECHECK_DELAYS.len() => {
