@@ -77,6 +77,7 @@ pub(crate) use snapshot::service_cache::ServiceCache;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
+    authority::Authority,
     interests::{Interest, InterestGuard, Interests, ServiceKey},
     outages::Loss,
     row_history::RowCursor,

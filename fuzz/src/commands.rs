@@ -179,6 +179,10 @@ fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
     let mut view = LastView::default();
     view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
     view.left.push(name(1));
+    view.ephemeral
+        .push((name(9), Duration::from_secs(number.into())));
+    view.restarting
+        .push((name(9), Duration::from_secs(number.into())));
     execute(Command::ExpectScaleDowns);
     execute(Command::RestoreView(&view));
     execute(Input::Remember { members: &[] }.into());

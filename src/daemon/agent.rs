@@ -78,6 +78,7 @@ pub(crate) async fn run_configured(
     let seeds = seeds::Follower::start(&node, &settings);
     let callers = start_handlers(&node, &settings, &store);
     node.sample_on_demand().await;
+    node.authority.last_until_exit();
     let state = State {
         node: Arc::new(node.clone()),
         store: Arc::clone(&store),

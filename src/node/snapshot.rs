@@ -1,5 +1,6 @@
 //! Immutable snapshots of the node's state.
 
+pub(super) mod authority;
 pub(super) mod instances;
 pub(super) mod interests;
 #[cfg(feature = "status")]
@@ -92,18 +93,11 @@ impl Snapshot {
         }
     }
 
-    /// Whether the node answers discovery requests. A node that is [alone](ClusterView::Alone) does,
-    /// although its member list may be incomplete and its ring empty.
+    /// Whether the node answers discovery requests and is not leaving. A node that is
+    /// [alone](ClusterView::Alone) does, although its member list may be incomplete and its ring empty.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         matches!(self.view(), ClusterView::Alone | ClusterView::Whole)
-    }
-
-    /// Whether the node may say that a service or a member does not exist. It must have the whole table,
-    /// and not have waited in vain for a member's metadata.
-    #[cfg(feature = "status")]
-    pub(crate) fn may_deny(&self) -> bool {
-        self.view() == ClusterView::Whole && self.overdue_members().next().is_none()
     }
 
     /// The running members whose first metadata is overdue. Only these have an address without it.

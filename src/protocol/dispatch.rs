@@ -152,11 +152,7 @@ impl Subsystems {
     fn finish_command(&mut self, cx: &mut Context) {
         self.lifecycle
             .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
-        if let Some((departure, timeout)) =
-            self.lifecycle.end_handover(cx, &mut self.piggyback.events)
-        {
-            self.depart(cx, departure, timeout);
-        }
+        self.depart_after_handover(cx);
         self.review(cx);
         self.watches.follow_arrivals(cx);
         self.piggyback.gossip.run_broadcasts(cx);
@@ -207,10 +203,7 @@ impl Subsystems {
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
             Input::Remember { members } => self.restore_members(cx, members),
-            Input::Leave { timeout } => {
-                piggyback.gossip.flush_local(cx);
-                lifecycle.begin_handover(cx, Departure::Leave, timeout);
-            }
+            Input::Leave { timeout } => self.leave(cx, timeout),
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),
             Input::Stored { events } => piggyback.events.on_stored(cx, events),
@@ -231,8 +224,24 @@ impl Subsystems {
         }
     }
 
-    /// Announces a departure. The watches end now, so that nobody takes it for a process exit.
-    fn depart(&mut self, cx: &mut Context, departure: Departure, timeout: Duration) {
+    /// Starts a leave. If its announcement has to wait, the services must not receive traffic meanwhile.
+    fn leave(&mut self, cx: &mut Context, timeout: Duration) {
+        self.piggyback.gossip.flush_local(cx);
+        self.lifecycle.begin_handover(cx, Departure::Leave, timeout);
+        self.depart_after_handover(cx);
+        if self.lifecycle.is_handing_over() {
+            metadata::withdraw_services(cx, &mut self.piggyback.gossip);
+        }
+    }
+
+    /// Announces a departure whose handover is over. The watches end then, so that nobody takes it for a
+    /// process exit.
+    fn depart_after_handover(&mut self, cx: &mut Context) {
+        let Some((departure, timeout)) =
+            self.lifecycle.end_handover(cx, &mut self.piggyback.events)
+        else {
+            return;
+        };
         let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
         piggyback.gossip.flush_local(cx);
         self.lifecycle

@@ -120,7 +120,8 @@ pub enum Input<'a> {
         /// The members. Any beyond the table's limit are ignored.
         members: &'a [Remembered],
     },
-    /// Leaves the cluster gracefully, once another member has stored the local events.
+    /// Leaves the cluster gracefully, once another member has stored the local events. A node that has
+    /// to wait for that removes its service instances first.
     Leave {
         /// The maximum time to wait for acknowledgements. If the events use it up, the announcement
         /// gets up to 300 ms more.

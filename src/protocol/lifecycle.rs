@@ -25,6 +25,7 @@ mod leave;
 mod peer_cache;
 mod refused_clock;
 mod rejoin;
+mod saved_peers;
 mod scale_down;
 mod search;
 mod seeds;
@@ -48,6 +49,7 @@ use handover::Handover;
 use leave::Leaving;
 use peer_cache::PeerCache;
 use refused_clock::RefusedClock;
+use saved_peers::SavedPeers;
 use search::Search;
 use seeds::Seeds;
 
@@ -80,11 +82,14 @@ pub struct Lifecycle {
     /// Whether this node will start after the events of its seed, as of the last command.
     is_new_member: bool,
     view: ClusterView,
+    /// The view before a departure was announced.
+    lookup_view: ClusterView,
     /// Whether the table lists the cluster, or did when the node began to leave.
     has_table: bool,
     /// The cluster before the latest search. `None` if this node was not a member then.
     last_view: Option<LastView>,
     search: Option<Search>,
+    saved_peers: SavedPeers,
     expects_scale_downs: bool,
     /// The open joins whose table was announced as partial.
     partial_replies: SortedSet<ExchangeId>,
@@ -112,6 +117,10 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// Creates the state of a node that has not contacted anybody.
     pub fn new(cx: &Context) -> Self {
+        let view = match cx.life {
+            Life::Ready => ClusterView::Whole,
+            _ => ClusterView::Outsider,
+        };
         Lifecycle {
             join_list: Vec::new(),
             seeds: Seeds::new(cx.config.join_retry),
@@ -119,13 +128,12 @@ impl Lifecycle {
             admitted: false,
             has_known_others: false,
             is_new_member: cx.life == Life::Joining,
-            view: match cx.life {
-                Life::Ready => ClusterView::Whole,
-                _ => ClusterView::Outsider,
-            },
+            view,
+            lookup_view: view,
             has_table: cx.life == Life::Ready,
             last_view: None,
             search: None,
+            saved_peers: SavedPeers::default(),
             expects_scale_downs: false,
             partial_replies: SortedSet::new(),
             ask_at: Instant::ORIGIN,

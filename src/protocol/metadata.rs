@@ -33,7 +33,9 @@ pub use fetch::{
     on_fetch_ended, reset, start_fetches, sweep_fetches,
 };
 pub use fragments::Fragments;
-pub use local::{change_local, change_services, replace_local, set_attribute, set_tag};
+pub use local::{
+    change_local, change_services, replace_local, set_attribute, set_tag, withdraw_services,
+};
 pub use patching::{Patcher, attachments};
 
 // For the test of the table in `limits`.

@@ -98,4 +98,8 @@ pub struct LastView {
     /// The members that were forgotten during what may have been a partition. They are contacted but
     /// never listed.
     pub forgotten: Vec<Remembered>,
+    /// The ephemeral members, each with the silence after which it is forgotten.
+    pub ephemeral: Vec<(NodeName, Duration)>,
+    /// The members that had announced a restart, each with the rest of its grace period.
+    pub restarting: Vec<(NodeName, Duration)>,
 }

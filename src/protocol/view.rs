@@ -278,6 +278,20 @@ impl Node {
         self.subsystems.lifecycle.view()
     }
 
+    /// The view by which lookups are answered. It differs from [`view`](Node::view) only while the node
+    /// announces a leave or a restart, during which it keeps the view that it had.
+    #[must_use]
+    pub fn lookup_view(&self) -> ClusterView {
+        self.subsystems.lifecycle.lookup_view()
+    }
+
+    /// Whether the table lacks a peer that may be restarting along with this node. The node must not say
+    /// that a service does not exist meanwhile, even if its view is whole.
+    #[must_use]
+    pub fn awaits_restarts(&self) -> bool {
+        self.subsystems.lifecycle.awaits_restarts()
+    }
+
     /// The announced address of `member`, if its metadata should have arrived by now.
     #[cfg(feature = "runtime")]
     pub(crate) fn address_without_metadata(

@@ -209,7 +209,7 @@ fn check_handover(
 }
 
 /// The members that a leaver counts as having `acknowledged` no longer list it as active. If it
-/// completes `early`, those include all of its active members.
+/// completes `early`, those include all of its active members that it has not seen exit.
 fn check_announcement(
     world: &World,
     leaver: &Process,
@@ -230,7 +230,8 @@ fn check_announcement(
     let mut active = leaver
         .node
         .records()
-        .filter(|it| it.standing.status.is_active());
+        .filter(|it| it.standing.status.is_active())
+        .filter(|it| !leaver.node.decision(&it.name).is_some_and(|it| it.exited));
     if acknowledged > informed.len()
         || (!early.is_zero() && active.any(|it| !informed.contains(&it.name)))
     {

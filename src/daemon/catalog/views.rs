@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Topic};
 use crate::member::{ServiceIndex, Tags};
-use crate::node::{Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
+use crate::node::{Authority, Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -18,6 +18,8 @@ use crate::node::{Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot
 pub(crate) struct View {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(super) directory: Arc<Directory>,
+    /// Whether the node answers lookups.
+    pub(crate) is_serving: bool,
 }
 
 /// The source of views for one node.
@@ -28,6 +30,7 @@ pub(crate) struct Views {
     pub(crate) consul_indexes: super::indexes::Indexes,
     /// `None` if the snapshots do not come from a [`Node`].
     interests: Option<Interests>,
+    authority: Authority,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
     used: Notify,
@@ -54,6 +57,7 @@ impl Views {
         Views {
             cache: node.services.clone(),
             interests: Some(node.interests.clone()),
+            authority: node.authority.clone(),
             state: Mutex::new(state),
             ..Views::default()
         }
@@ -64,14 +68,16 @@ impl Views {
     pub(crate) fn latest(&self, load: impl FnOnce() -> Arc<Snapshot>) -> View {
         let mut state = self.lock();
         let snapshot = load();
+        let is_serving = self.authority.may_answer(&snapshot);
         if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
             state.snapshot = Arc::downgrade(&snapshot);
             let replaced = state.cursor.advance(&snapshot);
             let directory = Arc::make_mut(&mut state.directory);
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
-            let is_same_view = directory.set_authority(snapshot.may_deny(), snapshot.index);
+            let is_same_view =
+                directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);
             let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
-            if snapshot.is_serving() && is_same_view {
+            if is_serving && is_same_view {
                 changed
                     .iter()
                     .filter_map(|topic| state.watchers.get(topic))
@@ -85,6 +91,7 @@ impl Views {
         }
         View {
             snapshot,
+            is_serving,
             directory: Arc::clone(&state.directory),
         }
     }

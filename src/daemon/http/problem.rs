@@ -102,8 +102,8 @@ impl IntoResponse for Problem {
 
 /// A discovery response would deny something that this node cannot know.
 pub(crate) fn isolated() -> Problem {
-    let detail = "this node has lost contact with other members or cannot fetch their services; \
-                  `rumord doctor` names them, and `rumord forget --force NAME` removes one that is \
-                  permanently gone";
+    let detail = "this node has lost contact with other members, awaits their restart or cannot \
+                  fetch their services; `rumord doctor` names them, and `rumord forget --force NAME` \
+                  removes one that is permanently gone";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

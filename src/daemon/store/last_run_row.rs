@@ -1,13 +1,14 @@
 //! The node's place in its cluster at the end of the last run.
 //!
-//! The table is created on first use, and releases before 0.5.0 ignore it.
+//! The tables are created on first use. Releases before 0.5.0 ignore both. That release ignores
+//! `last_run_limit`, which a trigger empties when it replaces the run.
 
 use std::time::Duration;
 
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use super::rows::has_table;
-use crate::member::{Generation, NodeId, Remembered};
+use crate::member::{Generation, NodeId, NodeName, Remembered};
 use crate::node::storage::LastRun;
 use crate::protocol::{LastView, Peers};
 
@@ -26,6 +27,13 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
              has_left integer not null,
              join_list text not null
          ) strict;
+         create table if not exists last_run_limit (
+             kind text not null,
+             member text not null,
+             length_ms integer not null
+         ) strict;
+         create trigger if not exists last_run_replaced after insert on last_run
+             begin delete from last_run_limit; end;
          delete from last_run",
     )?;
     let view = run.view.as_ref();
@@ -41,9 +49,41 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
         run.has_left,
         run.join.join("\n")
     ];
-    transaction
-        .execute("insert into last_run values (?1, ?2, ?3, ?4, ?5)", row)
-        .map(drop)
+    transaction.execute("insert into last_run values (?1, ?2, ?3, ?4, ?5)", row)?;
+    if let Some(view) = view {
+        write_limits(transaction, "ephemeral", &view.ephemeral)?;
+        write_limits(transaction, "restarting", &view.restarting)?;
+    }
+    Ok(())
+}
+
+fn write_limits(
+    transaction: &Transaction,
+    kind: &str,
+    limits: &[(NodeName, Duration)],
+) -> rusqlite::Result<()> {
+    let mut insert =
+        transaction.prepare_cached("insert into last_run_limit values (?1, ?2, ?3)")?;
+    for (member, length) in limits {
+        let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
+        insert.execute(params![kind, member.as_str(), length_ms])?;
+    }
+    Ok(())
+}
+
+/// Invalid rows are skipped.
+fn read_limits(connection: &Connection, kind: &str) -> rusqlite::Result<Vec<(NodeName, Duration)>> {
+    if !has_table(connection, "last_run_limit")? {
+        return Ok(Vec::new());
+    }
+    let mut query =
+        connection.prepare("select member, length_ms from last_run_limit where kind = ?1")?;
+    let rows = query.query_map([kind], |row| {
+        let (member, length_ms): (String, i64) = row.try_into()?;
+        let length = length_ms.try_into().ok().map(Duration::from_millis);
+        Ok(member.parse().ok().zip(length))
+    })?;
+    rows.filter_map(Result::transpose).collect()
 }
 
 /// The member rows take precedence. They are saved sooner, and are all that earlier releases wrote.
@@ -67,9 +107,13 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let (peers, left, forgotten, has_left, join): (Option<String>, String, String, bool, String) =
         connection.query_row(query, [], |row| row.try_into())?;
     let peers = PEERS.iter().find(|it| Some(it.1) == peers.as_deref());
+    let ephemeral = read_limits(connection, "ephemeral")?;
+    let restarting = read_limits(connection, "restarting")?;
     Ok(LastRun {
         view: peers.map(|&(peers, _)| LastView {
             peers,
+            ephemeral,
+            restarting,
             forgotten: forgotten.lines().filter_map(parse_peer).collect(),
             left: left.lines().filter_map(|it| it.parse().ok()).collect(),
         }),
@@ -110,6 +154,8 @@ mod tests {
             peers: Peers::Departed,
             left: vec!["n1".parse().unwrap(), "n2".parse().unwrap()],
             forgotten: vec![parse_peer("n3 [::1]:7480 1 2 3").unwrap()],
+            ephemeral: vec![("n4".parse().unwrap(), Duration::from_secs(10))],
+            restarting: vec![("n5".parse().unwrap(), Duration::from_millis(1500))],
         };
         let run = LastRun {
             view: Some(view),
@@ -117,7 +163,9 @@ mod tests {
             join: vec!["a".into(), "b:1".into()],
         };
         let transaction = connection.transaction().unwrap();
-        write(&transaction, &run).unwrap();
+        for _ in 0..2 {
+            write(&transaction, &run).unwrap();
+        }
         assert_eq!(read(&transaction), Ok(run));
         transaction
             .execute("insert into member values (null)", [])

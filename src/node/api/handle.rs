@@ -21,6 +21,7 @@ use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
+use crate::node::snapshot::authority::Authority;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::row_history::RowHistory;
@@ -74,6 +75,8 @@ pub struct Node {
     pub(crate) history: RowHistory,
     #[cfg_attr(not(feature = "status"), allow(dead_code))]
     pub(crate) interests: Interests,
+    #[cfg_attr(not(feature = "status"), allow(dead_code))]
+    pub(crate) authority: Authority,
     pub(super) rings: RingCache,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,

@@ -81,6 +81,7 @@ async fn assemble(
         snapshot: Arc::clone(publisher.slot()),
         history: publisher.history().clone(),
         interests: publisher.interests().clone(),
+        authority: publisher.authority().clone(),
         rings: RingCache::default(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),

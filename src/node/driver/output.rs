@@ -86,6 +86,7 @@ impl Driver {
         if !addresses.is_empty() {
             self.transport
                 .update_peers(&self.publisher.slot().load(), &addresses);
+            self.record_run();
         }
         self.events.flush(self.core.node());
         self.transport.flush(outbox.transmits.drain(..), now);

@@ -23,6 +23,7 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
+use crate::node::snapshot::authority::Authority;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
@@ -79,6 +80,7 @@ pub(in crate::node) struct Publisher {
     /// The rows of the previous snapshot.
     spare: Option<Rows>,
     history: RowHistory,
+    authority: Authority,
     /// Counts the snapshots in which member addresses may have changed.
     address_revision: u64,
     /// The old and new addresses of changed members, until the driver takes them.
@@ -162,6 +164,7 @@ impl Publisher {
             has_stored_rows: false,
             spare: None,
             history: RowHistory::default(),
+            authority: Authority::default(),
             address_revision: 0,
             changed_addresses: BTreeSet::new(),
             store: Arc::clone(&options.store),
@@ -188,6 +191,10 @@ impl Publisher {
 
     pub(in crate::node) fn history(&self) -> &RowHistory {
         &self.history
+    }
+
+    pub(in crate::node) fn authority(&self) -> &Authority {
+        &self.authority
     }
 
     pub(in crate::node) fn interests(&self) -> &Interests {
@@ -226,6 +233,7 @@ impl Publisher {
             last.node.readiness = Readiness::Leaving;
             // Unless the node has left, its table wrongly lists it as running.
             last.node.returning |= last.members.iter().any(|it| it.local && it.is_present());
+            self.authority.close(&cause);
             self.slot.store(Arc::new(last));
             self.published.send_replace(Some(cause));
         }
@@ -369,6 +377,7 @@ impl Publisher {
         let replaced =
             is_tracked.then(|| rows::replaced(core, cursor, &self.slot.load().members, now));
         self.record_changes(&snapshot, replaced.flatten());
+        self.authority.update(core, snapshot.index);
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)

@@ -26,9 +26,24 @@ impl Context {
         }
     }
 
-    /// Records that the process `instance` announced its restart to an earlier run of this node.
-    pub fn restore_restart(&mut self, member: NameHash, instance: Instance) {
-        self.restarts.insert(member, (instance, self.now));
+    /// Records that the process `instance` announced its restart to an earlier run of this node, and has
+    /// this much of its grace period `left`.
+    pub fn restore_restart(&mut self, member: NameHash, instance: Instance, left: Duration) {
+        let ends_at = self.now + left.min(self.restart_grace());
+        self.restarts.insert(member, (instance, ends_at));
+    }
+
+    /// The rest of the grace period of `member`, if it is restarting.
+    pub fn restart_grace_left(&self, member: NameHash) -> Option<Duration> {
+        let end = self
+            .grace_end(member)
+            .filter(|_| self.is_restarting(member))?;
+        Some(end.since(self.now))
+    }
+
+    /// Whether `member` has announced a restart, and has not returned from it.
+    pub fn has_announced_restart(&self, member: NameHash) -> bool {
+        self.is_restarting(member) || self.is_restart_overdue(member)
     }
 
     /// Whether `member` has neither returned nor answered since the end of its grace period.

@@ -26,6 +26,11 @@ impl Lifecycle {
         self.view
     }
 
+    /// The view by which lookups are answered. A departing node keeps the one that it had.
+    pub fn lookup_view(&self) -> ClusterView {
+        self.lookup_view
+    }
+
     /// Updates the view. Runs after every command.
     pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
         // A node that leaves keeps the keys that it had.
@@ -33,9 +38,13 @@ impl Lifecycle {
             self.advance_search(cx, membership, events);
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
+        self.review_restarts(cx);
         self.note_others(!cx.is_alone());
         self.is_new_member = cx.life == Life::Joining && events.is_new_member();
         let view = self.decide_view(cx, membership);
+        if cx.life != Life::Leaving {
+            self.lookup_view = view;
+        }
         events.set_alone(view == ClusterView::Alone);
         let rule = match (std::mem::replace(&mut self.view, view), view) {
             (before, after) if before == after || after == ClusterView::Outsider => return,

@@ -17,8 +17,13 @@ impl Lifecycle {
         self.last_view = Some(view.clone());
     }
 
-    /// The view to save for the next run. A run that has not found its cluster passes on what it got.
+    /// The view to save for the next run.
     pub fn last_view(&self, cx: &Context) -> Option<LastView> {
+        Some(self.with_time_limits(cx, self.known_cluster(cx)?))
+    }
+
+    /// A run that has not found its cluster passes on what it got.
+    fn known_cluster(&self, cx: &Context) -> Option<LastView> {
         let has_peers = !cx.table.active().is_empty();
         if !self.has_table {
             let inherited = self.last_view.clone();
@@ -54,6 +59,7 @@ impl Lifecycle {
                 (false, false) => Peers::None,
             },
             left,
+            ..LastView::default()
         })
     }
 
@@ -83,7 +89,7 @@ impl Lifecycle {
     pub fn note_returns(&mut self, cx: &Context) {
         if let Some(view) = &mut self.last_view {
             view.left
-                .retain(|it| !cx.table.is_active(it.hash()) || cx.is_restart_overdue(it.hash()));
+                .retain(|it| !cx.table.is_active(it.hash()) || cx.has_announced_restart(it.hash()));
         }
     }
 }

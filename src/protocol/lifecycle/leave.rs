@@ -16,7 +16,7 @@ use crate::wire::Extension;
 
 /// The interval between retries to members that have not acknowledged.
 pub(super) const ROUND: Duration = Duration::from_millis(100);
-/// The time to wait for a pending join, whose answer names the members to notify.
+/// The time to wait for the first join, whose answer names the members to notify.
 const ADMISSION_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of members contacted per round.
 const ROUND_MEMBERS_MAX: usize = 200;
@@ -92,19 +92,19 @@ impl Lifecycle {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
     ) {
-        let joining = is_being_admitted(cx);
+        let has_joined = self.admitted || (self.has_table && !cx.is_alone());
+        let joining = !has_joined && is_being_admitted(cx);
+        let can_answer = |member| cx.table.is_active(member) && !cx.has_exited(member);
         let Some(leaving) = &mut self.leaving else {
             return;
         };
         let active = cx.table.active().iter().copied();
-        for member in active.filter(|_| !leaving.silent) {
+        for member in active.filter(|&it| !leaving.silent && can_answer(it)) {
             if leaving.expected.insert(member) {
                 leaving.unconfirmed.insert(member);
             }
         }
-        leaving
-            .unconfirmed
-            .retain(|&member| cx.table.is_active(member));
+        leaving.unconfirmed.retain(|&member| can_answer(member));
         let waits = joining && !leaving.silent && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
             self.complete_leave(cx, piggyback);

@@ -24,7 +24,7 @@ struct Held {
     silent_since: Instant,
     /// The earliest time of the next probe.
     due: Instant,
-    /// Whether an earlier run has forgotten the member, so that this one has no tombstone.
+    /// Whether the member was forgotten without a tombstone in this run.
     was_forgotten: bool,
 }
 
@@ -55,9 +55,15 @@ impl PeerCache {
     pub fn remember_forgotten(&mut self, member: Remembered, now: Instant) {
         let name = member.name.hash();
         self.remember(member, now);
-        self.held
-            .entry(name)
-            .and_modify(|it| it.was_forgotten = true);
+        self.forget(name);
+    }
+
+    /// Keeps `member` only in case it was cut off, so that it is still probed but no longer shown.
+    pub fn forget(&mut self, member: NameHash) {
+        if let Some(held) = self.held.get_mut(&member) {
+            self.revision += u64::from(std::mem::take(&mut held.member.stored));
+            held.was_forgotten = true;
+        }
     }
 
     pub fn was_forgotten(&self, member: NameHash) -> bool {

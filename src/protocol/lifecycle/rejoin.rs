@@ -46,7 +46,11 @@ impl Lifecycle {
         for member in members.iter().take(MEMBERS_MAX) {
             let mut member = member.clone();
             if self.has_left_earlier(member.name.hash()) {
-                cx.restore_restart(member.name.hash(), (member.generation, member.node_id));
+                cx.restore_restart(
+                    member.name.hash(),
+                    (member.generation, member.node_id),
+                    Duration::ZERO,
+                );
                 member.stored = false;
             }
             if member.name.hash() != cx.local.hash {
@@ -54,7 +58,9 @@ impl Lifecycle {
             }
         }
         self.prune_cache(cx);
-        self.expect_peers(cx, &Vec::from_iter(self.remembered(cx, cx.now)));
+        let peers = Vec::from_iter(self.remembered(cx, cx.now));
+        self.expect_peers(cx, &peers);
+        self.time_saved_peers(cx, &peers);
         if !self.peer_cache.is_empty() {
             cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
@@ -117,6 +123,7 @@ impl Lifecycle {
 
     /// Updates the cache and probes some of its addresses. Runs once per period.
     pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober) {
+        self.expire_ephemeral_peers(cx);
         self.cache_expiring_members(cx);
         self.prune_cache(cx);
         if self.peer_cache.is_empty() || cx.life == Life::Leaving {
@@ -225,7 +232,7 @@ impl Lifecycle {
 }
 
 /// Whether the table neither lists `member` nor has its tombstone.
-fn is_missing(cx: &Context, member: NameHash) -> bool {
+pub(super) fn is_missing(cx: &Context, member: NameHash) -> bool {
     let held = cx.table.get(member);
     held.is_none_or(|held| !held.listed && !held.is_forgotten())
 }

@@ -20,7 +20,7 @@ impl Lifecycle {
 
     /// Whether the restart that `member` has announced may be its removal.
     pub(super) fn may_be_scaled_down(&self, cx: &Context, member: NameHash) -> bool {
-        self.expects_scale_downs && (cx.is_restarting(member) || cx.is_restart_overdue(member))
+        self.expects_scale_downs && cx.has_announced_restart(member)
     }
 
     /// The dead members that now count as having left.

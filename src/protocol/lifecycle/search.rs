@@ -152,6 +152,18 @@ impl Lifecycle {
         }
     }
 
+    /// Stops waiting for `member`. The search ends with the last one, unless a cluster has made contact
+    /// whose table is still to be fetched.
+    pub(super) fn stop_expecting(&mut self, member: NameHash) {
+        if let Some(search) = &mut self.search
+            && search.expected.remove(&member)
+            && search.expected.is_empty()
+            && (search.has_partial_table || !search.is_contacted)
+        {
+            search.settles_at = Some(search.now);
+        }
+    }
+
     /// Whether this node should ask a member for its table. One that awaits former peers does not ask
     /// newcomers, which may know only what it has told them.
     pub(super) fn needs_table(&self, cx: &Context) -> bool {
@@ -230,6 +242,7 @@ impl Lifecycle {
         if self.has_table && self.search.is_none() {
             return;
         }
+        self.expire_ephemeral_peers(cx);
         let is_outsider = self.is_outsider(cx);
         let search = self.search.get_or_insert_default();
         search.now = cx.now;

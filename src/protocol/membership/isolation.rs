@@ -21,7 +21,7 @@ impl Membership {
     /// returned from an announced restart. A successor could be running behind this node's broken
     /// link, so the latter counts only if no other member's silence suggests that.
     pub(super) fn has_stopped(&self, cx: &Context, member: NameHash) -> bool {
-        let has_announced = |&it: &NameHash| cx.is_restarting(it) || cx.is_restart_overdue(it);
+        let has_announced = |&it: &NameHash| cx.has_announced_restart(it);
         self.is_refused_after_exit(cx, member)
             || (cx.is_restart_overdue(member) && cx.table.active().iter().all(has_announced))
     }

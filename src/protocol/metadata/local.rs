@@ -160,6 +160,21 @@ pub fn change_services(
     })
 }
 
+/// Removes all local service instances, and pushes that at once.
+pub fn withdraw_services(cx: &mut Context, gossip: &mut Disseminator) {
+    let set = cx
+        .own_metadata()
+        .map(|it| it.service_set())
+        .unwrap_or_default();
+    let removals = set
+        .instances()
+        .iter()
+        .map(|it| ServiceChange::Remove(it.id.clone()));
+    // Removals exceed no limit.
+    let _ = change_services(cx, gossip, &Vec::from_iter(removals));
+    gossip.flush_local(cx);
+}
+
 /// Refuses an addition that the running agents of older releases could not see.
 fn check_growth(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
     match check_older_peers(cx, metadata) {

@@ -189,7 +189,7 @@ impl Selection {
     }
 
     fn check(&self, view: &View) -> Result<(), Problem> {
-        match self.passing && !view.snapshot.is_serving() {
+        match self.passing && !view.is_serving {
             true => Err(not_ready(&view.snapshot)),
             false => Ok(()),
         }

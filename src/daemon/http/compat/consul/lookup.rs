@@ -226,7 +226,7 @@ impl Request {
     /// Fails while the node answers no discovery requests.
     fn view(&self) -> Result<View, Problem> {
         let view = self.caller.app.view();
-        match view.snapshot.is_serving() {
+        match view.is_serving {
             true => Ok(view),
             false => Err(not_ready(&view.snapshot)),
         }

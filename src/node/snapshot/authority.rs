@@ -1,0 +1,75 @@
+//! Decides which lookups a snapshot can answer.
+//!
+//! [`Snapshot`] is public and exhaustive, so the facts that it has no field for are shared beside it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+#[cfg(feature = "status")]
+use super::{Readiness, Snapshot};
+use crate::node::error::StopCause;
+use crate::protocol::{ClusterView, Node};
+
+/// The publisher's knowledge of how far its snapshots can be trusted.
+#[derive(Clone, Default)]
+pub(crate) struct Authority(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The view of a departing node, until its table is outdated.
+    lookup_view: Option<ClusterView>,
+    /// The index of the last snapshot that lacked a restarting peer.
+    partial_until: Option<u64>,
+    ends_with_process: bool,
+}
+
+impl Authority {
+    /// Must be called before the snapshot of `core` with this `index` is published.
+    pub(in crate::node) fn update(&self, core: &Node, index: u64) {
+        let mut state = self.lock();
+        state.lookup_view = Some(core.lookup_view());
+        if core.awaits_restarts() {
+            state.partial_until = Some(index);
+        }
+    }
+
+    /// Must be called before the last snapshot is published.
+    pub(in crate::node) fn close(&self, cause: &StopCause) {
+        let mut state = self.lock();
+        if !state.ends_with_process || *cause != StopCause::Departed {
+            state.lookup_view = None;
+        }
+    }
+
+    /// Declares that the process exits once the node has departed, so that its last table stays usable.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn last_until_exit(&self) {
+        self.lock().ends_with_process = true;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(feature = "status")]
+impl Authority {
+    /// Whether `snapshot` answers lookups at all.
+    pub(crate) fn may_answer(&self, snapshot: &Snapshot) -> bool {
+        matches!(self.view(snapshot), ClusterView::Alone | ClusterView::Whole)
+    }
+
+    /// Whether `snapshot` may say that a service or a member does not exist. It must have the whole table,
+    /// and await neither a restarting peer nor overdue metadata.
+    pub(crate) fn may_deny(&self, snapshot: &Snapshot) -> bool {
+        self.view(snapshot) == ClusterView::Whole
+            && Some(snapshot.index) > self.lock().partial_until
+            && snapshot.overdue_members().next().is_none()
+    }
+
+    fn view(&self, snapshot: &Snapshot) -> ClusterView {
+        match snapshot.node.readiness {
+            Readiness::Leaving => self.lock().lookup_view.unwrap_or(ClusterView::Outsider),
+            _ => snapshot.view(),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Decides for how long a restarted node waits for each saved peer.
+//!
+//! Agents that restart together lose their tables together, so none of them lists a slower one. They
+//! need not even have heard its announcement. A peer that was running a moment ago therefore gets the
+//! grace period of a restart, in which this node denies nothing.
+//!
+//! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
+//! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Lifecycle;
+use super::rejoin::is_missing;
+use crate::member::{NameHash, NodeName, Remembered, Status};
+use crate::protocol::context::Context;
+use crate::protocol::saved::{LastView, Peers};
+use crate::situation;
+use crate::time::Instant;
+
+/// The saved peers that have a time limit of their own.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SavedPeers {
+    restored_at: Instant,
+    /// The peers that may be restarting. The last one has not returned.
+    restarting: Vec<NameHash>,
+    /// The retention of each ephemeral peer.
+    ephemeral: BTreeMap<NameHash, Duration>,
+}
+
+impl Lifecycle {
+    /// Starts the time limits of the `peers` of the last run, once the search for them has begun.
+    pub(super) fn time_saved_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
+        let Some(last) = &self.last_view else {
+            return;
+        };
+        let announced = by_member(&last.restarting);
+        let mut restarting = Vec::new();
+        for peer in peers {
+            let member = peer.name.hash();
+            if let Some(left) = announced
+                .get(&member)
+                .and_then(|it| it.checked_sub(peer.silence))
+            {
+                cx.restore_restart(member, (peer.generation, peer.node_id), left);
+            }
+            if last.peers == Peers::Running
+                && self.expects(member)
+                && peer.silence < cx.restart_grace()
+            {
+                restarting.push(member);
+            }
+        }
+        self.saved_peers = SavedPeers {
+            restored_at: cx.now,
+            restarting,
+            ephemeral: by_member(&last.ephemeral),
+        };
+    }
+
+    /// Whether the table lacks a peer that may be restarting.
+    pub fn awaits_restarts(&self) -> bool {
+        !self.saved_peers.restarting.is_empty()
+    }
+
+    /// Stops waiting for the peers that have returned, and for all after the grace period.
+    pub(super) fn review_restarts(&mut self, cx: &mut Context) {
+        if !self.awaits_restarts() {
+            return;
+        }
+        let is_in_time = cx.now.since(self.saved_peers.restored_at) < cx.restart_grace();
+        let is_awaited = |member| {
+            let is_incomplete = cx.table.is_active(member) && cx.lacks_metadata(member);
+            is_in_time && (is_missing(cx, member) || is_incomplete)
+        };
+        while self
+            .saved_peers
+            .restarting
+            .pop_if(|it| !is_awaited(*it))
+            .is_some()
+        {}
+        if !self.awaits_restarts() {
+            cx.table.note_seen_change();
+        }
+    }
+
+    /// Drops the ephemeral peers that have been missing for their retention, if another member is alive.
+    pub(super) fn expire_ephemeral_peers(&mut self, cx: &mut Context) {
+        let is_alive = |&it: &NameHash| {
+            cx.table
+                .get(it)
+                .is_some_and(|it| it.shown_status() == Status::Alive)
+        };
+        if self.saved_peers.ephemeral.is_empty() || !cx.table.active().iter().any(is_alive) {
+            return;
+        }
+        let waited = cx.now.since(self.saved_peers.restored_at);
+        let missing = std::mem::take(&mut self.saved_peers.ephemeral).into_iter();
+        let (expired, awaited): (BTreeMap<_, _>, _) = missing
+            .filter(|&(member, _)| is_missing(cx, member))
+            .partition(|&(_, retention)| waited >= retention);
+        self.saved_peers.ephemeral = awaited;
+        self.saved_peers
+            .restarting
+            .retain(|it| !expired.contains_key(it));
+        for member in expired.into_keys() {
+            situation::note("saved-ephemeral-peer-expires");
+            self.peer_cache.forget(member);
+            self.stop_expecting(member);
+            cx.table.note_seen_change();
+        }
+    }
+
+    /// Adds the time limits of the current peers to the `view` that is saved for the next run.
+    pub(super) fn with_time_limits(&self, cx: &Context, view: LastView) -> LastView {
+        let (mut ephemeral, mut restarting) = (Vec::new(), Vec::new());
+        for &member in cx.table.active().iter().chain(cx.table.dead()) {
+            let metadata = cx
+                .table
+                .get(member)
+                .and_then(|it| it.record.current_metadata());
+            let named = |limit| Some((cx.name_of(member)?, limit));
+            ephemeral.extend(
+                metadata
+                    .and_then(|it| it.ephemeral_retention())
+                    .and_then(named),
+            );
+            restarting.extend(cx.restart_grace_left(member).and_then(named));
+        }
+        let missing = self
+            .saved_peers
+            .ephemeral
+            .iter()
+            .filter(|it| is_missing(cx, *it.0));
+        ephemeral.extend(missing.filter_map(|(&member, &retention)| {
+            Some((self.peer_cache.get(member)?.name.clone(), retention))
+        }));
+        LastView {
+            ephemeral,
+            restarting,
+            ..view
+        }
+    }
+}
+
+fn by_member(limits: &[(NodeName, Duration)]) -> BTreeMap<NameHash, Duration> {
+    limits
+        .iter()
+        .map(|(name, limit)| (name.hash(), *limit))
+        .collect()
+}
