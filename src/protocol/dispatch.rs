@@ -153,6 +153,7 @@ impl Subsystems {
         self.lifecycle
             .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
         self.depart_after_handover(cx);
+        self.serve_held_joins(cx);
         self.review(cx);
         self.watches.follow_arrivals(cx);
         self.piggyback.gossip.run_broadcasts(cx);
@@ -195,6 +196,7 @@ impl Subsystems {
             Input::Reply { exchange, frame } => self.on_reply(cx, exchange, frame),
             Input::StreamClosed { stream } => {
                 sync.on_stream_closed(stream);
+                lifecycle.on_stream_closed(stream);
                 self.watches.incoming.on_stream_closed(stream);
             }
             Input::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),

@@ -5,6 +5,7 @@
 //! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`], after the
 //! [`handover`] of its events, or because an operator makes the cluster [`forget`] it; one that is in
 //! fact running takes a new [`generation`].
+//! Nodes that start together admit each other ([`founding`]).
 //! A node that has lost all members tries to [`rejoin`] through cached addresses. Its [`search`]
 //! and its contact with members decide its [`cluster_view`].
 //!
@@ -16,6 +17,7 @@ mod claims;
 mod cluster_view;
 mod conflict;
 mod forget;
+mod founding;
 mod generation;
 mod handover;
 mod join;
@@ -40,7 +42,7 @@ use super::stats::Rejection;
 use crate::member::NameHash;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
-use crate::wire::RefusalCode;
+use crate::wire::{Join, RefusalCode};
 use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
@@ -105,6 +107,8 @@ pub struct Lifecycle {
     /// Input before this time was queued during a suspension and is discarded.
     discard_until: Instant,
     admissions: SortedMap<StreamId, Admission>,
+    /// The requests that wait for this node's own join.
+    held_joins: SortedMap<StreamId, Join>,
     join_budget: TokenBucket,
     conflict: Conflict,
     handover: Option<Handover>,
@@ -144,6 +148,7 @@ impl Lifecycle {
             self_join: false,
             discard_until: Instant::ORIGIN,
             admissions: SortedMap::new(),
+            held_joins: SortedMap::new(),
             join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
             conflict: Conflict::default(),
             handover: None,
@@ -155,7 +160,13 @@ impl Lifecycle {
 
     /// Refuses pending admissions and abandons removals in progress.
     pub fn reset(&mut self, cx: &mut Context) {
-        for (stream, _) in std::mem::take(&mut self.admissions) {
+        let admissions = std::mem::take(&mut self.admissions)
+            .into_iter()
+            .map(|it| it.0);
+        let held = std::mem::take(&mut self.held_joins)
+            .into_iter()
+            .map(|it| it.0);
+        for stream in admissions.chain(held) {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         }
         self.removals.clear();

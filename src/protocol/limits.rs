@@ -9,7 +9,7 @@
 //! | members, including dead ones | 100,000 | not added | `members` |
 //! | cached peer addresses | 256 | the least recently seen is dropped | `remembered` |
 //! | join addresses | 256 | a failing one is dropped, else refused | `join` |
-//! | joins with a contested name | 64 | refused as unavailable | `admission` |
+//! | waiting joins, per cause of the wait | 64 | refused as unavailable | `admission` |
 //! | concurrent relayed pings | 128 | request dropped | `relays` |
 //! | relay burst per member, then 128/s | 512 | request dropped | `relays` |
 //! | relay burst in total, then 2,000/s | 2,000 | request dropped | `relays` |

@@ -68,6 +68,10 @@ impl Extension {
     /// On a join request: the joiner starts after the seed's events, and wants all their heads.
     pub const NEW_MEMBER: u16 = 30;
 
+    /// On a join request: the joiner wants to be told before its name is checked. On a busy answer: the
+    /// check will follow when the request is repeated, without this mark, at the given address.
+    pub const NAME_CHECK: u16 = 31;
+
     /// On a push that precedes the table in a join reply: the sender is still looking for members
     /// of its earlier run.
     pub const PARTIAL_TABLE: u16 = 23;

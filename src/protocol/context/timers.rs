@@ -23,6 +23,8 @@ pub enum Timer {
     Watch(NameHash),
     /// The next probe of the holder of a contested name.
     Admission(StreamId),
+    /// The end of the wait for the seeds, after which held joiners are admitted.
+    Founding,
     /// The next step of forgetting a member.
     Forget(NameHash),
     /// The end of a dead or left ephemeral member's retention.

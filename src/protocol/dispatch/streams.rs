@@ -49,18 +49,8 @@ impl Subsystems {
             }
             Message::Join(join) => {
                 situation::note_if("silent-node-serves-a-join", || cx.is_silent());
-                let mut marks = join.extensions.iter();
-                if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {
-                    self.lifecycle.expect_cluster(cx);
-                }
-                if let Some(joiner) = self.lifecycle.on_join_request(
-                    cx,
-                    &mut self.piggyback,
-                    &mut self.prober,
-                    stream,
-                    join,
-                ) {
-                    self.admit(cx, stream, &joiner);
+                if let Some(join) = self.lifecycle.hold_join(cx, stream, join) {
+                    self.serve_join(cx, stream, join);
                 }
             }
             Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
@@ -237,6 +227,26 @@ impl Subsystems {
             self.membership.on_ping_refused(cx, target);
         }
         self.on_exchange_ended(cx, exchange);
+    }
+
+    /// Answers the requests that no longer wait for this node's own join.
+    pub(super) fn serve_held_joins(&mut self, cx: &mut Context) {
+        for (stream, join) in self.lifecycle.release_joins(cx) {
+            self.serve_join(cx, stream, join);
+        }
+    }
+
+    fn serve_join(&mut self, cx: &mut Context, stream: StreamId, join: wire::Join) {
+        let mut marks = join.extensions.iter();
+        if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {
+            self.lifecycle.expect_cluster(cx);
+        }
+        if let Some(joiner) =
+            self.lifecycle
+                .on_join_request(cx, &mut self.piggyback, &mut self.prober, stream, join)
+        {
+            self.admit(cx, stream, &joiner);
+        }
     }
 
     /// Admits a joiner whose name turned out to be free.

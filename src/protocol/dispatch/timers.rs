@@ -77,6 +77,7 @@ impl Subsystems {
                     self.admit_pending(cx, stream);
                 }
             }
+            Timer::Founding => self.serve_held_joins(cx),
             Timer::Forget(member) => {
                 lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
             }

@@ -14,7 +14,9 @@ use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::{Queue, Rejection};
 use crate::time::Instant;
-use crate::wire::{Join, List, Message, RecordUpdate, RefusalCode, Sender, Superseded};
+use crate::wire::{
+    Busy, Extension, Join, List, Message, RecordUpdate, RefusalCode, Sender, Superseded,
+};
 
 /// The maximum number of joins waiting for a probe of their name's holder.
 pub const ADMISSIONS_MAX: usize = 64;
@@ -96,6 +98,13 @@ impl Lifecycle {
             // holder. It must take another generation first.
             supersede(cx, stream, claimed);
             return;
+        }
+        if request
+            .extensions
+            .iter()
+            .any(|it| it.tag == Extension::NAME_CHECK)
+        {
+            return announce_name_check(cx, stream);
         }
         if self.admissions.len() >= ADMISSIONS_MAX {
             cx.drop_for_limit(Queue::Admissions);
@@ -195,6 +204,15 @@ pub fn redirect_joiner(cx: &mut Context, stream: StreamId, joiner: NameHash) {
     let others = others.filter_map(|member| cx.address_of(member));
     let others = others.take(REDIRECTS).collect();
     cx.answer_busy(stream, others);
+}
+
+/// Redirects a joiner to this node itself, which tells it that the coming delay is not a frozen seed.
+fn announce_name_check(cx: &mut Context, stream: StreamId) {
+    let busy = Busy {
+        others: Vec::from_iter(cx.address_of(cx.local.hash)).into(),
+        extensions: vec![Extension::mark(Extension::NAME_CHECK)].into(),
+    };
+    cx.answer(stream, &[Message::Busy(busy)]);
 }
 
 fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {

@@ -78,9 +78,11 @@ impl Lifecycle {
         self.arm_join(cx);
     }
 
-    /// A node without a table needs only one, so it tries seeds in turn. Others try all at once.
+    /// A node without a table needs only one, so it tries seeds in turn. Others try all at once, and so
+    /// does one that keeps joiners waiting.
     fn join_concurrency(&self, cx: &Context) -> Concurrency {
-        if matches!(cx.life, Life::Joining | Life::Silent) || self.search.is_some() {
+        let lacks_table = matches!(cx.life, Life::Joining | Life::Silent) || self.search.is_some();
+        if lacks_table && self.held_joins.is_empty() {
             Concurrency::Sequential
         } else {
             Concurrency::Parallel
@@ -172,9 +174,11 @@ impl Lifecycle {
             return;
         };
         let has_peers = !cx.table.active().is_empty();
+        let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(address);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
             self.is_new_member.then_some(Extension::NEW_MEMBER),
+            wants_notice.then_some(Extension::NAME_CHECK),
         ];
         let join = wire::Join {
             record: cx.record_update(own),
@@ -248,8 +252,16 @@ impl Lifecycle {
         }
     }
 
-    /// Follows the redirect of an overloaded seed.
+    /// Follows the redirect of a seed that is overloaded, or about to check the name.
     pub fn on_join_busy(&mut self, cx: &mut Context, address: SocketAddr, busy: &Busy) {
+        if busy
+            .extensions
+            .iter()
+            .any(|it| it.tag == Extension::NAME_CHECK)
+        {
+            situation::note("seed-announces-a-name-check");
+            self.seeds.note_name_check(address, cx.now + TABLE_TIMEOUT);
+        }
         let own = cx.address_of(cx.local.hash);
         let others = busy.others.iter().copied();
         let others = others.filter(|&other| Some(other) != own).collect();

@@ -1,0 +1,68 @@
+//! Keeps joiners from founding a second cluster beside a running one.
+//!
+//! Nodes that start together found their cluster by admitting each other. Two replacements for members of
+//! a running cluster would do the same, and own every key. A node that is not yet a member therefore
+//! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a silent seed,
+//! and to the end for one that has said that it is checking the name.
+
+use super::Lifecycle;
+use super::admission::ADMISSIONS_MAX;
+use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::outbox::StreamId;
+use crate::protocol::stats::Queue;
+use crate::situation;
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+use crate::wire::{Join, RefusalCode};
+
+impl Lifecycle {
+    /// Returns `request` if it can be screened now. Otherwise holds it, and asks all seeds at once.
+    pub fn hold_join(&mut self, cx: &mut Context, stream: StreamId, request: Join) -> Option<Join> {
+        let joiner = &request.record.record;
+        if !self.would_found(cx) || joiner.name.hash() == cx.local.hash {
+            return Some(request);
+        }
+        if let Some(metadata) = joiner.current_metadata() {
+            self.seeds.note_joiner(metadata.address);
+        }
+        if self.held_joins.len() < ADMISSIONS_MAX {
+            self.held_joins.insert(stream, request);
+            self.try_seeds(cx);
+        } else {
+            cx.drop_for_limit(Queue::Admissions);
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+        }
+        None
+    }
+
+    /// Takes the held requests once this node is a member, or none of its seeds will make it one.
+    pub fn release_joins(&mut self, cx: &mut Context) -> SortedMap<StreamId, Join> {
+        if self.held_joins.is_empty() {
+            return SortedMap::new();
+        }
+        let until = self.founding_waits_until(cx);
+        cx.timers.arm(Timer::Founding, cx.now, until);
+        if until.is_some() {
+            situation::note("joiner-waits-before-founding");
+            return SortedMap::new();
+        }
+        std::mem::take(&mut self.held_joins)
+    }
+
+    /// Drops the request of a joiner that has stopped waiting.
+    pub fn on_stream_closed(&mut self, stream: StreamId) {
+        self.held_joins.remove(&stream);
+    }
+
+    /// Whether admitting a joiner would found a cluster. A former member searches for its peers instead.
+    pub(super) fn would_found(&self, cx: &Context) -> bool {
+        cx.life == Life::Joining && self.last_view.is_none()
+    }
+
+    fn founding_waits_until(&self, cx: &Context) -> Option<Instant> {
+        // A download is an admission in progress.
+        let download = cx.is_downloading().then(|| cx.now + cx.config.join_retry);
+        let until = download.or(self.seeds.awaited_until())?;
+        (self.would_found(cx) && cx.now < until).then_some(until)
+    }
+}
