@@ -73,6 +73,7 @@ pub use {
 /// Joins, admits, leaves and forgets.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
+    started_at: Instant,
     /// The join list at the start.
     join_list: Vec<JoinEntry>,
     seeds: Seeds,
@@ -126,6 +127,7 @@ impl Lifecycle {
             _ => ClusterView::Outsider,
         };
         Lifecycle {
+            started_at: cx.now,
             join_list: Vec::new(),
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),

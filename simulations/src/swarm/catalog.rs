@@ -114,6 +114,15 @@ impl Catalog {
         self.record(world, id)
     }
 
+    /// Follows a process that has begun to leave, and has withdrawn its instances if it must wait.
+    pub fn note_leave(&mut self, world: &World, id: ProcessId) {
+        if let Some(own) = world.process(id).node.own_metadata()
+            && own.service_set().instances().is_empty()
+        {
+            self.members.entry(id).or_default().instances.clear();
+        }
+    }
+
     /// Gives a copy of a process's memory the model of its `original`.
     pub fn inherit(&mut self, copy: ProcessId, original: ProcessId) {
         let member = self.members.get(&original).cloned().unwrap_or_default();

@@ -74,7 +74,11 @@ impl Run<'_> {
                 self.world.crash(id);
             }
             Fault::Restart(slot, way) => self.restart(*slot, *way)?,
-            Fault::Leave(slot) => self.depart(self.healthy(*slot)?, World::leave),
+            Fault::Leave(slot) => {
+                let id = self.healthy(*slot)?;
+                self.depart(id, World::leave);
+                self.application.catalog.note_leave(&self.world, id);
+            }
             Fault::Pause(slot, length) => {
                 let id = self.standing(*slot, *length)?;
                 self.world.pause(id, *length);

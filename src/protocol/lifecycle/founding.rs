@@ -60,9 +60,14 @@ impl Lifecycle {
     }
 
     fn founding_waits_until(&self, cx: &Context) -> Option<Instant> {
-        // A download is an admission in progress.
-        let download = cx.is_downloading().then(|| cx.now + cx.config.join_retry);
-        let until = download.or(self.seeds.awaited_until())?;
+        let until = if cx.is_downloading() {
+            cx.now + cx.config.join_retry
+        } else if self.seeds.is_empty() {
+            // The caller is still looking them up.
+            self.started_at + cx.config.join_retry
+        } else {
+            self.seeds.awaited_until()?
+        };
         (self.would_found(cx) && cx.now < until).then_some(until)
     }
 }

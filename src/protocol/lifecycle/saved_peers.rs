@@ -69,10 +69,7 @@ impl Lifecycle {
             return;
         }
         let is_in_time = cx.now.since(self.saved_peers.restored_at) < cx.restart_grace();
-        let is_awaited = |member| {
-            let is_incomplete = cx.table.is_active(member) && cx.lacks_metadata(member);
-            is_in_time && (is_missing(cx, member) || is_incomplete)
-        };
+        let is_awaited = |it| is_in_time && (is_missing(cx, it) || cx.lacks_metadata(it));
         while self
             .saved_peers
             .restarting

@@ -341,6 +341,10 @@ impl Seeds {
         }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
     pub fn note_joiner(&mut self, address: SocketAddr) {
         if let Some(held) = self.addresses.get_mut(&address) {
             held.is_joiner = true;

@@ -11,7 +11,7 @@ use rumord_sim::{Link, Options, ProcessId, Restart, Start, World};
 use crate::support::{assert_each_said, deaths, seconds, settled, summary};
 
 /// The acknowledged and expected counts of a completed leave.
-fn completed(world: &World, id: ProcessId) -> Option<(usize, usize)> {
+pub(super) fn completed(world: &World, id: ProcessId) -> Option<(usize, usize)> {
     let said = world.process(id).events.iter().rev();
     said.map(|(_, event)| event).find_map(|event| match event {
         Event::LeaveCompleted {

@@ -9,7 +9,7 @@ use rumord_sim::{Options, ProcessId, Restart, Start, World};
 use crate::support::seconds;
 
 /// A cluster with exit detection, whose dead members are listed for 20 minutes.
-fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
+pub(super) fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let config = Config {
         dead_retention: seconds(1200.0),
         ..Config::lan()
@@ -24,29 +24,29 @@ fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-fn view(world: &World, id: ProcessId) -> ClusterView {
+pub(super) fn view(world: &World, id: ProcessId) -> ClusterView {
     world.process(id).node.view()
 }
 
 #[track_caller]
-fn assert_becomes(world: &mut World, id: ProcessId, wanted: ClusterView, within: f64) {
+pub(super) fn assert_becomes(world: &mut World, id: ProcessId, wanted: ClusterView, within: f64) {
     world.run_until(seconds(within), |world| view(world, id) == wanted);
     assert_eq!(view(world, id), wanted, "{:?}", world.matrix());
 }
 
 #[track_caller]
-fn assert_stays(world: &mut World, id: ProcessId, wanted: ClusterView, length: f64) {
+pub(super) fn assert_stays(world: &mut World, id: ProcessId, wanted: ClusterView, length: f64) {
     world.run_until(seconds(length), |world| view(world, id) != wanted);
     assert_eq!(view(world, id), wanted, "{:?}", world.matrix());
 }
 
-fn restart(world: &mut World, id: ProcessId, seeds: &[ProcessId]) -> ProcessId {
+pub(super) fn restart(world: &mut World, id: ProcessId, seeds: &[ProcessId]) -> ProcessId {
     world.exit(id);
     let join = seeds.iter().map(|&it| world.address(it)).collect();
     world.restart_through(id, Restart::default(), join)
 }
 
-fn leave(world: &mut World, id: ProcessId) {
+pub(super) fn leave(world: &mut World, id: ProcessId) {
     world.leave(id, seconds(1.0));
     world.run_for(seconds(1.5));
     world.exit(id);
@@ -367,4 +367,38 @@ fn a_disproved_exit_does_not_vouch_for_the_refusals_of_a_firewall() {
     world.run_for(seconds(0.9));
     world.reject(nodes[0]);
     assert_becomes(&mut world, nodes[0], Alone, 15.0);
+}
+
+/// Adds a member to a cluster of `count`, and returns 100 ms after it is ready.
+fn just_joined(seed: u64, count: usize) -> (World, Vec<ProcessId>, ProcessId) {
+    let (mut world, nodes) = watching(seed, count);
+    let new = world.start(Start::named(&format!("new{seed}")).joining([world.address(nodes[0])]));
+    assert_becomes(&mut world, new, Whole, 0.1);
+    world.run_for(seconds(0.1));
+    (world, nodes, new)
+}
+
+#[test]
+fn a_member_that_has_just_joined_takes_over_from_peers_that_exit() {
+    for seed in 1..=40 {
+        let (mut world, nodes, new) = just_joined(seed, 2 + seed as usize % 6);
+        assert!(
+            world.up().all(|it| it.node.watched().count() == 2),
+            "seed {seed}"
+        );
+        nodes.iter().for_each(|&id| world.exit(id));
+        world.run_for(seconds(30.0));
+        assert_eq!(view(&world, new), Whole, "seed {seed}");
+        assert!(nodes.iter().all(|&id| world.everyone_buries(id)));
+    }
+}
+
+#[test]
+fn a_member_that_has_just_joined_takes_no_firewall_for_exits() {
+    for seed in 1..=10 {
+        let (mut world, _, new) = just_joined(seed, 2);
+        world.reject(new);
+        assert_becomes(&mut world, new, Alone, 15.0);
+        assert_stays(&mut world, new, Alone, 60.0);
+    }
 }

@@ -1,0 +1,124 @@
+//! The waits of a leave or restart, and what clients see during them.
+
+use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status};
+use rumord::protocol::{ClusterView, Command};
+use rumord_sim::{ProcessId, Start, World};
+
+use super::leave::completed;
+use super::views::{assert_becomes, watching};
+use crate::support::seconds;
+
+/// Three members, of which the first has `count` instances.
+fn serving(count: u16) -> (World, Vec<ProcessId>) {
+    let (mut world, nodes) = watching(1, 3);
+    let put = |port| ServiceChange::Put(ServiceInstance::new(format!("web{port}"), port));
+    world.command(
+        nodes[0],
+        Command::ChangeServices(&Vec::from_iter((1..=count).map(put))),
+    );
+    world.run_for(seconds(2.0));
+    (world, nodes)
+}
+
+/// Whether `observer` would send traffic to an instance of `owner`.
+fn offers(world: &World, observer: ProcessId, owner: ProcessId) -> bool {
+    let record = world
+        .process(observer)
+        .node
+        .record_of(&world.process(owner).name)
+        .unwrap();
+    let services = record.metadata.as_ref().unwrap().service_set();
+    record.standing.status.is_active() && !services.instances().is_empty()
+}
+
+/// Starts a leave, and returns whether it ends within 50 ms.
+fn leaves_at_once(world: &mut World, id: ProcessId) -> bool {
+    world.leave(id, seconds(5.0));
+    world.run_for(seconds(0.05));
+    completed(world, id).is_some()
+}
+
+#[test]
+fn a_leaver_withdraws_its_services_before_it_waits_for_a_silent_peer() {
+    for instances in [1, 300] {
+        let (mut world, nodes) = serving(instances);
+        assert!(offers(&world, nodes[1], nodes[0]));
+        world.fail_host(nodes[2]);
+        world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+        assert!(!leaves_at_once(&mut world, nodes[0]));
+        assert!(!offers(&world, nodes[1], nodes[0]));
+        assert_eq!(world.status(nodes[1], nodes[0]), Some(Status::Alive));
+    }
+}
+
+#[test]
+fn a_withdrawal_does_not_delay_the_leave() {
+    let (mut world, nodes) = serving(300);
+    let events = world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    assert!(leaves_at_once(&mut world, nodes[0]));
+    assert!(world.everyone_has(&events[0]));
+}
+
+#[test]
+fn a_restart_that_waits_for_a_silent_peer_withdraws_nothing() {
+    let (mut world, nodes) = serving(1);
+    world.fail_host(nodes[2]);
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    world.announce_restart(nodes[0], seconds(5.0));
+    let withdrawn = world.run_until(seconds(8.0), |it| !offers(it, nodes[1], nodes[0]));
+    assert_eq!(withdrawn, None);
+    assert!(completed(&world, nodes[0]).is_some());
+}
+
+#[test]
+fn a_departing_node_answers_lookups_with_the_view_that_it_had() {
+    for depart in [World::leave, World::announce_restart] {
+        let (mut world, nodes) = watching(1, 4);
+        world.partition(&nodes[..1]);
+        let outsider = world.start(Start::named("new").joining([world.address(nodes[0])]));
+        assert_becomes(&mut world, nodes[0], ClusterView::Alone, 15.0);
+        for (id, view) in [
+            (nodes[0], ClusterView::Alone),
+            (nodes[1], ClusterView::Whole),
+            (outsider, ClusterView::Outsider),
+        ] {
+            depart(&mut world, id, seconds(1.0));
+            world.run_for(seconds(1.5));
+            assert_eq!(world.process(id).node.lookup_view(), view);
+        }
+    }
+}
+
+#[test]
+fn a_leave_waits_for_an_exited_peer_only_if_it_is_owed_an_event() {
+    for events in [0, 1] {
+        let (mut world, nodes) = watching(1, 3);
+        world.exit(nodes[2]);
+        world.run_for(seconds(0.3));
+        world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]; events]);
+        assert_eq!(leaves_at_once(&mut world, nodes[0]), events == 0);
+    }
+}
+
+#[test]
+fn a_leave_waits_for_a_suspect_that_may_only_be_paused() {
+    let (mut world, nodes) = watching(1, 3);
+    world.pause(nodes[2], seconds(3.0));
+    world.run_for(seconds(2.0));
+    assert!(!leaves_at_once(&mut world, nodes[0]));
+    world.run_for(seconds(1.5));
+    assert_eq!(completed(&world, nodes[0]), Some((2, 2)));
+}
+
+#[test]
+fn a_leave_waits_for_a_silent_join_address_only_before_the_node_has_joined() {
+    for seeds in [1, 2] {
+        let (mut world, nodes) = watching(1, 3);
+        world.fail_host(nodes[0]);
+        world.run_for(seconds(15.0));
+        let join = nodes[..seeds].iter().map(|&id| world.address(id));
+        let new = world.start(Start::named("new").joining(join));
+        world.run_for(seconds(0.5));
+        assert_eq!(leaves_at_once(&mut world, new), seeds == 2);
+    }
+}

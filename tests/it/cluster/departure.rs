@@ -1,0 +1,77 @@
+//! The state of an agent while it departs, and when it starts again.
+
+use rustix::process::Signal;
+use support::tools::clean;
+use support::{Agent, Cluster, all_alive, member, poll};
+
+use super::logging::start_logging_to;
+
+/// The number of healthy instances of `service`, if the agent answers without an error.
+fn healthy(agent: &Agent, service: &str) -> Option<usize> {
+    let answer = agent.get(&format!("/v1/health/service/{service}?passing"))?;
+    answer.json().as_array().map(Vec::len)
+}
+
+fn await_healthy(agent: &Agent, service: &str, count: usize) {
+    poll(&format!("{count} instances of {service}"), || {
+        (healthy(agent, service) == Some(count)).then_some(())
+    });
+}
+
+#[test]
+fn a_handover_withdraws_only_a_leaver_and_loses_no_registration() {
+    let patient = ["--leave-timeout", "5m", "--pause-tolerance", "5m"];
+    let cluster = Cluster::new(&patient).persistent();
+    let mut agents: [_; 3] = cluster.start();
+    clean(&agents[0].command_line("service add web --port 80 --persist"));
+    clean(&agents[1].command_line("service add db --port 5432"));
+    await_healthy(&agents[1], "web", 1);
+    for (signal, offered) in [(Signal::TERM, 0), (Signal::USR2, 1)] {
+        let [departing, peer, silent] = &mut agents;
+        await_healthy(departing, "db", 1);
+        silent.signal(Signal::STOP);
+        clean(&departing.command_line("event deploy"));
+        departing.signal(signal);
+        departing.wait_for_status("/readyz", 503);
+        assert_eq!(healthy(departing, "web"), Some(offered));
+        await_healthy(peer, "web", offered);
+        silent.signal(Signal::CONT);
+        let client = departing.client();
+        poll("the exit", || match client.get("/v1/health/service/db") {
+            Some(answer) if answer.status == 200 => None,
+            Some(error) => panic!("{error:?}"),
+            None => Some(()),
+        });
+        assert!(departing.wait_for_end().success());
+        cluster.restart(&mut agents, 0);
+        agents.iter().for_each(|it| await_healthy(it, "web", 1));
+    }
+}
+
+#[test]
+fn a_host_that_follows_a_replaced_seed_logs_the_way_back() {
+    let cluster = Cluster::new(&[]).persistent();
+    let [mut old_seed, mut host, peer] = cluster.start();
+    old_seed.kill();
+    host.signal(Signal::TERM);
+    host.wait_for_end();
+    let new_seed = cluster.launch(3, &[]);
+    let (log, data) = (cluster.dir.path("log"), cluster.dir.path("n2"));
+    let host = start_logging_to(&log, &["--data-dir", &data, "--join", &new_seed.gossip]);
+    all_alive([&new_seed, &host]);
+    assert!(member(&host.json("/v1/members"), "n3").is_null());
+
+    let warning = poll("the warning", || {
+        let text = std::fs::read_to_string(&log).ok()?;
+        text.lines()
+            .find(|it| it.contains("former peers"))
+            .map(String::from)
+    });
+    assert!(
+        warning.contains("WARN") && warning.contains("n3"),
+        "{warning}"
+    );
+    let command = warning.split('`').nth(1).expect("a command");
+    clean(&host.command_line(command.trim_start_matches("rumord ")));
+    all_alive([&new_seed, &host, &peer]);
+}
