@@ -20,6 +20,7 @@ mod manual;
 mod packaging;
 #[path = "../../benches/hostile/payload.rs"]
 mod payload;
+mod routines;
 mod tidy;
 
 use support::tools;

@@ -1,0 +1,219 @@
+//! The rules: how a sample differs from the truth, and for how long it may.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::exception::Exception;
+use super::report::{Kind, Lapse};
+use super::sample::{Answer, Entry, Failure, Instance, Lookup, Problem, Sample};
+use super::truth::{Phase, Truth};
+
+/// How long a lapse may last.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Allowed {
+    Never,
+    Briefly,
+    /// Its time does not count at present, but it must end before the cluster can settle.
+    ForNow,
+}
+
+impl Allowed {
+    fn briefly_unless(is_expected: bool) -> Self {
+        if is_expected {
+            Allowed::ForNow
+        } else {
+            Allowed::Briefly
+        }
+    }
+}
+
+/// What the clients of one member have seen so far.
+#[derive(Default)]
+pub struct Seen {
+    /// The instances that the member has offered since they came up.
+    pub instances: BTreeSet<Instance>,
+    /// The questions that the member has answered in its current phase.
+    pub answered: BTreeSet<String>,
+    /// The owner of each key in the latest sample. It is empty if the member named none.
+    pub owners: Vec<String>,
+    pub events: BTreeSet<String>,
+}
+
+/// Collects the lapses that the clients of one member see.
+pub struct Rules<'a> {
+    pub truth: &'a Truth,
+    pub exceptions: &'a [Exception],
+    pub pause_tolerance: Duration,
+    pub viewer: &'a str,
+    /// Whether the sample began after the latest step. Only then must the member keep to its answers.
+    pub is_current: bool,
+    pub lapses: BTreeMap<Lapse, Allowed>,
+}
+
+impl Rules<'_> {
+    pub fn check_lookups(&mut self, sample: &Sample, seen: &mut Seen) {
+        for (lookup, answer) in &sample.lookups {
+            let correct = self.truth.answer(self.viewer, &lookup.service);
+            let only_instance = correct.first().filter(|_| correct.len() == 1);
+            let subject = only_instance.map_or(self.viewer, |it| &it.member);
+            self.check_failure(lookup.to_string(), subject, answer, seen);
+            if let Ok(offered) = answer {
+                self.check_instances(lookup, offered, &correct, seen);
+                if self.is_current {
+                    seen.instances.extend(offered & &correct);
+                }
+            }
+        }
+        self.check_failure("ring".into(), self.viewer, &sample.owners, seen);
+        seen.owners = sample.owners.clone().unwrap_or_default();
+    }
+
+    fn check_failure<T>(
+        &mut self,
+        question: String,
+        subject: &str,
+        answer: &Answer<T>,
+        seen: &mut Seen,
+    ) {
+        let is_running = self.truth.members[self.viewer].phase == Phase::Running;
+        let has_served = is_running && seen.answered.contains(&question);
+        let allowed = match answer {
+            Ok(_) => return seen.answered.extend(self.is_current.then_some(question)),
+            Err(Failure::Silence) if !is_running => return,
+            Err(Failure::Error) if has_served => Allowed::Never,
+            Err(_) => Allowed::Briefly,
+        };
+        let text = format!("the {question} fails");
+        self.note(Kind::Errors, subject, allowed, text);
+    }
+
+    fn check_instances(
+        &mut self,
+        lookup: &Lookup,
+        offered: &BTreeSet<Instance>,
+        correct: &BTreeSet<Instance>,
+        seen: &Seen,
+    ) {
+        for missing in correct.difference(offered) {
+            let member = &missing.member;
+            if self.truth.established.contains(missing) || seen.instances.contains(missing) {
+                let (kind, text) = if offered.is_empty() {
+                    (Kind::Denied, format!("the {lookup} is empty"))
+                } else {
+                    (Kind::Omitted, format!("the {lookup} omits {missing}"))
+                };
+                self.note(kind, member, Allowed::Never, text);
+            } else {
+                let is_starting = self.truth.members[member].phase == Phase::Starting;
+                let text = format!("the {lookup} does not offer {missing} yet");
+                self.note(
+                    Kind::NotYetOffered,
+                    member,
+                    Allowed::briefly_unless(is_starting),
+                    text,
+                );
+            }
+        }
+        for extra in offered.difference(correct) {
+            let member = &extra.member;
+            // Discovery falls back on a suspect member if there is no other instance.
+            let is_fallback = offered.is_disjoint(correct) && self.may_be_paused(member);
+            let is_unnoticed =
+                self.truth.members[member].has_crashed_within(self.detection_delay());
+            let allowed = Allowed::briefly_unless(is_fallback || is_unnoticed);
+            let text = format!("the {lookup} still offers {extra}");
+            self.note(Kind::StillOffered, member, allowed, text);
+        }
+    }
+
+    pub fn check_log(&mut self, log: &[Entry], seen: &mut Seen) {
+        let receiver = &self.truth.members[self.viewer];
+        for entry in log {
+            let (kind, text) = match entry {
+                Entry::Event { name } => {
+                    if !seen.events.insert(name.clone()) {
+                        (Kind::RepeatedEvent, format!("{name} arrives again"))
+                    } else if receiver.older_events.contains(name) {
+                        (Kind::OldEvent, format!("{name} is older than this member"))
+                    } else {
+                        continue;
+                    }
+                }
+                Entry::Gap { origin } => (Kind::LostEvent, format!("events of {origin} are lost")),
+                Entry::Death { member: name } => {
+                    let member = &self.truth.members[name];
+                    if !member.is_up() || member.crashed.is_some() {
+                        continue;
+                    }
+                    (Kind::FalseDeath, format!("{name} is declared dead"))
+                }
+            };
+            self.note(kind, self.viewer, Allowed::Never, text);
+        }
+        for event in receiver.owed_events.difference(&seen.events) {
+            let text = format!("{event} has not arrived");
+            self.note(Kind::LostEvent, self.viewer, Allowed::ForNow, text);
+        }
+    }
+
+    /// A member owns a key if it names itself as the owner. Each key needs exactly one owner in the
+    /// viewer's cluster.
+    pub fn check_owners(&mut self, seen: &BTreeMap<String, Seen>) {
+        let members = &self.truth.members;
+        let cluster = &members[self.viewer].cluster;
+        let peers = Vec::from_iter(seen.iter().filter(|it| members[it.0].cluster == *cluster));
+        for (key, named) in seen[self.viewer].owners.iter().enumerate() {
+            let owners = peers
+                .iter()
+                .filter(|(name, it)| it.owners.get(key) == Some(name));
+            let owners = Vec::from_iter(owners.map(|it| it.0));
+            if owners.is_empty() {
+                let is_kept =
+                    members[named].phase == Phase::Restarting || self.may_be_paused(named);
+                let text = format!("keys of {named} have no owner");
+                self.note(Kind::NoOwner, named, Allowed::briefly_unless(is_kept), text);
+            } else if named == self.viewer {
+                for rival in owners.into_iter().filter(|&it| it != named) {
+                    let text = format!("its keys are also owned by {rival}");
+                    self.note(Kind::TwoOwners, rival, Allowed::Briefly, text);
+                }
+            }
+        }
+    }
+
+    /// A problem may remain only if all the members that it concerns are really off.
+    pub fn check_problems(&mut self, problems: &[Problem]) {
+        let members = &self.truth.members;
+        let is_off = |name| {
+            members
+                .get(name)
+                .is_some_and(|it| it.phase == Phase::Crashed)
+        };
+        for problem in problems {
+            if problem.members.is_empty() || !problem.members.iter().all(is_off) {
+                let text = format!("a problem remains: {}", problem.title);
+                self.note(Kind::Problem, self.viewer, Allowed::ForNow, text);
+            }
+        }
+    }
+
+    /// Whether the member crashed so recently that its peers must still allow for a pause.
+    fn may_be_paused(&self, member: &str) -> bool {
+        self.truth.members[member].has_crashed_within(self.detection_delay() + self.pause_tolerance)
+    }
+
+    fn detection_delay(&self) -> Duration {
+        let delay = |it: &Exception| it.detection_delay(self.viewer, self.pause_tolerance);
+        self.exceptions.iter().map(delay).sum()
+    }
+
+    fn note(&mut self, kind: Kind, subject: &str, allowed: Allowed, text: String) {
+        let is_excused = self
+            .exceptions
+            .iter()
+            .any(|it| it.covers(kind, self.viewer, subject));
+        let text = format!("on {}, {text}", self.viewer);
+        let allowed = if is_excused { Allowed::ForNow } else { allowed };
+        self.lapses.insert(Lapse { kind, text }, allowed);
+    }
+}
