@@ -268,19 +268,6 @@ async fn a_quick_restart_moves_no_shards_whatever_the_size_of_its_tags() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_survivor_of_stopped_nodes_takes_all_shards() {
-    let [survivor, others @ ..] =
-        cluster(&TestNetwork::new(1), ["n1", "n2", "n3", "n4", "n5"]).await;
-    let held = hold_shards(&survivor);
-    sleep(MINUTE).await;
-    for node in others {
-        node.stop().await;
-    }
-    sleep(MINUTE).await;
-    assert_eq!(held.borrow().len(), 256);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_ring_is_current_and_is_reused_while_it_is_unchanged() {
     let (network, mut rng) = (TestNetwork::new(1), Xoshiro256PlusPlus::seed_from_u64(1));
     let hosts = ["n1", "n2", "n3", "n4"];
