@@ -34,6 +34,8 @@ pub struct Limits {
     pub brief: Duration,
     /// The members' setting of that name.
     pub pause_tolerance: Duration,
+    /// How much later a busy machine may notice a crash. See "Overload" in docs/verdicts.md.
+    pub overload: Duration,
 }
 
 /// A handle that a routine shares with its samplers.
@@ -52,8 +54,8 @@ struct State {
     /// The members that have been sampled since that change.
     sampled: BTreeSet<String>,
     seen: BTreeMap<String, Seen>,
-    /// The lapses in each member's latest sample, each with the time from which it counts.
-    lapses: BTreeMap<String, BTreeMap<Lapse, Instant>>,
+    /// The lapses in each member's latest sample, each with the time from which it counts, if it does.
+    lapses: BTreeMap<String, BTreeMap<Lapse, Option<Instant>>>,
     report: Report,
 }
 
@@ -175,7 +177,6 @@ impl State {
                 seen.owners.clear();
                 self.lapses.remove(member);
             }
-            Step::Enter(_) => seen.answered.clear(),
             _ => {}
         }
         let up = self.truth.instances_up();
@@ -198,7 +199,7 @@ impl State {
         let mut rules = Rules {
             truth: &self.truth,
             exceptions: &self.exceptions,
-            pause_tolerance: self.limits.pause_tolerance,
+            limits: self.limits,
             viewer: member,
             is_current,
             lapses: BTreeMap::new(),
@@ -215,9 +216,9 @@ impl State {
     fn track(&mut self, member: &str, lapses: BTreeMap<Lapse, Allowed>) {
         let earlier = self.lapses.remove(member).unwrap_or_default();
         for (lapse, allowed) in lapses {
-            let mut since = Instant::now();
-            if allowed != Allowed::ForNow {
-                since = earlier.get(&lapse).copied().unwrap_or(since);
+            let since = earlier.get(&lapse).copied().flatten();
+            let since = (allowed != Allowed::ForNow).then(|| since.unwrap_or_else(Instant::now));
+            if let Some(since) = since {
                 let span = self.span_since(since);
                 let longest = self.report.longest.entry(lapse.kind).or_default();
                 *longest = span.length.max(*longest);

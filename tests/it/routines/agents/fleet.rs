@@ -29,6 +29,7 @@ const PATIENT: Timing = Timing {
     limits: Limits {
         brief: Duration::from_secs(8),
         pause_tolerance: Duration::from_secs(20),
+        overload: Duration::from_secs(8),
     },
 };
 
@@ -38,6 +39,7 @@ const DEFAULT: Timing = Timing {
     limits: Limits {
         brief: Duration::from_secs(3),
         pause_tolerance: Duration::from_secs(5),
+        overload: Duration::ZERO,
     },
 };
 

@@ -15,6 +15,7 @@ const SEEDS: u64 = 4;
 const LIMITS: Limits = Limits {
     brief: Duration::from_secs(2),
     pause_tolerance: Duration::from_secs(5),
+    overload: Duration::ZERO,
 };
 
 /// How a program ends its node.

@@ -1,8 +1,10 @@
 //! The rules: how a sample differs from the truth, and for how long it may.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
 
+use super::Limits;
 use super::exception::Exception;
 use super::report::{Kind, Lapse};
 use super::sample::{Answer, Entry, Failure, Instance, Lookup, Problem, Sample};
@@ -32,8 +34,6 @@ impl Allowed {
 pub struct Seen {
     /// The instances that the member has offered since they came up.
     pub instances: BTreeSet<Instance>,
-    /// The questions that the member has answered in its current phase.
-    pub answered: BTreeSet<String>,
     /// The owner of each key in the latest sample. It is empty if the member named none.
     pub owners: Vec<String>,
     pub events: BTreeSet<String>,
@@ -43,7 +43,7 @@ pub struct Seen {
 pub struct Rules<'a> {
     pub truth: &'a Truth,
     pub exceptions: &'a [Exception],
-    pub pause_tolerance: Duration,
+    pub limits: Limits,
     pub viewer: &'a str,
     /// Whether the sample began after the latest step. Only then must the member keep to its answers.
     pub is_current: bool,
@@ -56,7 +56,7 @@ impl Rules<'_> {
             let correct = self.truth.answer(self.viewer, &lookup.service);
             let only_instance = correct.first().filter(|_| correct.len() == 1);
             let subject = only_instance.map_or(self.viewer, |it| &it.member);
-            self.check_failure(lookup.to_string(), subject, answer, seen);
+            self.check_failure(lookup, subject, answer);
             if let Ok(offered) = answer {
                 self.check_instances(lookup, offered, &correct, seen);
                 if self.is_current {
@@ -64,23 +64,16 @@ impl Rules<'_> {
                 }
             }
         }
-        self.check_failure("ring".into(), self.viewer, &sample.owners, seen);
+        self.check_failure("ring", self.viewer, &sample.owners);
         seen.owners = sample.owners.clone().unwrap_or_default();
     }
 
-    fn check_failure<T>(
-        &mut self,
-        question: String,
-        subject: &str,
-        answer: &Answer<T>,
-        seen: &mut Seen,
-    ) {
-        let is_running = self.truth.members[self.viewer].phase == Phase::Running;
-        let has_served = is_running && seen.answered.contains(&question);
+    fn check_failure<T>(&mut self, question: impl Display, subject: &str, answer: &Answer<T>) {
+        let viewer = &self.truth.members[self.viewer];
         let allowed = match answer {
-            Ok(_) => return seen.answered.extend(self.is_current.then_some(question)),
-            Err(Failure::Silence) if !is_running => return,
-            Err(Failure::Error) if has_served => Allowed::Never,
+            Ok(_) => return,
+            Err(Failure::Silence) if viewer.phase != Phase::Running => return,
+            Err(Failure::Error) if viewer.is_steady => Allowed::Never,
             Err(_) => Allowed::Briefly,
         };
         let text = format!("the {question} fails");
@@ -199,12 +192,13 @@ impl Rules<'_> {
 
     /// Whether the member crashed so recently that its peers must still allow for a pause.
     fn may_be_paused(&self, member: &str) -> bool {
-        self.truth.members[member].has_crashed_within(self.detection_delay() + self.pause_tolerance)
+        self.truth.members[member]
+            .has_crashed_within(self.detection_delay() + self.limits.pause_tolerance)
     }
 
     fn detection_delay(&self) -> Duration {
-        let delay = |it: &Exception| it.detection_delay(self.viewer, self.pause_tolerance);
-        self.exceptions.iter().map(delay).sum()
+        let delay = |it: &Exception| it.detection_delay(self.viewer, self.limits.pause_tolerance);
+        self.limits.overload + self.exceptions.iter().map(delay).sum::<Duration>()
     }
 
     fn note(&mut self, kind: Kind, subject: &str, allowed: Allowed, text: String) {

@@ -61,6 +61,7 @@ fn assert_caught(kind: Kind, correct: impl FnOnce(&Scene), wrong: impl FnOnce(&S
         let observer = Observer::new(Limits {
             brief: BRIEF * SECOND,
             pause_tolerance: TOLERANCE * SECOND,
+            overload: Duration::ZERO,
         });
         let scene = Scene { observer, time };
         let faults =
@@ -189,7 +190,7 @@ fn errors_are_allowed_only_at_the_start() {
     let correct = |it: &Scene| {
         it.start("c");
         it.show_for(BRIEF, "c", || failing(Failure::Error));
-        it.show("c", healthy());
+        assert!(it.settles_with(|| answers(&["a", "b", "c"], "b")));
     };
     assert_caught(Kind::Errors, correct, |it| {
         it.show("c", failing(Failure::Error))

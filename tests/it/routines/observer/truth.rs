@@ -39,6 +39,8 @@ pub enum Phase {
 #[derive(Default)]
 pub struct Member {
     pub phase: Phase,
+    /// Whether the member has been running since the cluster last settled, which ends its start.
+    pub is_steady: bool,
     pub cluster: String,
     /// The time of the last crash under this name, until the member is back and has settled.
     pub crashed: Option<Instant>,
@@ -74,6 +76,7 @@ impl Truth {
             Step::MoveTo(cluster) => member.cluster = cluster.into(),
             Step::Enter(phase) => {
                 member.phase = phase;
+                member.is_steady = false;
                 if phase == Phase::Crashed {
                     member.crashed = Some(Instant::now());
                 }
@@ -104,6 +107,7 @@ impl Truth {
         for member in self.members.values_mut() {
             if member.phase == Phase::Running {
                 member.has_joined = true;
+                member.is_steady = true;
                 member.crashed = None;
             }
         }
