@@ -33,7 +33,9 @@ fn wall_clocks_and_restarts_do_not_change_what_is_owed() {
             let owed = publish(&mut world, nodes[0]);
             let mut holder = nodes[1];
             if restarts {
-                for id in [nodes[0], holder, member] {
+                let peer = world.start(Start::named("peer").joining([world.address(member)]));
+                world.run_for(seconds(0.1));
+                for id in [nodes[0], holder, member, peer] {
                     world.crash(id);
                 }
                 [holder, member] = [holder, member]
@@ -44,6 +46,21 @@ fn wall_clocks_and_restarts_do_not_change_what_is_owed() {
             assert_eq!(received(&world, member), (vec![owed], 0), "{wall_ahead} s");
         }
     }
+}
+
+#[test]
+fn a_run_that_met_nobody_does_not_count_as_the_first_start() {
+    let (mut world, nodes) = settled(1, 2);
+    let member = world.start(Start::named("new"));
+    world.run_for(seconds(1.0));
+    publish(&mut world, nodes[0]);
+    world.crash(member);
+    let member = world.restart_through(member, Restart::default(), Vec::new());
+    world.run_for(seconds(1.0));
+    let owed = publish(&mut world, nodes[0]);
+    world.join(nodes[1], &[world.address(member)]);
+    world.run_for(seconds(60.0));
+    assert_eq!(received(&world, member), (vec![owed], 0));
 }
 
 #[test]
