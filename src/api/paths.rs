@@ -19,6 +19,9 @@ pub(crate) struct Paths {
     pub(crate) advertised_here: Option<bool>,
     /// The largest UDP payload that this node sends.
     pub(crate) datagram_bytes: usize,
+    /// The longest round-trip time that this node does not take for congestion.
+    #[serde(default)]
+    pub(crate) rtt_max_ms: Option<f64>,
     /// The members tested, sorted by name.
     pub(crate) paths: Vec<Path>,
     /// The tested members with which small TCP messages pass, but full segments do not.

@@ -3,6 +3,7 @@
 //! [`facts`] queries the agent. The checks in the other modules are pure functions of the result.
 
 mod address;
+mod distance;
 mod facts;
 #[cfg(feature = "locks")]
 mod locks;
@@ -79,6 +80,7 @@ fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = node::checks(facts);
     all.extend(address::checks(facts));
     all.extend(settings::checks(facts));
+    all.extend(distance::check(facts));
     all.extend(paths::checks(facts));
     all.extend(problems::checks(facts, &all));
     all

@@ -292,6 +292,12 @@ impl Node {
         self.subsystems.lifecycle.awaits_restarts()
     }
 
+    /// The longest round trip that is not taken for congestion.
+    #[cfg(feature = "status")]
+    pub(crate) fn round_trip_max(&self) -> Duration {
+        self.cx.backoff.path_max()
+    }
+
     /// The announced address of `member`, if its metadata should have arrived by now.
     #[cfg(feature = "runtime")]
     pub(crate) fn address_without_metadata(

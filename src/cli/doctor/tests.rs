@@ -470,3 +470,31 @@ fn members_with_the_same_differing_setting_share_a_line() {
         assert!(text.contains(words), "{words} in {text}");
     }
 }
+
+#[test]
+fn round_trips_that_always_exceed_the_profile_are_named() {
+    for (limit, usual, tested, remedy) in [
+        (30.0, 150.0, 150.0, Some("profile = \"wan\"")),
+        (300.0, 400.0, 450.0, Some("ack_timeout to 400ms")),
+        (300.0, 200.0, 200.0, None),
+        (30.0, 1.0, 150.0, None),
+        (30.0, 150.0, 1.0, None),
+    ] {
+        let mut facts = healthy();
+        facts.paths.rtt_max_ms = Some(limit);
+        for name in ["n3", "n4", "n5"] {
+            assert!(distance::check(&facts).is_none());
+            facts
+                .paths
+                .paths
+                .push(path(json!({"member": name, "datagram_ms": tested})));
+            facts
+                .table
+                .members
+                .push(member(json!({"name": name, "rtt_ms": usual})));
+        }
+        let (_, text) = failures(&facts);
+        assert_eq!(text.contains("distance"), remedy.is_some(), "{text}");
+        assert!(text.contains(remedy.unwrap_or_default()), "{text}");
+    }
+}

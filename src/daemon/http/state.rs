@@ -100,6 +100,10 @@ pub trait Membership: Send + Sync + 'static {
     fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
     }
+    /// The longest round trip that is not taken for congestion, if it is known.
+    fn round_trip_max(&self) -> Pending<Option<Duration>> {
+        Box::pin(async { None })
+    }
     /// The cluster-wide settings that the last test collected. The default has none.
     fn shared_settings(&self) -> Pending<Result<Vec<(NodeName, SharedSettings)>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
@@ -235,6 +239,11 @@ impl Membership for Node {
     fn lost_segments(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.lost_segments().await })
+    }
+
+    fn round_trip_max(&self) -> Pending<Option<Duration>> {
+        let node = self.clone();
+        Box::pin(async move { node.round_trip_max().await.ok() })
     }
 
     fn shared_settings(&self) -> Pending<Result<Vec<(NodeName, SharedSettings)>, Stopped>> {

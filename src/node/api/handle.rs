@@ -197,6 +197,12 @@ impl Node {
             .await
     }
 
+    /// The longest round trip that is not taken for congestion.
+    #[cfg(feature = "status")]
+    pub(crate) async fn round_trip_max(&self) -> Result<Duration, Stopped> {
+        self.call(|driver| driver.core().round_trip_max()).await
+    }
+
     /// The cluster-wide settings of this node, and of the members that stated theirs in the last
     /// [`examine`](Self::examine). Releases before 0.4 do not.
     ///

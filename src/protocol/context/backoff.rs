@@ -16,6 +16,8 @@ use crate::time::Instant;
 const LATE_MEMBERS: usize = 3;
 /// The number of consecutive timely acks that cancel earlier late ones and may lower the level.
 const TIMELY_ACKS: u32 = 4;
+/// A round trip of up to this many ack timeouts is a long path with jitter, and no sign of congestion.
+const PATH_TIMEOUTS: f64 = 1.5;
 /// The highest level.
 const LEVEL_MAX: u32 = 6;
 
@@ -58,7 +60,7 @@ impl Backoff {
             return;
         }
         let round_trip = now.since(sent_at);
-        if round_trip <= self.timeout() {
+        if round_trip <= self.timeout().max(self.path_max()) {
             self.timely_sent_at = self.timely_sent_at.max(sent_at);
             self.record_timely(round_trip);
         } else if sent_at >= self.timely_sent_at {
@@ -86,7 +88,7 @@ impl Backoff {
         self.timely_acks += 1;
         self.slowest = self.slowest.max(round_trip);
         if self.timely_acks == TIMELY_ACKS {
-            if self.slowest <= self.timeout() / 2 {
+            if self.slowest <= (self.timeout() / 2).max(self.path_max()) {
                 self.level = self.level.saturating_sub(1);
             }
             self.clear_samples();
@@ -111,6 +113,12 @@ impl Backoff {
         self.timeout() - self.ack_timeout
     }
 
+    /// The longest round trip that never causes a back-off.
+    #[must_use]
+    pub fn path_max(&self) -> Duration {
+        self.ack_timeout.mul_f64(PATH_TIMEOUTS)
+    }
+
     fn timeout(&self) -> Duration {
         self.ack_timeout * self.factor()
     }
@@ -131,7 +139,8 @@ mod tests {
             (2, 900, 1),
             (8, 100, 8),
             (8, 9000, 64),
-            (8, 30, 2),
+            (8, 35, 2),
+            (8, 25, 1),
             (1, 1, 1),
         ] {
             for n in 0..40 {

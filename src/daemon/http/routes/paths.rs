@@ -32,6 +32,7 @@ pub(crate) async fn show(
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let snapshot = app.node.snapshot();
     let mut paths = api::Paths::new(&snapshot, &report);
+    paths.rtt_max_ms = app.node.round_trip_max().await.map(ms);
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
     for (member, settings) in app.node.shared_settings().await.map_err(stopped)? {
@@ -78,6 +79,7 @@ impl api::Paths {
             advertised,
             advertised_here: advertised.and_then(|address| is_of_this_host(address.ip())),
             datagram_bytes: report.datagram_bytes,
+            rtt_max_ms: None,
             paths: report.paths.iter().map(api::Path::new).collect(),
             segments_lost: Vec::new(),
             stalled_deliveries: Vec::new(),
@@ -89,7 +91,6 @@ impl api::Paths {
 
 impl api::Path {
     fn new(path: &PathReport) -> Self {
-        let ms = |length: Duration| thousandths(length.as_secs_f64() * 1000.0);
         api::Path {
             member: path.member.to_string(),
             address: path.address,
@@ -104,4 +105,8 @@ impl api::Path {
             settings: BTreeMap::new(),
         }
     }
+}
+
+fn ms(length: Duration) -> f64 {
+    thousandths(length.as_secs_f64() * 1000.0)
 }

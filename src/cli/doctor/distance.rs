@@ -1,0 +1,44 @@
+//! Checks that the agent's timeouts suit the distance to its peers.
+
+use std::collections::BTreeMap;
+
+use super::facts::Facts;
+use super::report::Check;
+use crate::daemon::problems::named;
+use crate::protocol::Config;
+
+/// An agent backs off only if the acks of this many members are late.
+const DISTANT_MIN: usize = 3;
+
+/// Reports round trips that keep the agent backed off. This is a note, because overload can look the same.
+pub(super) fn check(facts: &Facts) -> Option<Check> {
+    let limit = facts.paths.rtt_max_ms?;
+    let members = facts.table.members.iter();
+    let usual = BTreeMap::from_iter(members.filter_map(|it| Some((&*it.name, it.rtt_ms?))));
+    // The lower of two measurements, so that one slow answer does not count.
+    let round_trips = facts.paths.paths.iter().filter_map(|path| {
+        let name = path.member.as_str();
+        Some((name, path.datagram_ms?.min(*usual.get(name)?)))
+    });
+    let (names, times): (Vec<_>, Vec<_>) = round_trips.filter(|it| it.1 > limit).unzip();
+    if names.len() < DISTANT_MIN {
+        return None;
+    }
+    let longest = times.into_iter().fold(limit, f64::max);
+    let detail = format!(
+        "round trips to {} take up to {longest:.0} ms, but this agent's profile allows {limit:.0} ms; \
+         it takes that for congestion, backs off and notices failures seconds later",
+        named(&names)
+    );
+    let change = match limit < Config::wan().ack_timeout.as_secs_f64() * 1000.0 {
+        true => "set `profile = \"wan\"`".to_owned(),
+        false => format!(
+            "raise ack_timeout to {longest:.0}ms, with relay_timeout and probe_period to match,"
+        ),
+    };
+    let remedy = format!(
+        "if those members are at other sites, {change} on all members and restart them; otherwise \
+         look for overloaded hosts or links"
+    );
+    Some(Check::note("distance", detail, remedy))
+}
