@@ -169,6 +169,11 @@ impl Environment {
             world.enable_watches();
         }
         world.network.topology = self.topology(nodes);
+        if self.spec.zone_tags {
+            for (zone, number) in self.zones(nodes).into_iter().zip(1..) {
+                world.set_zone(&format!("n{number}"), &self.spec.zones[zone].name);
+            }
+        }
         world.presets.fanout = self.spec.fanout;
         let members = &self.spec.members;
         let size = |index: usize| {
@@ -209,6 +214,10 @@ impl Environment {
         list(
             "zones",
             spec.zones.iter().map(ToString::to_string).collect(),
+        );
+        list(
+            "tags",
+            Vec::from_iter(spec.zone_tags.then(|| "zone".into())),
         );
         if let Some(source) = &spec.source {
             let bytes = self.metadata_bytes();

@@ -29,8 +29,8 @@ impl Runner {
                 "needs real agents; remove it to simulate the rest",
             ),
             Runner::Agents => (
-                "zones zone_latency latency jitter fanout loss_percent crash block_io starve \
-                 late_timers clock_step reported deaths",
+                "zones zone_tags zone_latency latency jitter fanout loss_percent crash block_io \
+                 starve late_timers clock_step reported deaths",
                 "needs the simulator; remove it to run the rest on real agents",
             ),
         };
@@ -49,6 +49,8 @@ pub struct File {
     pub nodes: Option<Spanned<List<usize>>>,
     pub loss_percent: List<Percent>,
     pub zones: Vec<Spanned<String>>,
+    /// Whether each member has the tag `zone`.
+    pub zone_tags: Option<Spanned<bool>>,
     pub zone_latency: Vec<Spanned<String>>,
     pub latency: Option<Spanned<String>>,
     pub jitter: Option<Spanned<String>>,

@@ -26,6 +26,8 @@ pub struct Spec {
     pub jitter: Option<Jitter>,
     pub fanout: Option<NonZeroU8>,
     pub zones: Vec<Zone>,
+    /// Whether each member has the tag `zone`.
+    pub zone_tags: bool,
     pub zone_latency: Vec<ZoneLatency>,
     /// The members of a live cluster, ordered by zone.
     pub members: Vec<Member>,
@@ -69,6 +71,7 @@ impl Spec {
             (self.zones, self.members, self.source) = (other.zones, other.members, other.source);
             self.zone_latency.clear();
         }
+        self.zone_tags |= other.zone_tags;
         self.zone_latency.extend(other.zone_latency);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU8;
 use std::sync::Arc;
 
+use rumord::member::ring::ZONE_TAG;
 use rumord::member::{Metadata, NodeName, Service, Tags};
 use rumord::protocol::Config;
 
@@ -20,6 +21,8 @@ pub(crate) struct Presets {
     pub metadata_bytes: BTreeMap<String, usize>,
     /// The tags and services of members, by name. They take precedence over `metadata_bytes`.
     pub metadata: BTreeMap<String, Arc<Metadata>>,
+    /// The `zone` tags of members, by name.
+    pub zones: BTreeMap<String, String>,
     /// The protocol parameters of members that do not use the world's, by name.
     pub configs: BTreeMap<String, Config>,
 }
@@ -30,15 +33,26 @@ impl World {
     pub fn set_config(&mut self, name: &str, config: Config) {
         self.presets.configs.insert(name.into(), config);
     }
+
+    /// Sets the `zone` tag with which the member `name` starts from now on.
+    pub fn set_zone(&mut self, name: &str, zone: &str) {
+        self.presets.zones.insert(name.into(), zone.into());
+    }
 }
 
 impl Presets {
     /// The tags and services with which a member starts.
     pub(super) fn initial(&self, name: &NodeName) -> (Tags, Vec<Service>) {
-        match self.metadata.get(name.as_str()) {
+        let (mut tags, services) = match self.metadata.get(name.as_str()) {
             Some(metadata) => (metadata.tags.clone(), metadata.services.clone()),
             None => (self.padding(name), Vec::new()),
-        }
+        };
+        tags.extend(self.zone_tag(name));
+        (tags, services)
+    }
+
+    pub fn zone_tag(&self, name: &NodeName) -> Option<(String, String)> {
+        Some((ZONE_TAG.into(), self.zones.get(name.as_str())?.clone()))
     }
 
     /// Padding tags that add up to the member's metadata size.

@@ -32,6 +32,13 @@ pub fn read(file: &File, input: &Input) -> Result<Spec, String> {
                 .map_err(|problem| input.error(value.span(), problem))?;
         }
     }
+    if let Some(tags) = file.zone_tags.as_ref().filter(|it| *it.get_ref()) {
+        if spec.zones.is_empty() {
+            let problem = "`zone_tags` needs zones; add some, such as zones = [\"a\", \"b\"]";
+            return Err(input.error(tags.span(), problem));
+        }
+        spec.zone_tags = true;
+    }
     for (key, given) in [
         ("disks", file.disks.is_some()),
         ("memory_growth_mib", file.bounds.memory_growth_mib.is_some()),
