@@ -18,6 +18,7 @@ mod record;
 mod remembered;
 pub mod ring;
 mod services;
+mod site;
 mod standing;
 mod tag_tracker;
 pub(crate) mod tags;
@@ -57,6 +58,7 @@ pub(crate) use services::index::{IndexedInstance, ServiceIndex};
 #[cfg(any(feature = "runtime", test))]
 pub(crate) use services::initial_metadata;
 pub use services::{ServiceChange, ServiceSet};
+pub(crate) use site::{Distance, Site};
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};
 pub use tag_tracker::{TagChange, TagTracker};
 pub use user_event::{

@@ -8,7 +8,7 @@
 //! ([`exits`]). A member that announces a restart gets a grace period ([`restarts`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
-//! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss
+//! healing [`partition`] or from another site are delayed so that they can be refuted. Members with heavy packet loss
 //! are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten. The
 //! [`ledger`] records evidence to [`explain`] a status and never
 //! influences one.
@@ -25,6 +25,7 @@ mod isolation;
 mod ledger;
 mod loss_test;
 mod origins;
+mod panel;
 mod partition;
 mod phi;
 mod quarantine;
@@ -50,7 +51,7 @@ use quarantine::Quarantine;
 use suspicion::Suspicion;
 
 pub use origins::{decision, receive_origins};
-pub use partition::invite_refutation;
+pub use partition::{answer_accuser, invite_refutation};
 pub use updates::{Source, set_own_standing};
 
 // For the test of the table in `limits`.
@@ -98,7 +99,7 @@ impl Membership {
             contact_at: Instant::ORIGIN,
             isolated: false,
             isolated_verdicts: SortedMap::new(),
-            deferred: DeferredVerdicts::new(cx.local.hash, cx.config.heal_hold),
+            deferred: DeferredVerdicts::new(cx.local.hash),
             misdated: Vec::new(),
             tombstone_sent_at: Instant::ORIGIN,
             conflict_sent_at: Instant::ORIGIN,
@@ -113,7 +114,7 @@ impl Membership {
         self.suspicions.clear();
         self.loss_tests.clear();
         self.recently_closed.clear();
-        self.deferred = DeferredVerdicts::new(cx.local.hash, cx.config.heal_hold);
+        self.deferred = DeferredVerdicts::new(cx.local.hash);
     }
 
     /// Whether this node has lost contact with all members.

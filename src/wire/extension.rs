@@ -72,6 +72,9 @@ impl Extension {
     /// check will follow when the request is repeated, without this mark, at the given address.
     pub const NAME_CHECK: u16 = 31;
 
+    /// On a push that accuses its recipient: the sender waits for the refutation.
+    pub const REFUTATION_WANTED: u16 = 32;
+
     /// On a push that precedes the table in a join reply: the sender is still looking for members
     /// of its earlier run.
     pub const PARTIAL_TABLE: u16 = 23;

@@ -32,6 +32,7 @@ mod reachability;
 mod restarts;
 mod runner;
 mod scenario_files;
+mod sites;
 mod stalls;
 mod start_order;
 mod switching;
@@ -53,6 +54,9 @@ fn loaded_cases() -> Vec<Case> {
     let mut all = cases![scenario_files::a_minute_of_faults_from_a_seed];
     #[cfg(feature = "locks")]
     all.extend(cases![locks::histories_under_faults_are_linearizable]);
+    all.extend(cases![
+        sites::a_lossy_link_leaves_a_small_site_its_own_instances
+    ]);
     all.extend(scenario_files::cases());
     all
 }

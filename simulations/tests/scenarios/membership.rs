@@ -9,5 +9,6 @@ mod partition_recovery;
 mod partitions;
 mod pauses;
 mod retention;
+mod sites;
 mod suspicions;
 mod tombstones;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::{Context, Instance};
-use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Standing, Status};
+use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Standing, Status};
 use crate::protocol::common::{self, Round};
 use crate::wire::{Sender, Target};
 
@@ -36,6 +36,12 @@ impl Context {
     /// Whether the table has no record of any other member, not even a tombstone.
     pub fn is_alone(&self) -> bool {
         self.table.active().is_empty() && self.table.iter().nth(1).is_none()
+    }
+
+    /// The site of `member`, which is empty while its tags are unknown.
+    pub(crate) fn site_of(&self, member: NameHash) -> Site<'_> {
+        let metadata = self.table.get(member).and_then(|it| it.shown_metadata());
+        metadata.map(|it| Site::of(&it.tags)).unwrap_or_default()
     }
 
     /// The name of a known member.

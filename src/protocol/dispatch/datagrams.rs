@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::Subsystems;
 use crate::protocol::context::{Context, RequestSource};
-use crate::protocol::membership::Source;
+use crate::protocol::membership::{self, Source};
 use crate::protocol::metadata::Fragments;
 use crate::protocol::probe::{Priority, Purpose};
 use crate::protocol::stats::{Rejection, Transport};
@@ -92,6 +92,7 @@ impl Subsystems {
     fn on_news(&mut self, cx: &mut Context, news: &News) {
         cx.observe_sender(&news.sender);
         self.merge_gossip(cx, &news.gossip);
+        membership::answer_accuser(cx, news);
         self.piggyback
             .gossip
             .on_fingerprint(cx, &news.sender, &news.gossip);

@@ -10,12 +10,10 @@ use rand::seq::IndexedRandom;
 use super::Membership;
 use super::relay_choice::{self, Candidate};
 use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion, WITNESSES_FOR_DEATH};
-use crate::member::{NameHash, Status};
-use crate::protocol::accrual::ArrivalWindow;
+use crate::member::NameHash;
 use crate::protocol::context::{self, Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::{self, Priority, Prober, Purpose};
-use crate::protocol::table::Entry;
 use crate::situation;
 use crate::time::Instant;
 
@@ -50,14 +48,10 @@ const CANDIDATES_MIN: usize = 32;
 /// The largest cluster in which missing heartbeats count as evidence, and their maximum phi.
 const HEARTBEAT_CLUSTER_MAX: usize = 20;
 const HEARTBEAT_PHI_MAX: f64 = 2.0;
-/// The number of relays that a zone needs to test its own members.
-const ZONE_RELAYS_MIN: usize = 3;
 /// Added to the pause tolerance, so that a pause of exactly that length is tolerated.
 const FINAL_MARGIN: Duration = Duration::from_millis(5);
 /// Under congestion, the pause tolerance grows by this many queueing delays.
 const DELAY_MARGIN: u32 = 4;
-/// The tag that names a member's zone.
-const ZONE_TAG: &str = "zone";
 
 impl Membership {
     /// Runs the next probe round of a suspicion.
@@ -324,45 +318,10 @@ impl Membership {
         }
     }
 
-    /// Probes `member` through relays in its own zone, so that loss between zones is not blamed on
-    /// it. Uses any relays if the zone has too few.
-    pub(super) fn ask_relays_in_zone(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        member: NameHash,
-        wanted: usize,
-    ) {
-        let mut beside: Vec<NameHash> = Vec::new();
-        if let Some(zone) = cx.table.get(member).and_then(zone_of) {
-            let stands_there = |&other: &NameHash| {
-                let relay = self.eligible_relay(cx, other, member);
-                relay.and_then(zone_of) == Some(zone)
-            };
-            beside = cx.table.active().to_vec();
-            beside.retain(stands_there);
-        }
-        if beside.len() < ZONE_RELAYS_MIN {
-            self.ask_relays(cx, piggyback, prober, member, wanted, Priority::Auxiliary);
-            return;
-        }
-        let chosen = beside.sample(&mut cx.rngs.relays, wanted);
-        for relay in chosen.copied().collect::<Vec<_>>() {
-            prober.ping_through(cx, piggyback, relay, member, Priority::Auxiliary);
-        }
-    }
-
-    /// The entry of `other`, unless it is `member`, is restarting or is itself under suspicion.
-    fn eligible_relay<'a>(
-        &self,
-        cx: &'a Context,
-        other: NameHash,
-        member: NameHash,
-    ) -> Option<&'a Entry<ArrivalWindow>> {
-        let entry = cx.table.get(other)?;
-        let absent = entry.record.standing.status == Status::Suspect || cx.is_restarting(other);
-        (other != member && !absent && !self.suspicions.contains_key(&other)).then_some(entry)
+    /// Whether `other` is a relay for `member` that is neither restarting nor itself under suspicion.
+    fn is_eligible_relay(&self, cx: &Context, other: NameHash, member: NameHash) -> bool {
+        let absent = cx.is_suspect(other) || cx.is_restarting(other);
+        other != member && !absent && !self.suspicions.contains_key(&other)
     }
 
     /// Chooses among the observers of `member` and random eligible members.
@@ -375,13 +334,13 @@ impl Membership {
         others.retain(|other| !observers.contains(other));
         let suspicion = self.suspicions.get(&member);
         let candidate = |(&other, observer): (&NameHash, bool)| {
-            let entry = self.eligible_relay(cx, other, member)?;
-            Some(Candidate {
-                member: other,
-                asked: suspicion.is_some_and(|suspicion| suspicion.has_asked(other)),
-                observer,
-                zone: zone_of(entry),
-            })
+            self.is_eligible_relay(cx, other, member)
+                .then(|| Candidate {
+                    member: other,
+                    asked: suspicion.is_some_and(|suspicion| suspicion.has_asked(other)),
+                    observer,
+                    site: cx.site_of(other),
+                })
         };
         let observers = observers.iter().map(|other| (other, true));
         let all = observers.chain(others.iter().map(|other| (other, false)));
@@ -428,10 +387,4 @@ pub(super) fn round_interval(cx: &Context) -> Duration {
         ROUND
     };
     interval.max(cx.backoff.delay())
-}
-
-/// The zone that a member advertises.
-fn zone_of(entry: &Entry<ArrivalWindow>) -> Option<&str> {
-    let tags = &entry.record.current_metadata()?.tags;
-    tags.get(ZONE_TAG).map(String::as_str)
 }

@@ -1,4 +1,4 @@
-//! Verdicts from across a healing partition, deferred so that their subjects can refute them.
+//! Verdicts from across a partition or a bad link, deferred so that their subjects can refute them.
 //!
 //! After a partition each side considers the other dead. Dead beats alive at equal incarnation, so
 //! a plain merge would make each side declare its own members dead. Such a verdict is therefore
@@ -25,12 +25,23 @@ const PACE: Duration = Duration::from_millis(5);
 /// The number of times each verdict is sent, since it or the refutation may be lost.
 const ATTEMPTS: u32 = 4;
 
+/// The length of a member's separation from this node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Absence {
+    /// It was long enough for a suspicion.
+    Brief,
+    /// It was long enough for a death.
+    Long,
+}
+
 /// A deferred verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Deferred {
     pub standing: Standing,
     /// The time of the decision by the local clock, so that the verdict keeps ageing.
     pub decided: Instant,
+    /// The time that the subject gets to refute it.
+    patience: Duration,
     until: Instant,
     ask_at: Instant,
 }
@@ -39,20 +50,18 @@ pub struct Deferred {
 #[derive(Clone, Debug)]
 pub struct DeferredVerdicts {
     local: NameHash,
-    patience: Duration,
     kept: BTreeMap<NameHash, Deferred>,
-    returned: BTreeMap<NameHash, Instant>,
+    returned: BTreeMap<(NameHash, Absence), Instant>,
     /// The time at which the latest batch was sent.
     asked_at: Instant,
 }
 
 impl DeferredVerdicts {
-    /// Creates an empty set. Subjects get `patience` to refute.
+    /// Creates an empty set.
     #[must_use]
-    pub fn new(local: NameHash, patience: Duration) -> Self {
+    pub fn new(local: NameHash) -> Self {
         DeferredVerdicts {
             local,
-            patience,
             kept: BTreeMap::new(),
             returned: BTreeMap::new(),
             asked_at: Instant::ORIGIN,
@@ -60,16 +69,16 @@ impl DeferredVerdicts {
     }
 
     /// Records that a partition between `member` and this node has ended.
-    pub fn note_return(&mut self, member: NameHash, now: Instant) {
-        if self.returned.len() < RETURNED_MAX || self.returned.contains_key(&member) {
-            self.returned.insert(member, now);
+    pub fn note_return(&mut self, member: NameHash, absence: Absence, now: Instant) {
+        if self.returned.len() < RETURNED_MAX || self.returned.contains_key(&(member, absence)) {
+            self.returned.insert((member, absence), now);
         }
     }
 
     /// Whether `member` returned recently.
     #[must_use]
-    pub fn is_returning(&self, member: NameHash, now: Instant) -> bool {
-        let at = self.returned.get(&member);
+    pub fn is_returning(&self, member: NameHash, absence: Absence, now: Instant) -> bool {
+        let at = self.returned.get(&(member, absence));
         at.is_some_and(|at| now.since(*at) < RETURNING)
     }
 
@@ -85,11 +94,15 @@ impl DeferredVerdicts {
         member: NameHash,
         standing: Standing,
         decided: Instant,
+        patience: Duration,
         now: Instant,
     ) -> bool {
         if let Some(held) = self.kept.get_mut(&member) {
             if standing > held.standing {
                 (held.standing, held.decided) = (standing, decided);
+                if patience > held.patience {
+                    (held.patience, held.until) = (patience, now + patience);
+                }
             } else if standing == held.standing {
                 held.decided = held.decided.min(decided);
             }
@@ -101,7 +114,8 @@ impl DeferredVerdicts {
         let kept = Deferred {
             standing,
             decided,
-            until: now + self.patience,
+            patience,
+            until: now + patience,
             ask_at: now,
         };
         self.kept.insert(member, kept);
@@ -125,7 +139,7 @@ impl DeferredVerdicts {
     /// Restarts all deadlines after a local stall, during which refutations may have been queued.
     pub fn restart(&mut self, now: Instant) {
         for kept in self.kept.values_mut() {
-            kept.until = now + self.patience;
+            kept.until = now + kept.patience;
         }
     }
 
@@ -144,14 +158,14 @@ impl DeferredVerdicts {
     /// The next batch of verdicts to send. Each node starts at its own ring position, so that nodes
     /// with the same verdicts contact different members first.
     pub fn ask_now(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
-        let (local, pause) = (self.local, self.patience / ATTEMPTS);
+        let local = self.local;
         let mut asked = Vec::new();
         let behind = (Bound::Excluded(local), Bound::Unbounded);
         let before = (Bound::Unbounded, Bound::Included(local));
         for range in [behind, before] {
             for (&member, kept) in self.kept.range_mut(range) {
                 if asked.len() < ASKED_AT_ONCE && kept.ask_at <= now {
-                    kept.ask_at = now + pause;
+                    kept.ask_at = now + kept.patience / ATTEMPTS;
                     asked.push((member, *kept));
                 }
             }
@@ -191,15 +205,15 @@ mod tests {
     }
 
     fn deferred() -> DeferredVerdicts {
-        DeferredVerdicts::new(who(3), 1000 * MS)
+        DeferredVerdicts::new(who(3))
     }
 
     #[test]
     fn repeating_a_verdict_does_not_extend_its_deadline() {
         let mut deferred = deferred();
-        assert!(deferred.keep(who(1), dead(), NOW, NOW));
+        assert!(deferred.keep(who(1), dead(), NOW, 1000 * MS, NOW));
         assert!(deferred.take_unrefuted(NOW + 999 * MS).is_empty());
-        assert!(deferred.keep(who(1), dead(), NOW + 900 * MS, NOW + 900 * MS));
+        assert!(deferred.keep(who(1), dead(), NOW + 900 * MS, 1000 * MS, NOW + 900 * MS));
         let unrefuted = deferred.take_unrefuted(NOW + 1000 * MS);
         assert_eq!(unrefuted.len(), 1);
         assert_eq!(unrefuted[0].1.decided, NOW, "the death is no younger");
@@ -209,7 +223,7 @@ mod tests {
     #[test]
     fn a_refutation_voids_the_verdict_and_a_lesser_claim_does_not() {
         let mut deferred = deferred();
-        deferred.keep(who(1), dead(), NOW, NOW);
+        deferred.keep(who(1), dead(), NOW, 1000 * MS, NOW);
         deferred.settle(who(1), dead().with_status(Status::Suspect));
         assert_eq!(deferred.len(), 1);
         let refuted = Standing {
@@ -226,7 +240,7 @@ mod tests {
     fn verdicts_are_sent_in_batches_and_retried() {
         let mut deferred = deferred();
         for n in 0..40 {
-            deferred.keep(who(n), dead(), NOW, NOW);
+            deferred.keep(who(n), dead(), NOW, 1000 * MS, NOW);
         }
         let (mut times, mut now) = (BTreeMap::new(), NOW);
         let first: Vec<_> = deferred
@@ -248,10 +262,10 @@ mod tests {
     #[test]
     fn a_return_expires_after_ten_seconds() {
         let mut deferred = deferred();
-        deferred.note_return(who(1), NOW);
-        assert!(deferred.is_returning(who(1), NOW + 9999 * MS));
-        assert!(!deferred.is_returning(who(1), NOW + 10_000 * MS));
-        assert!(!deferred.is_returning(who(2), NOW));
+        deferred.note_return(who(1), Absence::Long, NOW);
+        assert!(deferred.is_returning(who(1), Absence::Long, NOW + 9999 * MS));
+        assert!(!deferred.is_returning(who(1), Absence::Long, NOW + 10_000 * MS));
+        assert!(!deferred.is_returning(who(2), Absence::Long, NOW));
         deferred.expire(NOW + 10_000 * MS);
         assert!(deferred.returned.is_empty());
     }
@@ -260,11 +274,11 @@ mod tests {
     fn verdicts_and_returns_are_bounded() {
         let mut deferred = deferred();
         for n in 0..KEPT_MAX as u64 {
-            assert!(deferred.keep(who(n), dead(), NOW, NOW));
+            assert!(deferred.keep(who(n), dead(), NOW, 1000 * MS, NOW));
         }
-        assert!(!deferred.keep(who(u64::MAX), dead(), NOW, NOW));
+        assert!(!deferred.keep(who(u64::MAX), dead(), NOW, 1000 * MS, NOW));
         for n in 0..2 * RETURNED_MAX as u64 {
-            deferred.note_return(who(n), NOW);
+            deferred.note_return(who(n), Absence::Long, NOW);
         }
         assert_eq!(deferred.returned.len(), RETURNED_MAX);
     }

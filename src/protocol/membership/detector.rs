@@ -6,6 +6,7 @@ use rand::RngExt;
 
 use super::Membership;
 use super::confirmation::round_interval;
+use super::deferred::Absence;
 use super::eviction::was_evicted;
 use super::loss_test::ClosedSuspicion;
 use super::phi::death_threshold;
@@ -485,7 +486,7 @@ impl Membership {
         outcome: SuspicionOutcome,
     ) {
         if outcome == SuspicionOutcome::Refuted && self.is_verdict_overdue(cx, member) {
-            self.deferred.note_return(member, cx.now);
+            self.deferred.note_return(member, Absence::Long, cx.now);
         }
         cx.timers.cancel(Timer::Suspicion(member));
         if self

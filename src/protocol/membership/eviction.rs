@@ -3,6 +3,7 @@
 use rand::seq::IndexedRandom;
 
 use super::loss_test::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
+use super::panel::Panel;
 use super::quarantine::{Quarantine, Step};
 use super::updates::set_own_standing;
 use super::{Membership, ledger};
@@ -10,10 +11,10 @@ use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::{Context, Life, Punctuality, Timer};
 use crate::protocol::gossip::{Disseminator, Form, Piggyback};
 use crate::protocol::outbox::Evidence;
-use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::probe::{Priority, Prober, Purpose};
 use crate::situation;
 use crate::time::Instant;
-use crate::wire::{Nack, ProbeSeq};
+use crate::wire::{Nack, RelayedAck};
 
 /// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
 const LOSS_TESTS_MAX: usize = 4;
@@ -63,8 +64,11 @@ impl Membership {
         if proves_nothing || !cx.table.is_active(member) {
             return;
         }
+        let Some(panel) = Panel::choose(cx, member) else {
+            return;
+        };
         self.loss_tests
-            .insert(member, LossTest::new(target, cx.now));
+            .insert(member, LossTest::new(target, panel, cx.now));
         cx.timers
             .set(Timer::LossTest(member), cx.now, loss_test::ROUND);
     }
@@ -86,6 +90,9 @@ impl Membership {
     ) {
         let misses = nack.miss_rate.share();
         if let Some(test) = self.loss_tests.get_mut(&member) {
+            if test.is_answering(cx.now) {
+                test.panel.on_nack(nack.sender.member);
+            }
             if misses < RELAY_MISSES_MAX {
                 test.failed(nack.seq, nack.sender.member, cx.now);
             }
@@ -100,14 +107,15 @@ impl Membership {
         &mut self,
         cx: &Context,
         member: NameHash,
-        seq: ProbeSeq,
+        ack: &RelayedAck,
         late: bool,
     ) {
         if let Some(test) = self.loss_tests.get_mut(&member) {
+            test.panel.on_ack(ack.sender.member, late);
             if late {
-                test.answered_late(seq);
+                test.answered_late(ack.seq);
             } else {
-                test.answered(seq, cx.now);
+                test.answered(ack.seq, cx.now);
             }
         } else if let Some(closed) = self.closed_suspicion(cx, member) {
             closed.answered();
@@ -138,7 +146,17 @@ impl Membership {
         let relays = test.relays(now, self.suspicions.contains_key(&member));
         match test.judge(now, misses) {
             Finding::Open => {
-                self.ask_relays_in_zone(cx, piggyback, prober, member, relays);
+                for relay in test
+                    .panel
+                    .round(test.seems_lossy(misses))
+                    .into_iter()
+                    .take(relays)
+                {
+                    if !prober.ping_through(cx, piggyback, relay, member, Priority::Auxiliary) {
+                        break;
+                    }
+                    test.panel.on_request(relay);
+                }
                 cx.timers
                     .set(Timer::LossTest(member), now, loss_test::ROUND);
             }

@@ -6,6 +6,7 @@
 //! dead without witnesses.
 
 use super::Membership;
+use super::deferred::Absence;
 use super::suspicion::Suspicion;
 use crate::member::NameHash;
 use crate::protocol::accrual::ArrivalWindow;
@@ -74,7 +75,7 @@ impl Membership {
         for member in members {
             self.record_cleared(cx, member);
             cx.table.set_isolated_verdict(member, false);
-            self.deferred.note_return(member, cx.now);
+            self.deferred.note_return(member, Absence::Long, cx.now);
         }
         self.isolated_verdicts.clear();
     }

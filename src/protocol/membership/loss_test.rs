@@ -2,12 +2,13 @@
 //!
 //! A member that loses four packets in five still answers occasionally, which closes every
 //! suspicion. A node that suspects it, or sees more misses than the network explains, therefore
-//! probes it repeatedly through relays. Failures count only between nearby acks, so a pause is not
+//! probes it repeatedly through a [`Panel`] of relays. Failures count only between nearby acks, so a pause is not
 //! mistaken for loss.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::panel::{Panel, RELAYS};
 use crate::member::NameHash;
 use crate::situation;
 use crate::time::Instant;
@@ -15,8 +16,7 @@ use crate::wire::{ProbeSeq, Target};
 
 /// The interval between probe rounds.
 pub const ROUND: Duration = Duration::from_millis(200);
-/// Relays asked in a round while the member answers, and while it is silent.
-const RELAYS: usize = 32;
+/// Relays asked in a round while the member is silent.
 const RELAYS_OF_SILENT: usize = 2;
 /// The delay before a result counts, which allows for late acks. A result also needs a timely ack
 /// within this time both before and after it.
@@ -54,6 +54,7 @@ pub enum Finding {
 #[derive(Clone, Debug)]
 pub struct LossTest {
     pub target: Target,
+    pub panel: Panel,
     began: Instant,
     answers: usize,
     failures: usize,
@@ -77,9 +78,10 @@ struct Outcome {
 
 impl LossTest {
     #[must_use]
-    pub fn new(target: Target, now: Instant) -> Self {
+    pub fn new(target: Target, panel: Panel, now: Instant) -> Self {
         LossTest {
             target,
+            panel,
             began: now,
             answers: 0,
             failures: 0,
@@ -94,14 +96,25 @@ impl LossTest {
     /// enough.
     #[must_use]
     pub fn relays(&self, now: Instant, open: bool) -> usize {
-        let answering = self.answered.back();
-        match answering {
-            Some(&at) if now.since(at) <= MATURITY && self.has_failures() => RELAYS,
+        match self.is_answering(now) {
+            true if self.has_failures() => RELAYS,
             // A member that was only paused is cleared by one small round.
-            Some(&at) if now.since(at) <= MATURITY => RESULTS_MIN,
-            _ if open => 0,
-            _ => RELAYS_OF_SILENT,
+            true => RESULTS_MIN,
+            false if open => 0,
+            false => RELAYS_OF_SILENT,
         }
+    }
+
+    /// Whether the member has answered recently. Otherwise a nack says nothing about packet loss.
+    pub fn is_answering(&self, now: Instant) -> bool {
+        self.answered
+            .back()
+            .is_some_and(|&at| now.since(at) <= MATURITY)
+    }
+
+    /// Whether the pooled results justify an eviction at the local miss rate `misses`.
+    pub fn seems_lossy(&self, misses: f64) -> bool {
+        self.witnesses.len() >= WITNESSES && self.evidence(misses).2 >= EVICTION_PHI
     }
 
     fn has_failures(&self) -> bool {
@@ -146,16 +159,15 @@ impl LossTest {
         self.settle(now);
         let usual = 1.0 - misses;
         let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * usual);
-        if self.witnesses.len() >= WITNESSES
-            && binomial_phi(self.answers + self.failures, self.answers, lossy) >= EVICTION_PHI
-        {
+        if self.seems_lossy(misses) && self.panel.is_unanimous() {
             return Finding::Lossy;
         }
         let results = self.answers + self.failures + self.pending.len();
         let waiting = self.pending.iter().filter(|it| it.failed.is_none());
         let share = (self.answers + waiting.count()) as f64 / results.max(1) as f64;
         let well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
-        if well || now.since(self.began) >= LENGTH_MAX {
+        situation::note_if("one-relay-clears-a-member", || !well && self.panel.clears());
+        if well || self.panel.clears() || now.since(self.began) >= LENGTH_MAX {
             return Finding::Cleared;
         }
         Finding::Open
@@ -309,7 +321,7 @@ mod tests {
             member: who(9),
             generation: Generation(1),
         };
-        LossTest::new(target, at(0))
+        LossTest::new(target, Panel::default(), at(0))
     }
 
     /// Every 10 ms one result; every `answers`-th is an answer, until `end`.

@@ -1,31 +1,67 @@
-//! Heals partitions: a verdict or tombstone from the other side goes to its subject before it is applied.
+//! Keeps a partition or a bad link from harming the members on one side of it.
+//!
+//! An accusation goes to its subject before it is applied, if its sender may not have been able to reach
+//! the subject although this node can. Either the sender was out of contact with this node, or tags put
+//! the subject nearer to this node than the sender. Accusations within one site pass at once, so a real
+//! failure is delayed only where it enters the site.
+
+use std::time::Duration;
 
 use super::Membership;
-use super::deferred::Deferred;
+use super::deferred::{Absence, Deferred};
 use crate::member::{NameHash, Record, Standing, Status};
 use crate::protocol::context::{Context, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
-use crate::protocol::probe::Prober;
+use crate::protocol::probe::{self, Prober};
 use crate::protocol::stats::Queue;
-use crate::wire::{Age, Message, News, RecordUpdate, StatusUpdate, Update};
+use crate::situation;
+use crate::wire::{Age, Extension, Message, News, RecordUpdate, StatusUpdate, Update};
 
 /// The maximum number of age corrections per message. Each takes less than 28 bytes.
 const CORRECTED_MAX: usize = 32;
+/// A neighbour gets this fraction of the ack timeout to refute, because that must cover other sites too.
+const NEIGHBOUR_SHARE: f64 = 0.25;
 
 impl Membership {
-    /// Whether the current sender and this node considered each other dead until recently, in
-    /// either direction.
-    fn sender_was_partitioned(&self, cx: &Context) -> bool {
-        let Some(sender) = cx.current_sender else {
-            return false;
+    /// The time that `member` gets to refute the current sender's accusation, unless that is believed. A
+    /// real failure is suspected first, so a claim that `skips_suspicion` can wait longer.
+    fn time_to_refute(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        skips_suspicion: bool,
+    ) -> Option<Duration> {
+        let sender = cx.current_sender?;
+        if self.was_partitioned(cx, sender) {
+            return Some(cx.config.heal_hold);
+        }
+        let distance = |other| cx.site_of(cx.local.hash).distance(cx.site_of(other));
+        let round_trip = if distance(member) < distance(sender) {
+            situation::note("neighbour-is-accused-from-outside");
+            probe::ack_timeout(cx, member).mul_f64(NEIGHBOUR_SHARE)
+        } else if cx.is_suspect(sender)
+            || self.deferred.is_returning(sender, Absence::Brief, cx.now)
+        {
+            probe::ack_timeout(cx, member)
+        } else {
+            return None;
         };
+        Some(if skips_suspicion {
+            cx.config.heal_hold
+        } else {
+            round_trip
+        })
+    }
+
+    /// Whether `sender` and this node considered each other dead until recently, in either direction.
+    fn was_partitioned(&self, cx: &Context, sender: NameHash) -> bool {
         let held_dead = cx
             .table
             .get(sender)
             .is_some_and(|entry| entry.shown_status() == Status::Dead || entry.is_forgotten());
         held_dead
             || self.is_verdict_overdue(cx, sender)
-            || self.deferred.is_returning(sender, cx.now)
+            || self.deferred.is_returning(sender, Absence::Long, cx.now)
     }
 
     /// Whether `member` has been silent for so long that its side of a partition may have reached
@@ -35,16 +71,19 @@ impl Membership {
         suspicion.is_some_and(|it| cx.now.since(it.began) > cx.config.pause_tolerance)
     }
 
-    /// Treats the current sender as partitioned if it claims that this node is dead or forgotten.
+    /// Treats the current sender as having been out of contact if it accuses this node.
     pub fn record_accuser(&mut self, cx: &Context, claim: Standing) {
-        if let Some(sender) = cx.current_sender
-            && (claim.status == Status::Dead || claim.forgotten)
-        {
-            self.deferred.note_return(sender, cx.now);
+        let absence = match claim.status {
+            status if status == Status::Dead || claim.forgotten => Absence::Long,
+            Status::Suspect => Absence::Brief,
+            _ => return,
+        };
+        if let Some(sender) = cx.current_sender {
+            self.deferred.note_return(sender, absence, cx.now);
         }
     }
 
-    /// Defers a verdict from across a partition. Returns whether the update was one.
+    /// Defers a doubtful verdict. Returns whether the update was one.
     pub(super) fn defer_verdict(
         &mut self,
         cx: &mut Context,
@@ -55,15 +94,20 @@ impl Membership {
             return false;
         };
         let (held, claim) = (entry.record.standing, incoming.record.standing);
-        let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead)
-            && claim == held.with_status(claim.status);
-        let is_tombstone = claim.forgotten && claim.instance() == held.instance();
-        let verdict = (is_accusation || is_tombstone) && held.status.is_active() && claim > held;
-        if !verdict || !self.sender_was_partitioned(cx) {
+        let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead);
+        // An eviction is accepted by its subject, so there is nothing to wait for.
+        let is_refutable = claim.forgotten || (is_accusation && claim.strikes == held.strikes);
+        let is_news =
+            held.status.is_active() && claim.instance() == held.instance() && claim > held;
+        if !is_refutable || !is_news {
             return false;
         }
+        let skips_suspicion = held.status == Status::Alive && claim.status != Status::Suspect;
+        let Some(patience) = self.time_to_refute(cx, member, skips_suspicion) else {
+            return false;
+        };
         let decided = cx.now.before(incoming.age.duration());
-        if !self.deferred.keep(member, claim, decided, cx.now) {
+        if !self.deferred.keep(member, claim, decided, patience, cx.now) {
             cx.count_dropped(Queue::HeldVerdicts);
         }
         true
@@ -132,9 +176,7 @@ impl Membership {
             self.apply_unrefuted(cx, gossip, prober, member, &kept);
         }
         for (member, kept) in self.deferred.ask_now(cx.now) {
-            let age = Age::from_duration(cx.now.since(kept.decided));
-            let claim = StatusUpdate::of(member, &kept.standing, age);
-            gossip::send_update(cx, member, Update::Status(claim));
+            ask_for_refutation(cx, member, &kept);
         }
     }
 
@@ -157,6 +199,32 @@ impl Membership {
             let evidence = self.record_remote_verdict(cx, member, &change);
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
+    }
+}
+
+fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {
+    let age = Age::from_duration(cx.now.since(verdict.decided));
+    let claim = Update::Status(StatusUpdate::of(member, &verdict.standing, age));
+    let (sender, mut gossip) = (cx.sender(), gossip::bare_gossip(cx, vec![claim]));
+    gossip
+        .extensions
+        .push(Extension::mark(Extension::REFUTATION_WANTED));
+    if let Some(to) = cx.address_of(member) {
+        cx.send(to, &Message::News(News { sender, gossip }));
+    }
+}
+
+/// Sends the refutation to a member that waits for it. Gossip might take it through another site, and
+/// arrive late or not at all.
+pub fn answer_accuser(cx: &mut Context, news: &News) {
+    let mut marks = news.gossip.extensions.iter();
+    // Without an update, the request would be smaller than the answer.
+    if marks.any(|it| it.tag == Extension::REFUTATION_WANTED)
+        && !news.gossip.updates.is_empty()
+        && !cx.is_silent()
+    {
+        let refutation = StatusUpdate::of(cx.local.hash, &cx.own_standing(), Age(0));
+        gossip::send_update(cx, news.sender.member, Update::Status(refutation));
     }
 }
 

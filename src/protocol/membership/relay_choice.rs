@@ -1,6 +1,6 @@
 //! Chooses the relays for indirect probes.
 
-use crate::member::NameHash;
+use crate::member::{NameHash, Site};
 use crate::sorted::SortedMap;
 
 /// A possible relay.
@@ -11,8 +11,7 @@ pub struct Candidate<'a> {
     pub asked: bool,
     /// Whether it observes the suspect, and so can report a recent ack.
     pub observer: bool,
-    /// Its advertised zone.
-    pub zone: Option<&'a str>,
+    pub(super) site: Site<'a>,
 }
 
 /// Chooses the `wanted` best candidates: unasked ones first, then observers, then in the given
@@ -21,11 +20,11 @@ pub struct Candidate<'a> {
 #[must_use]
 pub fn choose(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<NameHash> {
     candidates.sort_by_key(|it| (it.asked, !it.observer));
-    let mut turns = SortedMap::<(bool, Option<&str>), usize>::new();
+    let mut turns = SortedMap::<(bool, Site<'_>), usize>::new();
     let mut ranked: Vec<(bool, usize, NameHash)> = candidates
         .iter()
         .map(|it| {
-            let turn = turns.get_or_insert_with((it.asked, it.zone), Default::default);
+            let turn = turns.get_or_insert_with((it.asked, it.site), Default::default);
             *turn += 1;
             (it.asked, *turn, it.member)
         })
@@ -38,17 +37,18 @@ pub fn choose(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<NameHash
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::Tags;
 
     fn who(n: u64) -> NameHash {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn candidate(n: u64, asked: bool, observer: bool, zone: Option<&str>) -> Candidate<'_> {
+    fn candidate(n: u64, asked: bool, observer: bool, tags: Option<&Tags>) -> Candidate<'_> {
         Candidate {
             member: who(n),
             asked,
             observer,
-            zone,
+            site: tags.map(Site::of).unwrap_or_default(),
         }
     }
 
@@ -66,12 +66,13 @@ mod tests {
 
     #[test]
     fn zones_take_turns() {
+        let [a, b] = ["a", "b"].map(|zone| Tags::from([("zone".into(), zone.into())]));
         let all = vec![
-            candidate(1, false, true, Some("a")),
-            candidate(2, false, true, Some("a")),
-            candidate(3, false, false, Some("a")),
-            candidate(4, false, false, Some("b")),
-            candidate(5, true, false, Some("b")),
+            candidate(1, false, true, Some(&a)),
+            candidate(2, false, true, Some(&a)),
+            candidate(3, false, false, Some(&a)),
+            candidate(4, false, false, Some(&b)),
+            candidate(5, true, false, Some(&b)),
         ];
         assert_eq!(choose(all, 3), [1, 4, 2].map(who));
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::deferred::Absence;
 use super::{Membership, ephemeral, origins, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
@@ -265,10 +266,17 @@ impl Membership {
         if let Some(before) = change.before
             && (before.status == Status::Dead || before.forgotten)
         {
-            self.deferred.note_return(member, cx.now);
+            self.deferred.note_return(member, Absence::Long, cx.now);
             if !new_instance && before.strikes == after.strikes && after.status.is_active() {
                 self.flaps.survived(member, cx.now);
             }
+        }
+        if !new_instance
+            && change
+                .before
+                .is_some_and(|it| it.incarnation < after.incarnation)
+        {
+            self.deferred.note_return(member, Absence::Brief, cx.now);
         }
         if new_instance {
             self.flaps.forget(member);

@@ -20,7 +20,7 @@ use crate::wire::{
 };
 
 impl Prober {
-    /// Asks `relay` to ping `member`.
+    /// Asks `relay` to ping `member`. Returns whether the request was sent.
     pub fn ping_through(
         &mut self,
         cx: &mut Context,
@@ -28,16 +28,16 @@ impl Prober {
         relay: NameHash,
         member: NameHash,
         priority: Priority,
-    ) {
+    ) -> bool {
         let (Some(to), Some(target)) = (cx.address_of(relay), cx.target(member)) else {
-            return;
+            return false;
         };
         let purpose = Purpose::Relayed {
             relay,
             denied: false,
         };
         let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
-            return;
+            return false;
         };
         cx.timers
             .set(Timer::Probe(seq), cx.now, relay_timeout(cx, member));
@@ -52,6 +52,7 @@ impl Prober {
             gossip,
         };
         cx.send(to, &Message::PingReq(request));
+        true
     }
 
     /// Matches a nack to its indirect probe. Returns `None` if it is unsolicited or part of a

@@ -185,7 +185,7 @@ impl Prober {
                 self.ping(cx, piggyback, member, Purpose::Path { large: false });
                 match control_relay(cx, member, number) {
                     Some(relay) => {
-                        self.ping_through(cx, piggyback, relay, member, Priority::Auxiliary)
+                        self.ping_through(cx, piggyback, relay, member, Priority::Auxiliary);
                     }
                     None => self.ping_over_tcp(cx, piggyback, member, Priority::Auxiliary),
                 }

@@ -1,0 +1,196 @@
+//! The relays of a loss test, which tell a lossy host from a lossy link between sites.
+//!
+//! A lossy host fails from everywhere, so one relay that reaches it reliably clears it. That relay is
+//! probably behind the same bad link, and its reports are the last to arrive. An eviction therefore waits
+//! for every relay that has been successful or silent. If tags name the member's *neighbours*, they are
+//! asked first, and nobody can outvote them.
+
+use rand::seq::IndexedRandom;
+
+use crate::member::{Distance, NameHash, Status};
+use crate::protocol::context::Context;
+
+/// The maximum size of a panel.
+pub const RELAYS: usize = 32;
+/// The nacks of neighbours that an eviction needs.
+const NEIGHBOUR_NACKS: u32 = 6;
+/// A relay's score rises by one with an ack, and falls by this much with a nack.
+const NACK_PENALTY: i32 = 3;
+/// The score that clears the member. A relay that gets 40 % of its acks reaches it once in about 10^4.
+const RELIABLE_SCORE: i32 = 10;
+/// Maximum unanswered requests before a relay is skipped.
+const UNANSWERED_MAX: u32 = 32;
+/// The requests per round to each relay that the test waits for.
+const REPEATS: usize = 4;
+
+/// The relays of one test, and their results.
+#[derive(Clone, Debug, Default)]
+pub struct Panel {
+    relays: Vec<Relay>,
+    missing_neighbour_nacks: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Relay {
+    member: NameHash,
+    is_neighbour: bool,
+    requests: u32,
+    /// `None` until its first report.
+    score: Option<i32>,
+}
+
+impl Relay {
+    fn may_be_reliable(&self) -> bool {
+        self.score
+            .map_or(self.requests < UNANSWERED_MAX, |it| it > 0)
+    }
+}
+
+impl Panel {
+    /// Chooses the relays for `subject`. Returns `None` if it has neighbours but none can be asked, as
+    /// when this node has lost contact with its site.
+    pub fn choose(cx: &mut Context, subject: NameHash) -> Option<Self> {
+        let neighbours = neighbours(cx, subject);
+        let others = cx
+            .table
+            .active()
+            .iter()
+            .copied()
+            .filter(|&it| it != subject);
+        let (near, far): (Vec<_>, Vec<_>) =
+            others.partition(|it| neighbours.binary_search(it).is_ok());
+        if near.is_empty() && !neighbours.is_empty() {
+            return None;
+        }
+        let near = Vec::from_iter(near.sample(&mut cx.rngs.relays, RELAYS).copied());
+        let far = Vec::from_iter(
+            far.sample(&mut cx.rngs.relays, RELAYS - near.len())
+                .copied(),
+        );
+        Some(Panel::new(&near, &far))
+    }
+
+    fn new(neighbours: &[NameHash], others: &[NameHash]) -> Self {
+        let relay = |&member| Relay {
+            member,
+            is_neighbour: neighbours.contains(&member),
+            requests: 0,
+            score: None,
+        };
+        Panel {
+            relays: neighbours.iter().chain(others).map(relay).collect(),
+            missing_neighbour_nacks: if neighbours.is_empty() {
+                0
+            } else {
+                NEIGHBOUR_NACKS
+            },
+        }
+    }
+
+    /// The relays for the next round, most needed first. Once the member `seems_lossy`, only those matter
+    /// that may still clear it.
+    pub fn round(&self, seems_lossy: bool) -> Vec<NameHash> {
+        let mut relays = self.relays.clone();
+        relays.sort_by_key(|it| (!it.may_be_reliable(), it.requests));
+        let awaits_neighbours = self.missing_neighbour_nacks > 0;
+        if awaits_neighbours {
+            relays.retain(|it| it.is_neighbour);
+        } else if seems_lossy {
+            relays.retain(Relay::may_be_reliable);
+        }
+        let repeats = if awaits_neighbours || seems_lossy {
+            REPEATS
+        } else {
+            1
+        };
+        Vec::from_iter(relays.iter().map(|it| it.member)).repeat(repeats)
+    }
+
+    pub fn on_request(&mut self, relay: NameHash) {
+        if let Some(relay) = self.relay(relay) {
+            relay.requests += 1;
+        }
+    }
+
+    /// Records an ack. A `late` one takes back the nack that came first.
+    pub fn on_ack(&mut self, relay: NameHash, late: bool) {
+        if let Some(relay) = self.relay(relay) {
+            *relay.score.get_or_insert(0) += if late { 1 + NACK_PENALTY } else { 1 };
+        }
+    }
+
+    /// Records a nack. The score has a floor, so that it recovers soon after a pause of the member.
+    pub fn on_nack(&mut self, relay: NameHash) {
+        if let Some(relay) = self.relay(relay) {
+            relay.score = Some(relay.score.unwrap_or(0).max(0) - NACK_PENALTY);
+            let counted = relay.is_neighbour.into();
+            self.missing_neighbour_nacks = self.missing_neighbour_nacks.saturating_sub(counted);
+        }
+    }
+
+    /// Whether some relay reaches the member reliably.
+    pub fn clears(&self) -> bool {
+        self.relays
+            .iter()
+            .any(|it| it.score >= Some(RELIABLE_SCORE))
+    }
+
+    /// Whether no relay can be expected to clear the member any more.
+    pub fn is_unanimous(&self) -> bool {
+        self.missing_neighbour_nacks == 0 && !self.relays.iter().any(Relay::may_be_reliable)
+    }
+
+    fn relay(&mut self, member: NameHash) -> Option<&mut Relay> {
+        self.relays.iter_mut().find(|it| it.member == member)
+    }
+}
+
+/// The other members in the zone of `subject`, or else in its region, sorted. Dead ones count, because
+/// they may only be cut off.
+fn neighbours(cx: &Context, subject: NameHash) -> Vec<NameHash> {
+    let site = cx.site_of(subject);
+    let others = cx.table.iter().filter(|&(member, entry)| {
+        member != subject && entry.is_shown() && entry.shown_status() != Status::Left
+    });
+    let distances = others.map(|(member, _)| (site.distance(cx.site_of(member)), member));
+    let mut near = Vec::from_iter(distances.filter(|it| it.0 < Distance::Remote));
+    near.sort_unstable();
+    near.iter()
+        .take_while(|it| it.0 == near[0].0)
+        .map(|it| it.1)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::context::testing::member;
+
+    #[test]
+    fn a_lucky_relay_delays_an_eviction_and_a_reliable_one_prevents_it() {
+        let mut panel = Panel::new(&[], &[member(1), member(2)]);
+        panel.on_nack(member(1));
+        panel.on_ack(member(2), false);
+        assert!(!panel.is_unanimous() && !panel.clears());
+        assert_eq!(panel.round(true), [member(2); REPEATS]);
+        let mut lucky = panel.clone();
+        lucky.on_nack(member(2));
+        assert!(lucky.is_unanimous());
+        (1..RELIABLE_SCORE).for_each(|_| panel.on_ack(member(2), false));
+        assert!(panel.clears());
+    }
+
+    #[test]
+    fn a_silent_relay_is_skipped_in_the_end_unless_it_is_the_only_neighbour() {
+        let relays = [member(1), member(2)];
+        for neighbours in [0, 1] {
+            let mut panel = Panel::new(&relays[..neighbours], &relays[neighbours..]);
+            for _ in 0..UNANSWERED_MAX {
+                assert!(!panel.is_unanimous());
+                panel.on_request(member(1));
+                panel.on_nack(member(2));
+            }
+            assert_eq!(panel.is_unanimous(), neighbours == 0);
+        }
+    }
+}
