@@ -2,7 +2,8 @@
 //!
 //! A run has two phases, as in TigerBeetle's simulator. The safety phase injects faults and checks
 //! every invariant after every event. In the liveness phase, faults stop for a core of nodes, the
-//! rest stay down, and the core must converge within a time limit.
+//! rest stay down, and the core must converge within a time limit. The converged core then
+//! faces single faults, for which nothing else can be an excuse.
 
 mod answers;
 mod application;
@@ -34,10 +35,12 @@ mod reports;
 mod run;
 mod script;
 mod shrink;
+mod sites;
 mod snapshot;
 mod steps;
 mod storage;
 mod subscribers;
+mod trials;
 mod turnover;
 mod verdicts;
 

@@ -25,6 +25,8 @@ pub struct Topology {
     pub zones: Vec<usize>,
     /// The latency by source and destination zone.
     pub latencies: Vec<Vec<Latency>>,
+    /// Added delays between two groups of hosts, in both directions, by an id of the caller's choice.
+    pub detours: BTreeMap<u64, ([Hosts; 2], Duration)>,
     /// The active impairments and their receivers, by an id of the caller's choice.
     pub impairments: BTreeMap<usize, (Hosts, Impairment)>,
 }
@@ -35,6 +37,12 @@ impl Topology {
         if let (Some(from), Some(to)) = (self.zone(from), self.zone(to)) {
             link.latency = self.latencies[from][to];
         }
+        for ([one, other], delay) in self.detours.values() {
+            if (one.contain(from) && other.contain(to)) || (other.contain(from) && one.contain(to))
+            {
+                lengthen(&mut link.latency, *delay);
+            }
+        }
         for (_, impairment) in self
             .impairments
             .values()
@@ -42,12 +50,7 @@ impl Topology {
         {
             match *impairment {
                 Impairment::Delay { fixed, jitter } => {
-                    // The fixed part must not widen the distribution.
-                    let median = link.latency.median + fixed;
-                    if !median.is_zero() {
-                        link.latency.sigma *= link.latency.median.div_duration_f64(median);
-                    }
-                    link.latency.median = median;
+                    lengthen(&mut link.latency, fixed);
                     link.reordered = 1.0;
                     link.reordered_by += jitter;
                 }
@@ -65,4 +68,13 @@ impl Topology {
         let host = (ip.to_bits() & 0x00ff_ffff).checked_sub(1)? as usize;
         Some(self.zones[host.checked_rem(self.zones.len())?])
     }
+}
+
+/// Adds a `fixed` delay, which must not widen the distribution.
+fn lengthen(latency: &mut Latency, fixed: Duration) {
+    let median = latency.median + fixed;
+    if !median.is_zero() {
+        latency.sigma *= latency.median.div_duration_f64(median);
+    }
+    latency.median = median;
 }

@@ -7,6 +7,7 @@ use rumord::member::Status;
 use rumord::protocol::{ClusterView, MemberState, Peers};
 use rumord::time::Instant;
 
+use super::heal::latest_accepted;
 use super::history::FaultHistory;
 use crate::engine::process::{Condition, Lateness, Process, ProcessId};
 use crate::engine::world::World;
@@ -133,8 +134,12 @@ impl Answers {
                 && !world.network.rules().is_cut(from, to, Carried::Streams)
                 && !world.network.rules().is_cut(to, from, Carried::Streams)
         };
-        let is_reached =
-            node.view() != ClusterView::Whole && node.rival().is_none() && world.up().any(reaches);
+        // A process that started while its clock was far ahead is rightly refused.
+        let is_acceptable = process.generation <= latest_accepted(world);
+        let is_reached = is_acceptable
+            && node.view() != ClusterView::Whole
+            && node.rival().is_none()
+            && world.up().any(reaches);
         if lasted(&mut self.reached_since, is_reached) > SERVE_TIME {
             return Err((
                 "a-connected-node-serves",

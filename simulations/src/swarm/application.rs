@@ -30,7 +30,7 @@ pub(super) struct Application {
     pub catalog: Catalog,
     pub queries: Queries,
     subscribers: Subscribers,
-    checkpoints: Checkpoints,
+    pub checkpoints: Checkpoints,
     /// The processes that wait for a refresh of coordinates.
     refreshing: BTreeSet<ProcessId>,
 }

@@ -89,8 +89,11 @@ impl Catalog {
         &mut self,
         world: &mut World,
         id: ProcessId,
-        change: MetadataChange,
+        mut change: MetadataChange,
     ) -> Result<(), String> {
+        if let MetadataChange::Tags(tags) = &mut change {
+            tags.extend(world.presets.zone_tag(&world.process(id).name));
+        }
         let earlier = world.process(id).events.len();
         let member = self.members.get(&id);
         match member.and_then(|it| as_single_edit(&it.tags, &change)) {
@@ -178,7 +181,8 @@ impl Catalog {
     pub fn check_model(&self, world: &World, nodes: &[ProcessId]) -> Result<(), String> {
         let processes = || nodes.iter().map(|&id| world.process(id));
         for owner in processes() {
-            let model = self.members.get(&owner.id).cloned().unwrap_or_default();
+            let mut model = self.members.get(&owner.id).cloned().unwrap_or_default();
+            model.tags.extend(world.presets.zone_tag(&owner.name));
             for observer in processes() {
                 let record = observer.node.record_of(&owner.name);
                 let held = record.and_then(|record| record.current_metadata());

@@ -28,6 +28,8 @@ impl Plan {
         }
         self.storage().into_iter().for_each(|it| script.apply(it));
         super::outages::append(&mut script);
+        super::sites::append(&mut script);
+        super::trials::append(&mut script);
         script
     }
 

@@ -14,7 +14,7 @@ use super::key_changes::Step as KeyChange;
 use super::metadata::What;
 use super::operations::{Edit, Kind};
 use super::phrase::{Phrase, phrases};
-use super::script::{Batch, Profile, Script, Statement, Step};
+use super::script::{Batch, Damage, LinkFault, Profile, Script, Statement, Step, Trial};
 use crate::engine::process::Lateness;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
 use crate::net::link::{Bursts, Latency, Loss};
@@ -37,12 +37,15 @@ phrases! { Statement:
     [Self::Duplicate(share)]       ["duplicate" share]
     [Self::Reorder(share, delay)]  ["reorder" share "by" delay]
     [Self::Corrupt(share)]         ["corrupt" share]
+    [Self::Site(nodes)]            ["site" nodes]
+    [Self::ZoneTags]               ["tag the sites"]
     [Self::DiskLatency(latency)]   ["disk latency" latency]
     [Self::DetectExits]            ["detect exits"]
     [Self::At(time, step)]         ["at" time step]
     [Self::Heal(time)]             ["heal at" time]
     [Self::Down(nodes)]            ["then stop" nodes]
     [Self::AwaitConvergence]       ["then await convergence"]
+    [Self::Trial(trial)]           ["then" trial]
     [Self::Revert(1.0)]            ["then revert a publisher"]
     [Self::Revert(chance)]         ["then revert a publisher with chance" chance]
     [Self::Clone(1.0)]             ["then clone a member"]
@@ -63,11 +66,30 @@ phrases! { Step:
     [Self::StallDisk(node, length)]      ["stall the disk of" node "for" length]
     [Self::Firewall(node, true, length)] ["reject everything at" node "for" length]
     [Self::Firewall(node, false, length)] ["drop everything at" node "for" length]
+    [Self::ImpairLinks(fault)]           [fault]
     [Self::Rekey(node, change)]          [node change]
     [Self::Report(node, other, true)]    [node "reports an answer of" other]
     [Self::Report(node, other, false)]   [node "reports a failure of" other]
     [Self::Operate(node, command, 0)]    [node command]
     [Self::Operate(node, command, seed)] [node command "with seed" {seed}]
+}
+
+phrases! { Trial:
+    [Self::ImpairLinks(fault)]  [fault]
+    [Self::Forget(node, other)] [node "forgets" other]
+    [Self::Deploy(node)]        [node "awaits a deployment"]
+}
+
+phrases! { LinkFault:
+    [Self { damage, site, other: None, length }] [damage "around the site of" site "for" length]
+    [Self { damage, site, other: Some(other), length }]
+        [damage "between the sites of" site "and" other "for" length]
+}
+
+phrases! { Damage:
+    [Self::Lose(1.0)]    ["cut everything"]
+    [Self::Lose(share)]  ["lose" share]
+    [Self::Delay(delay)] ["add" delay]
 }
 
 phrases! { Fault:

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use rumord::member::{Generation, Status};
+use rumord::protocol::Event;
 
 use super::failure::Failure;
-use super::fault::Slot;
+use super::fault::{Slot, slot_of};
 use super::run::Run;
-use crate::engine::process::{Lateness, ProcessId};
+use crate::engine::process::{Lateness, Process, ProcessId};
 use crate::engine::world::{GenerationChoice, Restart, World};
 use crate::net::link::{Link, Loss};
 
@@ -81,7 +82,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether a node has the other's address as a seed, or for a member that it has not seen depart.
+    /// Whether a node must find the other without help. Its own state can add to this duty, but a node that
+    /// has wrongly lost the address is not excused.
     fn finds(&self, id: ProcessId, other: ProcessId) -> bool {
         let (process, other) = (self.world.process(id), self.world.process(other));
         let node = &process.node;
@@ -90,8 +92,21 @@ impl Run<'_> {
         let listed = record.and_then(|it| Some(it.current_metadata()?.address));
         let mut cached = node.remembered(process.clock.local(self.world.now()));
         process.joins.contains(&other.address)
+            || self.must_remember(process, other)
             || listed == Some(other.address)
             || cached.any(|it| it.name == other.name && it.address == other.address)
+    }
+
+    /// Whether `process` has reported `other` at its present address, and no step can have erased that.
+    fn must_remember(&self, process: &Process, other: &Process) -> bool {
+        let has_met = process.events.iter().any(|(at, event)| {
+            matches!(event, Event::Member(it) if it.member == other.name
+                && *at >= other.clock.started
+                && it.to == Status::Alive
+                && it.generation == other.node.state().generation
+                && it.address == Some(other.address))
+        });
+        has_met && slot_of(other.name.as_str()).is_some_and(|it| !self.script.may_displace(it))
     }
 
     fn must_restart(&self, slot: Slot) -> bool {

@@ -52,7 +52,8 @@ impl FaultHistory {
         rules.any(|(_, rule)| applies(rule, one, other) || applies(rule, other, one))
     }
 
-    fn is_broken(&self, one: SocketAddr, other: SocketAddr, at: Instant) -> bool {
+    /// Whether a rule or a stall impairs a round trip between two hosts.
+    pub fn is_broken(&self, one: SocketAddr, other: SocketAddr, at: Instant) -> bool {
         self.is_stalled(one, at) || self.is_stalled(other, at) || self.is_cut(one, other, at)
     }
 

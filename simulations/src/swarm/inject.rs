@@ -206,7 +206,7 @@ impl Run<'_> {
     }
 
     /// Records new rules, and lifts them after `length`.
-    fn lift_later(&mut self, rules: Vec<RuleId>, length: Duration) {
+    pub(super) fn lift_later(&mut self, rules: Vec<RuleId>, length: Duration) {
         let now = self.world.now();
         for rule in rules
             .iter()

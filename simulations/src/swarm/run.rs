@@ -69,6 +69,7 @@ pub(super) enum Action {
     /// The step of the script with this index.
     Step(usize),
     Lift(Vec<RuleId>),
+    EndDetour(u64),
     Stop(ProcessId),
     DeafSlots(Slot, u32),
     TimersOnTime(ProcessId),
@@ -91,7 +92,7 @@ pub(super) struct Run<'a> {
     pub(super) coverage: Coverage,
     pub(super) application: Application,
     agenda: BTreeMap<(Instant, u64), Action>,
-    planned: u64,
+    pub(super) planned: u64,
     judge: Judge,
     pub(super) answers: Answers,
     pub(super) claims: Claims,
@@ -176,6 +177,10 @@ impl<'a> Run<'a> {
             run.world.set_config(&name(slot), script.config_of(slot));
             run.coverage.count("fleet", "other-settings");
         }
+        for slot in (0..script.nodes).filter(|_| script.has_zone_tags) {
+            run.world
+                .set_zone(&name(slot), &script.site_of(slot).to_string());
+        }
         for (index, &(at, _)) in script.steps.iter().enumerate() {
             run.plan_at(Instant::ORIGIN + at, Action::Step(index));
         }
@@ -189,7 +194,11 @@ impl<'a> Run<'a> {
 
     /// Faults, with every invariant after every event.
     fn run_faults(&mut self) -> Result<(), Failure> {
-        let end = Instant::ORIGIN + self.script.ends;
+        self.run_agenda(Instant::ORIGIN + self.script.ends)
+    }
+
+    /// Carries out the planned actions up to `end`.
+    pub(super) fn run_agenda(&mut self, end: Instant) -> Result<(), Failure> {
         while let Some((&(at, _), _)) = self.agenda.first_key_value() {
             if at > end {
                 break;
@@ -206,6 +215,7 @@ impl<'a> Run<'a> {
         match action {
             Action::Step(index) => self.take_step(index)?,
             Action::Lift(rules) => rules.into_iter().for_each(|rule| self.world.lift(rule)),
+            Action::EndDetour(id) => _ = self.world.network.topology.detours.remove(&id),
             Action::Stop(id) => self.world.exit(id),
             Action::DeafSlots(slot, left) => self.deafen_again(slot, left),
             Action::TimersOnTime(id) => self.world.delay_timers(id, Lateness::None),
@@ -258,8 +268,8 @@ impl<'a> Run<'a> {
     /// Ends all faults and checks that the core reaches and keeps agreement.
     fn heal_and_agree(&mut self) -> Result<Option<Duration>, Failure> {
         for (_, action) in std::mem::take(&mut self.agenda) {
-            if let Action::Lift(rules) = action {
-                rules.into_iter().for_each(|rule| self.world.lift(rule));
+            if let Action::Lift(_) | Action::EndDetour(_) = action {
+                self.act(action)?;
             }
         }
         self.heal()?;
@@ -306,13 +316,18 @@ impl<'a> Run<'a> {
         self.require("new-members-get-no-old-events", replays)?;
         let winners = idempotency::check_winners(&self.world, &demand.core);
         self.require("a-key-has-one-winner", winners)?;
+        self.run_trials(&demand)?;
         self.check_snapshot(&mut demand)?;
         self.check_clone(&demand)?;
         Ok(Some(agreed.since(healed)))
     }
 
     /// Waits until the core agrees, and all that was published has come.
-    fn agree(&mut self, demand: &Convergence, healed: Instant) -> Result<Instant, Failure> {
+    pub(super) fn agree(
+        &mut self,
+        demand: &Convergence,
+        healed: Instant,
+    ) -> Result<Instant, Failure> {
         let pending = |run: &Self| {
             demand.pending_knowledge(&run.world)?;
             key_changes::pending(&run.world, &demand.core)?;

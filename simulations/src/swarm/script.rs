@@ -7,6 +7,7 @@ use rumord::member::Delivery;
 use rumord::protocol::{Config, Schedule};
 
 use super::fault::{Fault, Slot};
+use super::fleet::Act;
 use super::key_changes;
 use super::metadata::What;
 use super::operations::Kind;
@@ -36,6 +37,10 @@ pub struct Script {
     /// The pause tolerance and the dead retention of the members whose settings differ.
     pub(super) settings: BTreeMap<Slot, (Duration, Duration)>,
     pub(super) link: Link,
+    /// The members of each site. Those in none form one more.
+    pub(super) sites: Vec<BTreeSet<Slot>>,
+    /// Whether members have their site as the tag `zone`.
+    pub(super) has_zone_tags: bool,
     pub(super) disk_latency: Duration,
     /// Whether nodes detect exits, on a network that also forges them.
     pub(super) detects_exits: bool,
@@ -47,6 +52,8 @@ pub struct Script {
     pub(super) down: BTreeSet<Slot>,
     /// Whether a node then waits for convergence. Otherwise the cluster relies on piggybacking.
     pub(super) awaits_convergence: bool,
+    /// The trials of the converged cluster, in order.
+    pub(super) trials: Vec<Trial>,
     /// The chances that a member of the converged cluster is reverted, and that one is cloned.
     pub(super) revert_chance: f64,
     pub(super) clone_chance: f64,
@@ -86,12 +93,15 @@ pub(super) enum Statement {
     Duplicate(f64),
     Reorder(f64, Duration),
     Corrupt(f64),
+    Site(BTreeSet<Slot>),
+    ZoneTags,
     DiskLatency(Duration),
     DetectExits,
     At(Duration, Step),
     Heal(Duration),
     Down(BTreeSet<Slot>),
     AwaitConvergence,
+    Trial(Trial),
     Revert(f64),
     Clone(f64),
 }
@@ -111,11 +121,40 @@ pub(super) enum Step {
     StallDisk(Slot, Duration),
     /// Cuts off a host, even if its node is down. The flag chooses rejecting instead of dropping.
     Firewall(Slot, bool, Duration),
+    ImpairLinks(LinkFault),
     Rekey(Slot, key_changes::Step),
     /// The first node's application reports whether the second has answered it.
     Report(Slot, Slot, bool),
     /// A command, and the seed of its contents.
     Operate(Slot, Kind, u64),
+}
+
+/// A fault of the links between sites, which are named by one of their members.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) struct LinkFault {
+    pub damage: Damage,
+    pub site: Slot,
+    /// The site at the other end, or `None` for all.
+    pub other: Option<Slot>,
+    pub length: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Damage {
+    /// The share of packets that are lost. 1 is a cut.
+    Lose(f64),
+    /// The added one-way delay.
+    Delay(Duration),
+}
+
+/// Something that happens to the converged cluster while nothing else does.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Trial {
+    ImpairLinks(LinkFault),
+    /// The first node is asked to forget the second, which is running.
+    Forget(Slot, Slot),
+    /// The node waits for a checkpoint during a burst of registrations.
+    Deploy(Slot),
 }
 
 /// Events that are published together.
@@ -137,12 +176,15 @@ impl Script {
             config: Config::lan(),
             settings: BTreeMap::new(),
             link: Link::LAN,
+            sites: Vec::new(),
+            has_zone_tags: false,
             disk_latency: Duration::ZERO,
             detects_exits: false,
             steps: Vec::new(),
             ends: Duration::ZERO,
             down: BTreeSet::new(),
             awaits_convergence: false,
+            trials: Vec::new(),
             revert_chance: 0.0,
             clone_chance: 0.0,
             expected: Vec::new(),
@@ -205,12 +247,15 @@ impl Script {
             Statement::Duplicate(share) => link.duplicated = share,
             Statement::Reorder(share, by) => (link.reordered, link.reordered_by) = (share, by),
             Statement::Corrupt(share) => link.corrupted = share,
+            Statement::Site(members) => self.sites.push(members),
+            Statement::ZoneTags => self.has_zone_tags = true,
             Statement::DiskLatency(latency) => self.disk_latency = latency,
             Statement::DetectExits => self.detects_exits = true,
             Statement::At(at, step) => self.add(at, step),
             Statement::Heal(at) => self.ends = at,
             Statement::Down(slots) => self.down.extend(slots),
             Statement::AwaitConvergence => self.awaits_convergence = true,
+            Statement::Trial(trial) => self.trials.push(trial),
             Statement::Revert(chance) => self.revert_chance = chance,
             Statement::Clone(chance) => self.clone_chance = chance,
         }
@@ -244,6 +289,8 @@ impl Script {
             Statement::DiskLatency(self.disk_latency),
         ]);
         all.extend(self.detects_exits.then_some(Statement::DetectExits));
+        all.extend(self.sites.iter().cloned().map(Statement::Site));
+        all.extend(self.has_zone_tags.then_some(Statement::ZoneTags));
         let settings = self.settings.iter();
         all.extend(settings.map(|(&slot, it)| Statement::Settings(slot, it.0, it.1)));
         let steps = self.steps.iter().cloned();
@@ -256,9 +303,32 @@ impl Script {
             self.awaits_convergence
                 .then_some(Statement::AwaitConvergence),
         );
+        all.extend(self.trials.iter().copied().map(Statement::Trial));
         all.push(Statement::Revert(self.revert_chance));
         all.push(Statement::Clone(self.clone_chance));
         all
+    }
+
+    /// The number of the site of one member.
+    pub(super) fn site_of(&self, slot: Slot) -> usize {
+        let site = self.sites.iter().position(|it| it.contains(&slot));
+        site.unwrap_or(self.sites.len())
+    }
+
+    /// Whether any step can make the cluster drop the address of `slot` while it runs there, by
+    /// removing the member or by giving its name to another process.
+    pub(super) fn may_displace(&self, slot: Slot) -> bool {
+        self.steps.iter().any(|(_, step)| match *step {
+            Step::ExpectScaleDowns(_) | Step::Operate(_, Kind::Act(Act::Cleanup), _) => true,
+            Step::Fault(Fault::Forget(_, member) | Fault::Twin(member, _))
+            | Step::Operate(_, Kind::ForceForget(member), _)
+            | Step::Operate(
+                member,
+                Kind::Act(Act::Clone(_) | Act::Revert(_) | Act::BecomeEphemeral),
+                _,
+            ) => member == slot,
+            _ => false,
+        })
     }
 
     /// The settings of one member.

@@ -41,6 +41,7 @@ impl Run<'_> {
             Step::PublishOnce(slot, key, body) => self.publish_once(slot, key, body),
             Step::StallDisk(slot, length) => self.stall_disk(slot, length),
             Step::Firewall(slot, rejects, length) => self.firewall(slot, rejects, length),
+            Step::ImpairLinks(fault) => self.impair_links(fault),
             Step::Rekey(slot, change) => self.rekey(slot, change),
             Step::Report(slot, about, answered) => self.report(slot, about, answered),
             Step::Operate(slot, kind, seed) => {

@@ -160,12 +160,17 @@ impl Verdict<'_> {
         };
         // A node without other peers cannot tell its own fault from the member's.
         let is_alone = relays.iter().all(Option::is_none);
-        is_enough && (is_alone || self.is_forced() || self.has_witness(member))
+        is_enough && (is_alone || self.is_forced(member) || self.has_witness(member))
     }
 
     /// The sampled times at which a fault can have contributed to the verdict.
     fn recent(&self) -> impl Iterator<Item = Instant> {
-        let count = evidence_time(&self.observer.config).div_duration_f64(SAMPLE) as u32;
+        self.samples(evidence_time(&self.observer.config))
+    }
+
+    /// Evenly spaced times within `length` before the verdict.
+    fn samples(&self, length: Duration) -> impl Iterator<Item = Instant> {
+        let count = length.div_duration_f64(SAMPLE) as u32;
         (0..=count).map(|it| self.at.before(SAMPLE * it))
     }
 
@@ -187,10 +192,15 @@ impl Verdict<'_> {
         others.map(|it| address(&it.name)).collect()
     }
 
-    /// Whether the staleness limit forced the verdict, which then needs no witness.
-    fn is_forced(&self) -> bool {
-        let evidence = self.event.evidence.as_ref();
-        evidence.is_some_and(|it| it.silence > self.observer.config.dead_retention / 2)
+    /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.
+    fn is_forced(&self, member: &Process) -> bool {
+        let limit = self.observer.config.dead_retention / 2;
+        let samples = self.samples(limit.min(self.at.since(Instant::ORIGIN)));
+        let broken = samples.filter(|&at| {
+            self.history
+                .is_broken(self.observer.address, member.address, at)
+        });
+        SAMPLE * broken.count() as u32 >= limit.mul_f64(SEPARATED_SHARE)
     }
 
     fn rule(&self) -> &str {
