@@ -165,7 +165,7 @@ fn a_small_tagged_site_survives_any_loss_on_its_link() {
 #[test]
 fn a_site_survives_when_only_a_third_site_reaches_it() {
     assert!(availability(&[12, 1, 3], Tags::Zone, &[0], 1.0, 120.0) >= 0.999);
-    assert!(availability(&[12, 1, 3], Tags::None, &[0], 1.0, 120.0) >= 0.9);
+    assert!(availability(&[12, 1, 3], Tags::None, &[0], 1.0, 120.0) >= 0.99);
 }
 
 #[test]
