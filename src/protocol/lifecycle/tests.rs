@@ -19,7 +19,7 @@ fn contested(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
         (Lifecycle::new(cx), Piggyback::new(cx), Prober::new(cx));
     let mut rival = identity(1);
     (rival.generation, rival.node_id) = (Generation(2), NodeId(99));
-    let request = wire::Join {
+    let request = Join {
         record: rival.record().unwrap(),
         extensions: Default::default(),
     };
