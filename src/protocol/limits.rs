@@ -67,7 +67,7 @@ mod tests {
         ("cached peer addresses", lifecycle::ADDRESSES_MAX as u64),
         ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
         (
-            "joins with a contested name",
+            "waiting joins, per cause of the wait",
             lifecycle::ADMISSIONS_MAX as u64,
         ),
         ("concurrent relayed pings", probe::RELAYING_MAX as u64),

@@ -220,8 +220,19 @@ async fn a_leave_overtakes_no_request() {
         let (node, instance) = (node.clone(), ServiceInstance::new(format!("s{port}"), port));
         tasks.spawn(async move { node.register_instance(instance).await.map(drop).unwrap() });
     }
+    let tagger = node.clone();
+    tasks.spawn(async move { tagger.set_tag("last", "yes").await.map(drop).unwrap() });
     tasks.spawn(async move { node.leave().await.map(drop).unwrap() });
     tasks.join_all().await;
-    let metadata = peer.member("n1").unwrap().metadata.unwrap();
-    assert_eq!(metadata.service_set().instances().len(), 100);
+    let member = peer.member("n1").unwrap();
+    assert_eq!(member.tag("last"), Some("yes"));
+    // The leaver had to wait for these changes to spread, so it withdrew the instances again.
+    assert!(
+        member
+            .metadata
+            .unwrap()
+            .service_set()
+            .instances()
+            .is_empty()
+    );
 }
