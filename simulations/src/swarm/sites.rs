@@ -36,9 +36,12 @@ pub(super) fn append(script: &mut Script) {
         let at = script.ends.mul_f64(rng.random());
         script.add(at, Step::ImpairLinks(draw_fault(&mut named, rng)));
     }
-    script
-        .trials
-        .push(Trial::ImpairLinks(draw_fault(&mut named, rng)));
+    let mut fault = draw_fault(&mut named, rng);
+    // Few cuts would otherwise last until the sites have forgotten each other.
+    if 2 * script.config.dead_retention < LENGTH_MAX && rng.random_bool(0.3) {
+        (fault.damage, fault.other, fault.length) = (Damage::Lose(1.0), None, LENGTH_MAX);
+    }
+    script.trials.push(Trial::ImpairLinks(fault));
 }
 
 fn draw_fault(sites: &mut [Slot], rng: &mut impl Rng) -> LinkFault {
