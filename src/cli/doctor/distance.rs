@@ -26,19 +26,27 @@ pub(super) fn check(facts: &Facts) -> Option<Check> {
     }
     let longest = times.into_iter().fold(limit, f64::max);
     let detail = format!(
-        "round trips to {} take up to {longest:.0} ms, but this agent's profile allows {limit:.0} ms; \
+        "round trips to {} take up to {longest:.0} ms, but this agent's ack_timeout allows {limit:.0} ms; \
          it takes that for congestion, backs off and notices failures seconds later",
         named(&names)
     );
-    let change = match limit < Config::wan().ack_timeout.as_secs_f64() * 1000.0 {
-        true => "set `profile = \"wan\"`".to_owned(),
-        false => format!(
-            "raise ack_timeout to {longest:.0}ms, with relay_timeout and probe_period to match,"
-        ),
-    };
+    let change = settings_for(longest);
     let remedy = format!(
         "if those members are at other sites, {change} on all members and restart them; otherwise \
          look for overloaded hosts or links"
     );
     Some(Check::note("distance", detail, remedy))
+}
+
+/// The change that suits round trips of `longest` milliseconds.
+fn settings_for(longest: f64) -> String {
+    if longest <= Config::wan().relay_timeout.as_secs_f64() * 1000.0 {
+        return "set `profile = \"wan\"` without a lower ack_timeout".to_owned();
+    }
+    let ack = longest.ceil();
+    let (relay, period) = (1.5 * ack, 4.0 * ack);
+    format!(
+        "set `profile = \"wan\"`, ack_timeout to {ack}ms, relay_timeout to {relay:.0}ms and \
+         probe_period to {period}ms"
+    )
 }

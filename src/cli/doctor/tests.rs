@@ -476,6 +476,12 @@ fn round_trips_that_always_exceed_the_profile_are_named() {
     for (limit, usual, tested, remedy) in [
         (30.0, 150.0, 150.0, Some("profile = \"wan\"")),
         (300.0, 400.0, 450.0, Some("ack_timeout to 400ms")),
+        (
+            30.0,
+            400.0,
+            450.0,
+            Some("relay_timeout to 600ms and probe_period to 1600ms"),
+        ),
         (300.0, 200.0, 200.0, None),
         (30.0, 1.0, 150.0, None),
         (30.0, 150.0, 1.0, None),
