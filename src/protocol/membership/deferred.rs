@@ -14,6 +14,8 @@ use crate::time::Instant;
 
 /// The time for which a returned member counts as being from the other side.
 const RETURNING: Duration = Duration::from_secs(10);
+/// The time for which a return is remembered, and within which the rest of its site should follow.
+pub const RETURN_MEMORY: Duration = Duration::from_secs(60);
 /// The maximum number of deferred verdicts. The next sync repeats any that are dropped.
 pub const KEPT_MAX: usize = 16_384;
 /// The maximum number of tracked returns. Further members count as being from this side.
@@ -82,9 +84,15 @@ impl DeferredVerdicts {
         at.is_some_and(|at| now.since(*at) < RETURNING)
     }
 
+    /// Whether `member` returned within about [`RETURN_MEMORY`].
+    #[must_use]
+    pub fn remembers_return(&self, member: NameHash, absence: Absence) -> bool {
+        self.returned.contains_key(&(member, absence))
+    }
+
     /// Drops old returns.
     pub fn expire(&mut self, now: Instant) {
-        self.returned.retain(|_, at| now.since(*at) < RETURNING);
+        self.returned.retain(|_, at| now.since(*at) < RETURN_MEMORY);
     }
 
     /// Defers a verdict. Repeating it does not extend the deadline. Returns `false` if there is no
@@ -260,13 +268,15 @@ mod tests {
     }
 
     #[test]
-    fn a_return_expires_after_ten_seconds() {
+    fn a_return_ends_after_ten_seconds_and_is_forgotten_later() {
         let mut deferred = deferred();
         deferred.note_return(who(1), Absence::Long, NOW);
         assert!(deferred.is_returning(who(1), Absence::Long, NOW + 9999 * MS));
         assert!(!deferred.is_returning(who(1), Absence::Long, NOW + 10_000 * MS));
         assert!(!deferred.is_returning(who(2), Absence::Long, NOW));
         deferred.expire(NOW + 10_000 * MS);
+        assert!(deferred.remembers_return(who(1), Absence::Long));
+        deferred.expire(NOW + RETURN_MEMORY);
         assert!(deferred.returned.is_empty());
     }
 

@@ -3,7 +3,7 @@
 use rand::seq::IndexedRandom;
 
 use super::loss_test::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
-use super::panel::Panel;
+use super::panel::{Panel, neighbours};
 use super::quarantine::{Quarantine, Step};
 use super::updates::set_own_standing;
 use super::{Membership, ledger};
@@ -64,7 +64,8 @@ impl Membership {
         if proves_nothing || !cx.table.is_active(member) {
             return;
         }
-        let Some(panel) = Panel::choose(cx, member) else {
+        let neighbours = neighbours(cx, &self.deferred, member);
+        let Some(panel) = Panel::choose(cx, member, &neighbours) else {
             return;
         };
         self.loss_tests
@@ -163,6 +164,13 @@ impl Membership {
             Finding::Cleared => self.drop_loss_test(cx, member),
             // Members in maintenance are not evicted.
             Finding::Lossy if cx.in_maintenance(member) => self.drop_loss_test(cx, member),
+            // A neighbour has appeared since the test began. The next test asks it.
+            Finding::Lossy
+                if !test.panel.has_neighbours()
+                    && !neighbours(cx, &self.deferred, member).is_empty() =>
+            {
+                self.drop_loss_test(cx, member);
+            }
             Finding::Lossy => self.evict(cx, piggyback, prober, member),
         }
     }

@@ -7,7 +7,8 @@
 
 use rand::seq::IndexedRandom;
 
-use crate::member::{Distance, NameHash, Status};
+use super::deferred::{Absence, DeferredVerdicts, RETURN_MEMORY};
+use crate::member::{Distance, NameHash};
 use crate::protocol::context::Context;
 
 /// The maximum size of a panel.
@@ -47,10 +48,9 @@ impl Relay {
 }
 
 impl Panel {
-    /// Chooses the relays for `subject`. Returns `None` if it has neighbours but none can be asked, as
+    /// Chooses the relays for `subject`. Returns `None` if it has [`neighbours`] but none can be asked, as
     /// when this node has lost contact with its site.
-    pub fn choose(cx: &mut Context, subject: NameHash) -> Option<Self> {
-        let neighbours = neighbours(cx, subject);
+    pub fn choose(cx: &mut Context, subject: NameHash, neighbours: &[NameHash]) -> Option<Self> {
         let others = cx
             .table
             .active()
@@ -116,6 +116,10 @@ impl Panel {
     pub fn on_ack(&mut self, relay: NameHash, late: bool) {
         if let Some(relay) = self.relay(relay) {
             *relay.score.get_or_insert(0) += if late { 1 + NACK_PENALTY } else { 1 };
+            if late && relay.is_neighbour {
+                self.missing_neighbour_nacks =
+                    NEIGHBOUR_NACKS.min(self.missing_neighbour_nacks + 1);
+            }
         }
     }
 
@@ -140,17 +144,25 @@ impl Panel {
         self.missing_neighbour_nacks == 0 && !self.relays.iter().any(Relay::may_be_reliable)
     }
 
+    pub fn has_neighbours(&self) -> bool {
+        self.relays.iter().any(|it| it.is_neighbour)
+    }
+
     fn relay(&mut self, member: NameHash) -> Option<&mut Relay> {
         self.relays.iter_mut().find(|it| it.member == member)
     }
 }
 
-/// The other members in the zone of `subject`, or else in its region, sorted. Dead ones count, because
-/// they may only be cut off.
-fn neighbours(cx: &Context, subject: NameHash) -> Vec<NameHash> {
+/// The other members in the zone of `subject`, or else in its region, sorted.
+///
+/// A departed member may only be restarting or cut off. It counts until the subject has been in contact
+/// without it for [`RETURN_MEMORY`].
+pub fn neighbours(cx: &Context, deferred: &DeferredVerdicts, subject: NameHash) -> Vec<NameHash> {
+    let was_cut_off = deferred.remembers_return(subject, Absence::Long);
     let site = cx.site_of(subject);
     let others = cx.table.iter().filter(|&(member, entry)| {
-        member != subject && entry.is_shown() && entry.shown_status() != Status::Left
+        let may_return = was_cut_off || cx.now.since(entry.since) < RETURN_MEMORY;
+        member != subject && entry.is_shown() && (entry.shown_status().is_active() || may_return)
     });
     let distances = others.map(|(member, _)| (site.distance(cx.site_of(member)), member));
     let mut near = Vec::from_iter(distances.filter(|it| it.0 < Distance::Remote));
@@ -178,6 +190,19 @@ mod tests {
         assert!(lucky.is_unanimous());
         (1..RELIABLE_SCORE).for_each(|_| panel.on_ack(member(2), false));
         assert!(panel.clears());
+    }
+
+    #[test]
+    fn a_late_ack_takes_back_the_nack_of_a_neighbour() {
+        let mut panel = Panel::new(&[member(1)], &[]);
+        for _ in 0..NEIGHBOUR_NACKS {
+            panel.on_nack(member(1));
+            panel.on_ack(member(1), true);
+        }
+        (1..NEIGHBOUR_NACKS).for_each(|_| panel.on_nack(member(1)));
+        assert!(!panel.is_unanimous());
+        panel.on_nack(member(1));
+        assert!(panel.is_unanimous());
     }
 
     #[test]

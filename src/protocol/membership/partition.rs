@@ -14,12 +14,13 @@ use crate::protocol::context::{Context, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
 use crate::protocol::probe::{self, Prober};
 use crate::protocol::stats::Queue;
+use crate::protocol::table::Entry;
 use crate::situation;
 use crate::wire::{Age, Extension, Message, News, RecordUpdate, StatusUpdate, Update};
 
 /// The maximum number of age corrections per message. Each takes less than 28 bytes.
 const CORRECTED_MAX: usize = 32;
-/// A neighbour gets this fraction of the ack timeout to refute, because that must cover other sites too.
+/// The fraction of the ack timeout that a neighbour gets to refute. The whole is sized for remote sites.
 const NEIGHBOUR_SHARE: f64 = 0.25;
 
 impl Membership {
@@ -35,8 +36,7 @@ impl Membership {
         if self.was_partitioned(cx, sender) {
             return Some(cx.config.heal_hold);
         }
-        let distance = |other| cx.site_of(cx.local.hash).distance(cx.site_of(other));
-        let round_trip = if distance(member) < distance(sender) {
+        let round_trip = if is_nearer_than_sender(cx, member) {
             situation::note("neighbour-is-accused-from-outside");
             probe::ack_timeout(cx, member).mul_f64(NEIGHBOUR_SHARE)
         } else if cx.is_suspect(sender)
@@ -103,9 +103,12 @@ impl Membership {
             return false;
         }
         let skips_suspicion = held.status == Status::Alive && claim.status != Status::Suspect;
-        let Some(patience) = self.time_to_refute(cx, member, skips_suspicion) else {
+        let Some(mut patience) = self.time_to_refute(cx, member, skips_suspicion) else {
             return false;
         };
+        if claim.status == Status::Dead && !claim.forgotten && is_nearer_than_sender(cx, member) {
+            patience = patience.max(remaining_tolerance(cx, entry));
+        }
         let decided = cx.now.before(incoming.age.duration());
         if !self.deferred.keep(member, claim, decided, patience, cx.now) {
             cx.count_dropped(Queue::HeldVerdicts);
@@ -200,6 +203,22 @@ impl Membership {
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
     }
+}
+
+fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
+    let distance = |other| cx.site_of(cx.local.hash).distance(cx.site_of(other));
+    cx.current_sender
+        .is_some_and(|sender| distance(member) < distance(sender))
+}
+
+/// The time for which a member may still be paused, as seen from this node. The silence that another site
+/// has counted may be that of the link. A suspect was silent for up to a probe period before it became one.
+fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
+    let silence = match entry.record.standing.status {
+        Status::Suspect => cx.now.since(entry.since) + cx.config.probe_period,
+        _ => Duration::ZERO,
+    };
+    cx.config.pause_tolerance.saturating_sub(silence)
 }
 
 fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {

@@ -4,7 +4,7 @@ use rumord::member::Status;
 use rumord::protocol::{Config, EventKind};
 use rumord::time::Instant;
 use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
-use rumord_sim::{Latency, Link, Options, ProcessId, RuleId, World};
+use rumord_sim::{Latency, Link, Options, ProcessId, Restart, RuleId, World};
 
 use crate::support::seconds;
 
@@ -116,14 +116,22 @@ impl Sites {
         }
     }
 
-    /// Impairs links for `length`, and asserts that no site buries a member of its own and that the
-    /// cluster recovers. Returns the share of the time for which the worst site listed all as alive.
+    /// Impairs links for `length`, and asserts that the cluster recovers. Returns the share of the time
+    /// for which the worst site listed all of its members as alive.
     fn survive(mut self, others: &[usize], share: f64, length: f64) -> f64 {
         self.impair(others, share);
         self.observe(length);
         self.repair();
         self.observe(20.0);
-        let case = format!("{}, loss {share} for {length} s", self.case);
+        self.case += &format!(", loss {share} for {length} s");
+        self.assert_recovered();
+        let whole = |it: &Vec<bool>| it.iter().filter(|&&it| it).count() as f64 / it.len() as f64;
+        self.samples.iter().map(whole).fold(1.0, f64::min)
+    }
+
+    /// Asserts that all members are alive, and that no site has declared one of its own dead.
+    fn assert_recovered(&self) {
+        let case = &self.case;
         for site in &self.members {
             let deaths = site.iter().flat_map(|&id| {
                 self.world
@@ -133,8 +141,6 @@ impl Sites {
             assert_eq!(inside.next().map(|it| (it.at, it.event)), None, "{case}");
         }
         assert!(self.world.all_alive(), "{case}");
-        let whole = |it: &Vec<bool>| it.iter().filter(|&&it| it).count() as f64 / it.len() as f64;
-        self.samples.iter().map(whole).fold(1.0, f64::min)
     }
 }
 
@@ -181,6 +187,60 @@ fn the_end_of_a_short_cut_harms_no_neighbour() {
         assert!(availability(&[5, 5, 5], Tags::Zone, &[0, 1], 1.0, length) >= 0.999);
         assert!(availability(&[5, 5, 5], Tags::None, &[0, 1], 1.0, length) >= 0.99);
     }
+}
+
+#[test]
+fn a_pause_at_the_end_of_a_cut_is_tolerated() {
+    for (seed, before_repair) in (1..).zip([0.0, 0.5, 3.0]) {
+        let mut sites = Sites::new(seed, &[8, 2], Tags::Zone);
+        sites.impair(&[0], 1.0);
+        sites.world.run_for(seconds(30.0));
+        sites.world.pause(sites.members[1][0], seconds(7.0));
+        sites.world.run_for(seconds(before_repair));
+        sites.repair();
+        sites.world.run_for(seconds(30.0));
+        sites.assert_recovered();
+    }
+}
+
+#[test]
+fn a_site_of_two_survives_a_stop_and_start_behind_a_lossy_link() {
+    for seed in 1..=6 {
+        let mut sites = Sites::new(seed, &[8, 2], Tags::Zone);
+        sites.impair(&[0], 0.6);
+        sites.world.run_for(seconds(10.0));
+        let stopped = sites.members[1][1];
+        sites.world.leave(stopped, seconds(2.0));
+        sites.world.run_for(seconds(20.0));
+        sites.members[1][1] = sites.world.restart(stopped, Restart::default());
+        sites.world.run_for(seconds(120.0));
+        sites.repair();
+        sites.world.run_for(seconds(20.0));
+        sites.assert_recovered();
+    }
+}
+
+#[test]
+fn a_site_survives_a_long_cut_that_turns_into_loss() {
+    for (seed, share) in (1..).zip([0.5, 0.7, 0.9]) {
+        let mut sites = Sites::new(seed, &[8, 2], Tags::Zone);
+        sites.impair(&[0], 1.0);
+        sites.world.run_for(seconds(120.0));
+        sites.repair();
+        assert!(sites.survive(&[0], share, 300.0) >= 0.999);
+    }
+}
+
+#[test]
+fn a_lossy_host_is_evicted_although_its_only_neighbour_is_dead() {
+    let Sites {
+        mut world, members, ..
+    } = Sites::new(1, &[8, 2], Tags::Zone);
+    world.fail_host(members[1][0]);
+    world.run_for(seconds(75.0));
+    world.lose(members[1][1], 0.8);
+    let evicted = world.run_until(seconds(60.0), |world| world.total(|it| it.evictions) > 0);
+    assert!(evicted.is_some());
 }
 
 #[test]
