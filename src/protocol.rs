@@ -77,6 +77,8 @@ pub use outbox::{
     VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use probe::SharedSettings;
+#[cfg(feature = "daemon")]
+pub(crate) use saved::SEEN_PERIOD;
 pub use saved::{LastRun, LastView, Peers, SavedState, StoredAges};
 pub use startup::{JoinEntry, Startup};
 pub use stats::{

@@ -6,6 +6,9 @@ use std::time::Duration;
 use super::input::EventMark;
 use crate::member::{EventRange, EventRef, NodeName, Remembered, UserEvent};
 
+/// How often the last-seen time of live members is saved. A crash overstates their silence by up to this.
+pub(crate) const SEEN_PERIOD: Duration = Duration::from_secs(10);
+
 /// Everything that earlier runs have saved, for [`Startup`](super::Startup). The default is a first start.
 ///
 /// [`Node::saved_state`](super::Node::saved_state) supplies the core's part. A caller that stores

@@ -20,6 +20,8 @@ pub(crate) struct View {
     pub(super) directory: Arc<Directory>,
     /// Whether the node answers lookups.
     pub(crate) is_serving: bool,
+    /// Whether a list of all services would omit those of a restarting peer.
+    pub(crate) awaits_restarts: bool,
 }
 
 /// The source of views for one node.
@@ -90,6 +92,7 @@ impl Views {
             }
         }
         View {
+            awaits_restarts: self.authority.awaits_restarts(&snapshot),
             snapshot,
             is_serving,
             directory: Arc::clone(&state.directory),

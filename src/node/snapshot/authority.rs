@@ -62,8 +62,13 @@ impl Authority {
     /// and await neither a restarting peer nor overdue metadata.
     pub(crate) fn may_deny(&self, snapshot: &Snapshot) -> bool {
         self.view(snapshot) == ClusterView::Whole
-            && Some(snapshot.index) > self.lock().partial_until
+            && !self.awaits_restarts(snapshot)
             && snapshot.overdue_members().next().is_none()
+    }
+
+    /// Whether `snapshot` lacks a peer that may be restarting.
+    pub(crate) fn awaits_restarts(&self, snapshot: &Snapshot) -> bool {
+        Some(snapshot.index) <= self.lock().partial_until
     }
 
     fn view(&self, snapshot: &Snapshot) -> ClusterView {

@@ -46,6 +46,9 @@ impl Subsystems {
                 self.lifecycle.restore_view(cx, view);
             }
             self.restore_members(cx, &saved.members);
+            if saved.last_run.has_left {
+                self.lifecycle.await_announced_restarts_only();
+            }
         } else if !saved.members.is_empty() {
             situation::note("saved-members-are-ignored");
             cx.notify(Notification::SavedMembersIgnored(saved.members.clone()));

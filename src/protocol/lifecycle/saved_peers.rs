@@ -14,7 +14,7 @@ use super::Lifecycle;
 use super::rejoin::is_missing;
 use crate::member::{NameHash, NodeName, Remembered, Status};
 use crate::protocol::context::Context;
-use crate::protocol::saved::{LastView, Peers};
+use crate::protocol::saved::{LastView, Peers, SEEN_PERIOD};
 use crate::situation;
 use crate::time::Instant;
 
@@ -46,7 +46,7 @@ impl Lifecycle {
             }
             if last.peers == Peers::Running
                 && self.expects(member)
-                && peer.silence < cx.restart_grace()
+                && peer.silence < cx.restart_grace() + SEEN_PERIOD
             {
                 restarting.push(member);
             }
@@ -56,6 +56,17 @@ impl Lifecycle {
             restarting,
             ephemeral: by_member(&last.ephemeral),
         };
+    }
+
+    /// Awaits only the restarts that were announced. After this node has left, a missing peer has probably
+    /// left too.
+    pub fn await_announced_restarts_only(&mut self) {
+        if let Some(last) = &self.last_view {
+            let announced = by_member(&last.restarting);
+            self.saved_peers
+                .restarting
+                .retain(|it| announced.contains_key(it));
+        }
     }
 
     /// Whether the table lacks a peer that may be restarting.

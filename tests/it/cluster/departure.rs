@@ -49,6 +49,28 @@ fn a_handover_withdraws_only_a_leaver_and_loses_no_registration() {
 }
 
 #[test]
+fn lists_of_all_services_wait_for_the_slowest_restart() {
+    let cluster = Cluster::new(&["--pause-tolerance", "5m"]).persistent();
+    let mut agents: [_; 3] = cluster.start();
+    clean(&agents[0].command_line("service add web --port 80 --persist"));
+    for agent in &mut agents {
+        agent.signal(Signal::USR2);
+        agent.wait_for_end();
+    }
+    (0..2).for_each(|index| cluster.restart(&mut agents, index));
+    await_healthy(&agents[1], "web", 1);
+    agents[1].wait_for_status("/v1/sd/prometheus?service=web", 200);
+    let lists = ["/v1/sd/prometheus", "/v1/catalog/services"];
+    for path in lists {
+        assert_eq!(agents[1].get(path).unwrap().status, 503, "{path}");
+    }
+    cluster.restart(&mut agents, 2);
+    for path in lists {
+        agents[1].wait_for_status(path, 200);
+    }
+}
+
+#[test]
 fn a_host_that_follows_a_replaced_seed_logs_the_way_back() {
     let cluster = Cluster::new(&[]).persistent();
     let [mut old_seed, mut host, peer] = cluster.start();

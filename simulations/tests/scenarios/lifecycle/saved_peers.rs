@@ -119,6 +119,31 @@ fn a_cluster_that_was_stopped_for_long_awaits_no_restart() {
     assert!(world.up().all(|it| may_deny(&world, it.id)));
 }
 
+/// A crash can leave last-seen times that are 10 s old, which looks like a longer downtime.
+#[test]
+fn stale_last_seen_times_do_not_cancel_the_grace_period() {
+    let (world, _) = two_of_three_restarted(14.0);
+    assert!(!world.up().any(|it| may_deny(&world, it.id)));
+}
+
+#[test]
+fn members_that_have_left_await_only_an_announced_restart() {
+    for is_announced in [false, true] {
+        let (mut world, mut nodes) = watching(1, 3);
+        if is_announced {
+            world.announce_restart(nodes[2], seconds(1.0));
+            world.run_for(seconds(0.01));
+        }
+        nodes[..2].iter().for_each(|&id| leave(&mut world, id));
+        world.exit(nodes[2]);
+        for index in 0..2 {
+            nodes[index] = restart(&mut world, nodes[index], &nodes);
+        }
+        assert_becomes(&mut world, nodes[0], Whole, 2.0);
+        assert_eq!(may_deny(&world, nodes[0]), !is_announced);
+    }
+}
+
 #[test]
 fn a_grace_period_outlasts_the_restarts_of_those_who_granted_it() {
     let (mut world, mut nodes) = watching(1, 3);

@@ -93,7 +93,8 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
         }
         targets.extend(routable(candidates()));
     }
-    if targets.is_empty() && !catalog.may_deny() {
+    let omits_services = view.awaits_restarts && filter.service().is_none();
+    if (targets.is_empty() || omits_services) && !catalog.may_deny() {
         return Err(isolated());
     }
     targets.sort_by_key(|one| &one.host.member.name);

@@ -170,7 +170,7 @@ pub(crate) async fn describe(
 pub(super) fn refusal(error: DescribeError) -> Problem {
     let status = match &error {
         DescribeError::Stopped(_) => {
-            let detail = "the node has stopped; start the agent again";
+            let detail = "the node is leaving or has stopped; start the agent again";
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
         }
         DescribeError::Stale => {

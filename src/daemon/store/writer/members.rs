@@ -1,7 +1,7 @@
 //! Saves the member list, which the next run uses to rejoin.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::super::rows::{self, MemberRow};
 use super::super::{last_run_row, stamps};
@@ -10,9 +10,7 @@ use crate::daemon::mutex::locked;
 use crate::member::{NodeName, Status};
 use crate::node::Snapshot;
 use crate::node::storage::LastRun;
-
-/// How often the last-seen time of live members is saved.
-const SEEN_PERIOD: Duration = Duration::from_secs(10);
+use crate::protocol::SEEN_PERIOD;
 
 /// The member rows as last written.
 #[derive(Default)]

@@ -78,7 +78,7 @@ async fn services(lookup: Lookup) -> Answer {
             is_kept
         });
         error.into_inner().map_or(Ok(()), Err)?;
-        reading.vouch(services.is_empty())?;
+        reading.vouch(services.is_empty() || reading.awaits_restarts)?;
         output.json(&services)
     });
     answer.await

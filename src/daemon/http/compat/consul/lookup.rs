@@ -41,6 +41,7 @@ struct Request {
 /// A query applied to one view of the catalog.
 pub(super) struct Reading<'a> {
     pub(super) catalog: Catalog<'a>,
+    pub(super) awaits_restarts: bool,
     pub(super) query: &'a ConsulQuery,
     pub(super) filter: Selector<'a>,
     /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
@@ -68,9 +69,9 @@ impl FromRequestParts<Agent> for Lookup {
 }
 
 impl<'a> Reading<'a> {
-    /// Fails if the result `is_empty`, and this node cannot know that.
-    pub(super) fn vouch(&self, is_empty: bool) -> Written {
-        match is_empty && !self.catalog.may_deny() {
+    /// Fails if the result `is_denial`, such as an empty one, and this node cannot know that.
+    pub(super) fn vouch(&self, is_denial: bool) -> Written {
+        match is_denial && !self.catalog.may_deny() {
             true => Err(isolated()),
             false => Ok(()),
         }
@@ -240,6 +241,7 @@ impl Request {
     ) -> Result<Reading<'a>, Problem> {
         Ok(Reading {
             catalog: Catalog::partial(view),
+            awaits_restarts: view.awaits_restarts,
             query: &self.query,
             filter: self.query.selector(meter)?,
             coordinates,
