@@ -41,22 +41,29 @@ pub struct Judge {
     removals: Removals,
 }
 
-/// Up to which generation an observer has forgotten a member.
+/// Up to which generation an observer has forgotten a member, and when.
 #[derive(Debug, Default)]
-struct Removals(BTreeMap<(ProcessId, NodeName), Generation>);
+struct Removals(BTreeMap<(ProcessId, NodeName), (Generation, Instant)>);
 
 impl Removals {
-    /// Checks that a node never reports a forgotten generation again.
+    /// Checks that a node never reports a forgotten generation again. A generation that still runs may
+    /// return once its removal has expired.
     fn note(
         &mut self,
+        world: &World,
         observer: &Process,
         at: Instant,
         event: &MemberEvent,
     ) -> Result<(), Failure> {
         let of_member = (observer.id, event.member.clone());
-        let fence = self.0.entry(of_member).or_default();
+        let (fence, removed_at) = self.0.entry(of_member).or_default();
         if event.kind == EventKind::MemberForgotten {
-            *fence = event.generation.max(*fence);
+            (*fence, *removed_at) = (event.generation.max(*fence), at);
+        } else if event.generation == *fence
+            && at.since(*removed_at) >= observer.config.dead_retention
+            && running(world, event).is_some()
+        {
+            *fence = Generation(fence.0.saturating_sub(1));
         } else if event.generation <= *fence && event.member != observer.name {
             return Err(Failure {
                 invariant: "the-forgotten-stay-so".to_owned(),
@@ -89,7 +96,7 @@ impl Judge {
                 let Event::Member(event) = event else {
                     continue;
                 };
-                self.removals.note(observer, at, event)?;
+                self.removals.note(world, observer, at, event)?;
                 if event.kind == EventKind::MemberDead {
                     news.push(Verdict {
                         world,
