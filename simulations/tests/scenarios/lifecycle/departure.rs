@@ -26,8 +26,12 @@ fn offers(world: &World, observer: ProcessId, owner: ProcessId) -> bool {
         .process(observer)
         .node
         .record_of(&world.process(owner).name)
-        .unwrap();
-    let services = record.metadata.as_ref().unwrap().service_set();
+        .expect("a listed member");
+    let services = record
+        .metadata
+        .as_ref()
+        .expect("its metadata")
+        .service_set();
     record.standing.status.is_active() && !services.instances().is_empty()
 }
 

@@ -211,6 +211,8 @@ fn a_site_of_two_survives_a_stop_and_start_behind_a_lossy_link() {
         sites.world.run_for(seconds(10.0));
         let stopped = sites.members[1][1];
         sites.world.leave(stopped, seconds(2.0));
+        sites.world.run_for(seconds(3.0));
+        sites.world.exit(stopped);
         sites.world.run_for(seconds(20.0));
         sites.members[1][1] = sites.world.restart(stopped, Restart::default());
         sites.world.run_for(seconds(120.0));
