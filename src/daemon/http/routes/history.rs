@@ -24,7 +24,7 @@ const BYTES_ENOUGH: usize = 1 << 20;
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["after", "kind", "since", "until", "member", "service"])?;
-    let filter = Filter::from_query(&query, &app)?;
+    let mut filter = Filter::from_query(&query, &app)?;
     let head = app.node.events().head();
     let after = query
         .integer("after")?
@@ -36,7 +36,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         next,
         head,
         ..
-    } = search(&app, &filter, after).await?;
+    } = search(&app, &mut filter, after).await?;
     let is_on_page =
         |note: &Note| (after..next).contains(&note.after) || (next, note.after) == (head, head);
     let notes = Vec::from_iter(
@@ -60,7 +60,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     Ok(([(header::CACHE_CONTROL, "no-store")], response.await?).into_response())
 }
 
-async fn search(app: &App, filter: &Filter, after: u64) -> Result<Page, Problem> {
+async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Problem> {
     let (log, mut bytes) = (app.node.events(), 0);
     let mut found = Page {
         entries: Vec::new(),

@@ -30,6 +30,9 @@ struct Service {
     name: String,
     /// Its present and former hosts, with the IDs of their listed instances.
     hosts: BTreeMap<String, BTreeSet<String>>,
+    /// The members whose instances have changed in the entries so far. A leaver may have withdrawn its
+    /// instances, and is then no host any more.
+    earlier_hosts: BTreeSet<NodeName>,
 }
 
 impl Filter {
@@ -68,12 +71,14 @@ impl Filter {
             )
     }
 
-    pub(super) fn takes_entry(&self, LogEntry { time, what, .. }: &LogEntry) -> bool {
+    /// Must be called with the entries in the order of the log.
+    pub(super) fn takes_entry(&mut self, LogEntry { time, what, .. }: &LogEntry) -> bool {
+        let is_about_service = self.service.as_mut().is_none_or(|it| it.matches(what));
         // A `service-health` entry says the same as an update of nothing but health.
         let is_health = |key: &ChangedKey| matches!(key, ChangedKey::Health(_));
         !matches!(what, Logged::Update(update) if update.keys.iter().all(is_health))
             && self.takes(kind(what), *time, what.member().as_str())
-            && self.service.as_ref().is_none_or(|it| it.matches(what))
+            && is_about_service
     }
 
     pub(super) fn takes_note(&self, note: &Note) -> bool {
@@ -141,21 +146,29 @@ impl Service {
         Service {
             name: name.into(),
             hosts,
+            earlier_hosts: BTreeSet::new(),
         }
     }
 
-    fn matches(&self, what: &Logged) -> bool {
+    fn matches(&mut self, what: &Logged) -> bool {
         let is_named = |name: &str| name.eq_ignore_ascii_case(&self.name);
         let ids = self.hosts.get(what.member().as_str());
         match what {
             Logged::Health(event) => is_named(&event.service),
             Logged::Update(update) if !update.instances.is_empty() => {
-                update.instances.iter().any(|it| is_named(&it.service))
+                let is_changed = update.instances.iter().any(|it| is_named(&it.service));
+                if is_changed {
+                    self.earlier_hosts.insert(what.member().clone());
+                }
+                is_changed
             }
             // Earlier releases logged only the IDs.
             Logged::Update(update) => {
                 let mut changed = update.keys.iter().filter_map(ChangedKey::instance);
                 changed.any(|id| is_named(id) || ids.is_some_and(|ids| ids.contains(id)))
+            }
+            Logged::Member(event) if event.kind == EventKind::MemberLeft => {
+                self.earlier_hosts.remove(what.member()) || ids.is_some()
             }
             Logged::Member(event) => {
                 ids.is_some()
