@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom;
 use super::deferred::{Absence, DeferredVerdicts, RETURN_MEMORY};
 use crate::member::{Distance, NameHash};
 use crate::protocol::context::Context;
+use crate::protocol::probe;
 
 /// The maximum size of a panel.
 pub const RELAYS: usize = 32;
@@ -62,11 +63,17 @@ impl Panel {
         if near.is_empty() && !neighbours.is_empty() {
             return None;
         }
-        let near = Vec::from_iter(near.sample(&mut cx.rngs.relays, RELAYS).copied());
-        let far = Vec::from_iter(
-            far.sample(&mut cx.rngs.relays, RELAYS - near.len())
-                .copied(),
-        );
+        // Observers come first, as for other indirect probes.
+        let observers = probe::observers(subject, cx.table.active());
+        let mut draw = |members: Vec<NameHash>, count| {
+            let (mut chosen, rest): (Vec<_>, Vec<_>) =
+                members.into_iter().partition(|it| observers.contains(it));
+            chosen.extend(rest.sample(&mut cx.rngs.relays, count).copied());
+            chosen.truncate(count);
+            chosen
+        };
+        let near = draw(near, RELAYS);
+        let far = draw(far, RELAYS - near.len());
         Some(Panel::new(&near, &far))
     }
 
