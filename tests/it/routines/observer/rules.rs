@@ -29,7 +29,7 @@ impl Allowed {
     }
 }
 
-/// What the clients of one member have seen so far.
+/// The accumulated observations of one member.
 #[derive(Default)]
 pub struct Seen {
     /// The instances that the member has offered since they came up.

@@ -1,4 +1,4 @@
-//! What a client sees on one member.
+//! A sample of one member's answers to its clients.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +8,7 @@ use rumord::Ring;
 /// The number of keys whose owners are compared. Every member of a routine owns some of them.
 const KEYS: usize = 32;
 
-/// What the observer wants to know from a member, besides its ring and its log.
+/// The lookups for one sample, in addition to the ring and the event log.
 pub struct Questions {
     pub services: BTreeSet<String>,
     pub wants_problems: bool,
