@@ -78,7 +78,12 @@ fn a_failing_schedule_is_shrunk() {
     for (seed, failure) in failures(manner.tampering, 6).iter().take(3) {
         let plan = Plan::draw_base(*seed);
         let enough = shrink(&plan, manner, &failure.invariant);
-        assert!(enough.len() <= plan.faults.len().div_ceil(2), "{plan}");
+        for fault in &enough {
+            let fewer = enough.iter().copied().filter(|it| it != fault).collect();
+            let other = attempt(&plan.keeping(&fewer), manner).failure;
+            let is_needed = other.is_none_or(|it| it.invariant != failure.invariant);
+            assert!(is_needed, "#{fault} of {plan}");
+        }
         let again = attempt(&plan.keeping(&enough), manner).failure;
         assert_eq!(
             again.map(|again| again.invariant),

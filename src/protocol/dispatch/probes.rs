@@ -96,7 +96,11 @@ impl Subsystems {
         if probe.purpose == Purpose::Scheduled {
             self.locator.on_ack(cx, ack, cx.now.since(probe.sent_at));
         }
-        let under_way = cx.now.since(probe.sent_at) / 2;
+        // The ping of a late ack has usually waited in a paused process, so the ack itself is fresh.
+        let under_way = match probe.timed_out {
+            true => Duration::ZERO,
+            false => cx.now.since(probe.sent_at) / 2,
+        };
         self.prober
             .record_phase(cx, ack.sender.member, ack.period, under_way);
         self.on_probe_acked(cx, ack.seq, &probe);
@@ -150,6 +154,7 @@ impl Subsystems {
         let member = probe.target.member;
         let outcome = self.prober.record_ack(cx, seq, probe);
         self.membership.count_probe(cx, probe, outcome);
+        self.membership.sample_direct_probe(cx, probe, outcome);
         self.on_alive(cx, member, probe.sent_at);
         self.membership
             .on_contact(cx, &mut self.piggyback, &mut self.prober, member);

@@ -40,6 +40,7 @@ impl Membership {
         probe: &Probe,
         outcome: ProbeOutcome,
     ) {
+        self.sample_direct_probe(cx, probe, outcome);
         match probe.purpose {
             _ if outcome == ProbeOutcome::Void => self.count_probe(cx, probe, outcome),
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {

@@ -11,7 +11,8 @@ use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::{Context, Life, Punctuality, Timer};
 use crate::protocol::gossip::{Disseminator, Form, Piggyback};
 use crate::protocol::outbox::Evidence;
-use crate::protocol::probe::{Priority, Prober, Purpose};
+use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
+use crate::protocol::stats::ProbeOutcome;
 use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Nack, RelayedAck};
@@ -123,6 +124,19 @@ impl Membership {
         }
     }
 
+    /// Counts this node's own `probe` towards the loss test of its target.
+    pub fn sample_direct_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
+        let test = self.loss_tests.get_mut(&probe.target.member);
+        let Some(test) = test.filter(|_| probe.purpose == Purpose::LossTest) else {
+            return;
+        };
+        match outcome {
+            ProbeOutcome::Acked => test.panel.on_ack(cx.local.hash, false),
+            ProbeOutcome::Missed => test.panel.on_nack(cx.local.hash),
+            _ => {}
+        }
+    }
+
     /// Runs the next round of a loss test.
     pub fn on_loss_test_timer(
         &mut self,
@@ -153,7 +167,15 @@ impl Membership {
                     .into_iter()
                     .take(relays)
                 {
-                    if !prober.ping_through(cx, piggyback, relay, member, Priority::Auxiliary) {
+                    if relay == cx.local.hash {
+                        prober.ping(cx, piggyback, member, Purpose::LossTest);
+                    } else if !prober.ping_through(
+                        cx,
+                        piggyback,
+                        relay,
+                        member,
+                        Priority::Auxiliary,
+                    ) {
                         break;
                     }
                     test.panel.on_request(relay);

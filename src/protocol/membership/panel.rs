@@ -12,7 +12,7 @@ use crate::member::{Distance, NameHash};
 use crate::protocol::context::Context;
 use crate::protocol::probe;
 
-/// The maximum size of a panel.
+/// The maximum number of other members in a panel.
 pub const RELAYS: usize = 32;
 /// The nacks of neighbours that an eviction needs.
 const NEIGHBOUR_NACKS: u32 = 6;
@@ -73,7 +73,9 @@ impl Panel {
             chosen
         };
         let near = draw(near, RELAYS);
-        let far = draw(far, RELAYS - near.len());
+        let mut far = draw(far, RELAYS - near.len());
+        // This node may be the only one on the member's side of a bad link.
+        far.push(cx.local.hash);
         Some(Panel::new(&near, &far))
     }
 
@@ -119,10 +121,11 @@ impl Panel {
         }
     }
 
-    /// Records an ack. A `late` one takes back the nack that came first.
+    /// Records an ack. A `late` one takes back the nack that came first, so that the relay is asked again.
     pub fn on_ack(&mut self, relay: NameHash, late: bool) {
         if let Some(relay) = self.relay(relay) {
-            *relay.score.get_or_insert(0) += if late { 1 + NACK_PENALTY } else { 1 };
+            let score = relay.score.unwrap_or(0);
+            relay.score = Some(if late { score.max(1) } else { score + 1 });
             if late && relay.is_neighbour {
                 self.missing_neighbour_nacks =
                     NEIGHBOUR_NACKS.min(self.missing_neighbour_nacks + 1);

@@ -50,6 +50,8 @@ pub enum Purpose {
     Early,
     /// A fingerprint comparison.
     Check,
+    /// A direct ping of a loss test.
+    LossTest,
     /// Part of the recovery test after this node's eviction.
     Recovery,
     /// A test of a UDP path, with a full-size datagram if `large`.
@@ -79,6 +81,7 @@ impl Purpose {
             | Purpose::Stream(_)
             | Purpose::Early
             | Purpose::Check
+            | Purpose::LossTest
             | Purpose::Path { .. } => Priority::Auxiliary,
             Purpose::Scheduled
             | Purpose::Suspicion

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::diagnosis::{complete_stream_ping, fill_ping};
 use super::monitor::{pad_ack, pad_ping};
 use super::pending::{Probe, Purpose};
-use super::timeout::ack_timeout;
+use super::timeout::{ACK_DELAYS, ack_timeout};
 use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Timer};
@@ -215,12 +215,16 @@ impl Prober {
             cx.loss.answered();
         }
         cx.emit(Event::ProbeAnswered(round_trip));
-        let now = cx.now;
+        let (now, period) = (cx.now, cx.config.probe_period);
         if let Some(contact) = cx.record_reply(member, probe.sent_at)
             && kind == ProbeKind::Direct
         {
-            contact.round_trip.record(round_trip);
             contact.path_delay.record(probe.sent_at, now);
+            // No timeout covers a long pause, so counting it would only delay the next detection.
+            let usual = contact.path_delay.get();
+            if usual.is_zero() || round_trip <= period.max(ACK_DELAYS * usual) {
+                contact.round_trip.record(round_trip);
+            }
             cx.backoff.record(member, probe.sent_at, now);
         }
         self.record_path_ack(cx, probe);

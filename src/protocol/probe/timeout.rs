@@ -16,7 +16,7 @@ use crate::wire::ProbeSeq;
 /// have only one sample from a cold start.
 const MEASURED_PERIODS: u32 = 32;
 /// The longest wait for a distant member's ack, and the wait for a relay, in path delays.
-const ACK_DELAYS: u32 = 3;
+pub(super) const ACK_DELAYS: u32 = 3;
 const RELAY_DELAYS: u32 = 4;
 /// The longest wait that a path can justify, in configured ack timeouts. On a LAN, a member that
 /// answers more slowly is faulty rather than distant.

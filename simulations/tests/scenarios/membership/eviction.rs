@@ -203,6 +203,31 @@ fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     assert!(died < seconds(6.5), "{died:?}");
 }
 
+/// The late acks that end a pause must neither inflate the ack timeouts nor shift the probe slots.
+#[test]
+fn earlier_pauses_do_not_delay_the_suspicion_of_a_crash() {
+    let mean = |pauses: &[f64]| {
+        let times = (1..=20).map(|seed| {
+            let (mut world, nodes) = settled(seed, 20);
+            for &length in pauses {
+                world.pause(nodes[2], seconds(length));
+                world.run_for(seconds(length + 5.0));
+            }
+            world.crash(nodes[2]);
+            let time = world.run_until(seconds(5.0), |it| {
+                it.everyone_sees(nodes[2], Status::Suspect)
+            });
+            time.unwrap().as_secs_f64()
+        });
+        times.sum::<f64>() / 20.0
+    };
+    let (usual, after_pauses) = (mean(&[]), mean(&[7.0, 9.0]));
+    assert!(
+        after_pauses < usual + 0.25,
+        "{after_pauses} s, usually {usual} s"
+    );
+}
+
 /// A healed partition is not evidence of long pauses.
 #[test]
 fn a_healed_partition_lengthens_no_tolerance() {

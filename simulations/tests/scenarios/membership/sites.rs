@@ -182,6 +182,24 @@ fn a_site_survives_heavy_loss_on_its_links_even_without_tags() {
 }
 
 #[test]
+fn a_node_does_not_evict_a_member_that_it_reaches_itself() {
+    for seed in 1..=10 {
+        let mut sites = Sites::new(seed, &[8, 1, 1], Tags::None);
+        let (tester, member) = (sites.members[1][0], sites.members[2][0]);
+        sites.impair(&[0], 0.7);
+        for _ in 0..6 {
+            sites.world.pause(member, seconds(3.0));
+            sites.world.run_for(seconds(20.0));
+        }
+        assert_eq!(
+            sites.world.process(tester).node.stats().evictions,
+            0,
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
 fn the_end_of_a_short_cut_harms_no_neighbour() {
     for length in [3.0, 5.0, 8.0, 11.0, 12.0, 13.0, 14.0, 15.0] {
         assert!(availability(&[5, 5, 5], Tags::Zone, &[0, 1], 1.0, length) >= 0.999);
