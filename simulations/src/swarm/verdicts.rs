@@ -188,15 +188,19 @@ impl Verdict<'_> {
             .any(|at| self.history.has_witness(member.address, &others, at))
     }
 
-    /// The other active members in the observer's table, with the addresses of those that run.
+    /// The other members that have run recently, with the addresses of those that ran throughout the
+    /// suspicion.
     fn relays(&self) -> Vec<Option<SocketAddr>> {
-        let others = self.observer.node.records().filter(|it| {
-            it.standing.status.is_active()
-                && it.name != self.observer.name
+        let since = self.at.before(evidence_time(&self.observer.config));
+        let others = self.world.processes().filter(|it| {
+            it.name != self.observer.name
                 && it.name != self.event.member
+                && it.ended_at.is_none_or(|at| at > since)
         });
-        let address = |name: &NodeName| Some(self.world.up().find(|it| it.name == *name)?.address);
-        others.map(|it| address(&it.name)).collect()
+        let suspected_at = self.at.before(self.observer.config.pause_tolerance);
+        let has_run = |it: &Process| it.ended_at.is_none() && it.clock.started <= suspected_at;
+        let relays = others.map(|it| (&it.name, has_run(it).then_some(it.address)));
+        BTreeMap::from_iter(relays).into_values().collect()
     }
 
     /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.
