@@ -77,7 +77,7 @@ pub use outbox::{
     VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use probe::SharedSettings;
-#[cfg(feature = "daemon")]
+#[cfg(feature = "store")]
 pub(crate) use saved::SEEN_PERIOD;
 pub use saved::{LastRun, LastView, Peers, SavedState, StoredAges};
 pub use startup::{JoinEntry, Startup};

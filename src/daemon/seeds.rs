@@ -52,6 +52,7 @@ impl Follower {
             sources: Sources::of(config),
             printed: Vec::new(),
             list: config.join.clone(),
+            is_awaited: config.join_command.is_some(),
             problem: watch::Sender::new(None),
         };
         let (problem, mut task) = (seeds.problem.subscribe(), JoinSet::new());
@@ -85,6 +86,8 @@ struct Seeds {
     printed: Vec<String>,
     /// The list that the node has.
     list: Vec<String>,
+    /// Whether the node waits for the command's first result, even an empty one.
+    is_awaited: bool,
     /// The latest problem, until a run prints addresses again.
     problem: watch::Sender<Option<Finding>>,
 }
@@ -108,13 +111,13 @@ impl Seeds {
 
     /// Applies the sources, and then runs the command, if any, again and again.
     async fn refresh(&mut self) -> Result<(), Stopped> {
-        self.update_node().await?;
+        self.update_node(self.sources.command.is_none()).await?;
         let mut schedule = Schedule::default();
         while let Some(command) = &self.sources.command {
             let result = command::addresses(command, TIMEOUT).await;
             let has_run = result.is_ok();
             self.record(result);
-            self.update_node().await?;
+            self.update_node(true).await?;
             self.pause(&mut schedule, has_run).await;
         }
         Ok(())
@@ -176,11 +179,11 @@ impl Seeds {
         }
     }
 
-    async fn update_node(&mut self) -> Result<(), Stopped> {
+    async fn update_node(&mut self, is_complete: bool) -> Result<(), Stopped> {
         let list = [&self.sources.addresses[..], &self.printed].concat();
-        if list != self.list {
+        if list != self.list || (is_complete && self.is_awaited) {
             self.node.set_join(list.clone()).await?;
-            self.list = list;
+            (self.list, self.is_awaited) = (list, false);
         }
         Ok(())
     }

@@ -139,7 +139,8 @@ impl Driver {
             recorder: RunRecorder::default(),
             transport: parts.transport,
             advertised: parts.advertised,
-            joins: Joins::new(options.join, parts.family, options.host),
+            joins: Joins::new(options.join, parts.family, options.host)
+                .incomplete(options.join_command.is_some()),
             publisher: parts.publisher,
             coordinates: parts.coordinates,
             events: parts.events,

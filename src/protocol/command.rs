@@ -27,7 +27,8 @@ pub enum Command<'a> {
     /// cluster. The node must already receive at the new address. The result is reported as
     /// [`Notification::AddressSet`].
     SetAddress(SocketAddr),
-    /// Drops the join addresses from [`Input::Join`] that are not among these.
+    /// Drops the join addresses from [`Input::Join`] that are not among these. This also says that
+    /// the lookups of the join list have ended, so that the node may found a cluster with its joiners.
     RetainSeeds(&'a [SocketAddr]),
     /// Like [`Input::ExchangeEnded`], for a connection that the peer's host refused. If its
     /// watches were closed too, a node that has no witnesses left can declare the member dead.

@@ -110,6 +110,8 @@ pub struct Lifecycle {
     admissions: SortedMap<StreamId, Admission>,
     /// The requests that wait for this node's own join.
     held_joins: SortedMap<StreamId, Join>,
+    /// Whether the caller is looking up the join list for the first time.
+    awaits_lookup: bool,
     join_budget: TokenBucket,
     conflict: Conflict,
     handover: Option<Handover>,
@@ -131,6 +133,7 @@ impl Lifecycle {
             join_list: Vec::new(),
             seeds: Seeds::new(cx.config.join_retry),
             peer_cache: PeerCache::default(),
+            awaits_lookup: false,
             admitted: false,
             has_known_others: false,
             is_new_member: cx.life == Life::Joining,

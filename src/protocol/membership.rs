@@ -8,10 +8,9 @@
 //! ([`exits`]). A member that announces a restart gets a grace period ([`restarts`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
-//! healing [`partition`] or from another site are delayed so that they can be refuted. Members with heavy packet loss
-//! are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten. The
-//! [`ledger`] records evidence to [`explain`] a status and never
-//! influences one.
+//! healing [`partition`] or from another site are delayed so that they can be refuted. Members
+//! with heavy packet loss are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten.
+//! The [`ledger`] records evidence to [`explain`] a status and never influences one.
 
 mod confirmation;
 mod deferred;

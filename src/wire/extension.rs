@@ -1,11 +1,14 @@
 //! Optional tagged fields at the end of a message.
 
+use std::time::Duration;
+
 use bincode::{Decode, Encode};
 
 use super::event::{Ahead, EventSpan};
 use super::list::List;
 use super::reach::ReachReport;
 use super::{Carrier, codec};
+use crate::member::NameHash;
 
 /// Maximum reachability reports per extension.
 const REPORTS_MAX: usize = 8;
@@ -15,6 +18,7 @@ pub(super) const EXTENSION_BYTES_MAX: usize = 1024;
 const HEAD_BYTES: usize = 4;
 
 type GapList = List<EventSpan, { Extension::EVENT_GAPS_MAX }>;
+type AwaitedList = List<NameHash, 64>;
 
 /// A field that other versions may not know.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -23,6 +27,13 @@ pub struct Extension {
     pub tag: u16,
     /// Its bytes.
     pub bytes: List<u8, EXTENSION_BYTES_MAX>,
+}
+
+impl<const MAX: usize> List<Extension, MAX> {
+    /// Whether one of the extensions has this `tag`.
+    pub(crate) fn has(&self, tag: u16) -> bool {
+        self.iter().any(|it| it.tag == tag)
+    }
 }
 
 impl Extension {
@@ -79,6 +90,10 @@ impl Extension {
     /// of its earlier run.
     pub const PARTIAL_TABLE: u16 = 23;
 
+    /// On a push that precedes the table in a join reply: members that the table lacks because they may be
+    /// restarting, and the rest of their grace period.
+    pub const AWAITED: u16 = 33;
+
     /// On a push: the sender knows a later state of the recipient than the one that it has just
     /// heard of. Since wire version 3.
     pub const AHEAD: u16 = 26;
@@ -106,6 +121,16 @@ impl Extension {
 
     pub(crate) fn as_event_gaps(&self) -> Option<Vec<EventSpan>> {
         self.decoded(Self::EVENT_GAPS).map(GapList::into_vec)
+    }
+
+    pub(crate) fn awaited(members: impl Iterator<Item = NameHash>, left: Duration) -> Self {
+        let members = AwaitedList::from(Vec::from_iter(members.take(AwaitedList::MAX)));
+        Self::encoded(Self::AWAITED, &(members, left.as_millis() as u32))
+    }
+
+    pub(crate) fn as_awaited(&self) -> Option<(Vec<NameHash>, Duration)> {
+        let (members, left): (AwaitedList, u32) = self.decoded(Self::AWAITED)?;
+        Some((members.into_vec(), Duration::from_millis(left.into())))
     }
 
     pub(crate) fn ahead(ahead: &Ahead) -> Self {

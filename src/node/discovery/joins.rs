@@ -81,6 +81,8 @@ pub(in crate::node) struct Joins {
     requested: Vec<SocketAddr>,
     /// Whether an address may have ceased to be a seed.
     has_changed: bool,
+    /// Whether the list still lacks the first output of `join_command`.
+    is_incomplete: bool,
     unresolved: SortedMap<String, String>,
     commands: u64,
     pending: Vec<Pending>,
@@ -105,12 +107,21 @@ impl Joins {
             submitted: SortedMap::new(),
             requested: Vec::new(),
             has_changed: false,
+            is_incomplete: false,
             unresolved: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
             lookups,
             results,
             tasks: JoinSet::new(),
+        }
+    }
+
+    /// Declares whether the first [`set_list`](Self::set_list) will complete the list.
+    pub(in crate::node) fn incomplete(self, is_incomplete: bool) -> Self {
+        Joins {
+            is_incomplete,
+            ..self
         }
     }
 
@@ -121,6 +132,7 @@ impl Joins {
         self.renew_at = Some(Instant::ORIGIN);
         self.listed = 0;
         self.requested.clear();
+        self.is_incomplete = false;
         self.has_changed = true;
         self.submitted
             .retain(|address, _| self.list.contains(address));
@@ -133,9 +145,9 @@ impl Joins {
         self.list.iter()
     }
 
-    /// All addresses that the core may still dial, if they have changed.
+    /// All addresses that the core may still dial, if they have changed and all lookups have ended.
     pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
-        if !std::mem::take(&mut self.has_changed) {
+        if self.is_incomplete || self.listed > 0 || !std::mem::take(&mut self.has_changed) {
             return None;
         }
         let open = self.pending.iter().flat_map(|pending| &pending.open);
@@ -244,6 +256,7 @@ impl Joins {
             }
             Requester::List => {
                 self.listed = self.listed.saturating_sub(1);
+                self.has_changed = true;
                 self.warn_unresolved(&lookup.address, &lookup.found);
                 self.take_for_list(lookup.address, lookup.found)
             }
@@ -271,7 +284,6 @@ impl Joins {
         let fresh = found.iter().filter(|found| !known(found));
         let fresh = fresh.copied().collect();
         self.submitted.insert(address, found.into_iter().collect());
-        self.has_changed = true;
         fresh
     }
 
@@ -423,6 +435,19 @@ mod tests {
 
     /// hashicorp/consul#1711: only the first of several addresses counted, or an early failure
     /// hid a later success.
+    #[tokio::test]
+    async fn the_end_of_the_first_lookups_is_reported_even_without_a_result() {
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None);
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
+
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None).incomplete(true);
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), None);
+        joins.set_list(Vec::new());
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
+    }
+
     #[tokio::test]
     async fn every_address_gets_its_own_answer() {
         let mut joins = Joins::new(Vec::new(), Family::V4, None);

@@ -157,6 +157,7 @@ impl Subsystems {
             }
             Message::News(news) => {
                 self.lifecycle.on_table_mark(cx, exchange, &news.gossip);
+                self.lifecycle.adopt_awaited_restarts(cx, &news.gossip);
                 self.merge_updates(cx, &news.gossip.updates, &[]);
             }
             Message::Table(table) => {
@@ -237,8 +238,7 @@ impl Subsystems {
     }
 
     fn serve_join(&mut self, cx: &mut Context, stream: StreamId, join: wire::Join) {
-        let mut marks = join.extensions.iter();
-        if marks.any(|mark| mark.tag == Extension::HAS_PEERS) {
+        if join.extensions.has(Extension::HAS_PEERS) {
             self.lifecycle.expect_cluster(cx);
         }
         if let Some(joiner) =
@@ -268,8 +268,7 @@ impl Subsystems {
         self.merge_record(cx, joiner, Source::Peer);
         membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
-        let mut marks = request.extensions.iter();
-        self.answer_table(cx, stream, marks.any(|it| it.tag == Extension::NEW_MEMBER));
+        self.answer_table(cx, stream, request.extensions.has(Extension::NEW_MEMBER));
         self.lifecycle.join_through_any(cx);
     }
 
@@ -277,7 +276,11 @@ impl Subsystems {
     fn answer_table(&self, cx: &mut Context, stream: StreamId, is_new: bool) {
         let mut answer = self.piggyback.events.heads_for_joiner(cx, is_new);
         answer.extend(self.piggyback.keys.ring_for_joiner(cx));
-        if let Some(mark) = self.lifecycle.table_mark(cx) {
+        let marks = [
+            self.lifecycle.table_mark(cx),
+            self.lifecycle.awaited_restarts(cx),
+        ];
+        for mark in marks.into_iter().flatten() {
             let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));
             gossip.extensions.push(mark);
             answer.push(Message::News(News { sender, gossip }));

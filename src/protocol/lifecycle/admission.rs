@@ -99,11 +99,7 @@ impl Lifecycle {
             supersede(cx, stream, claimed);
             return;
         }
-        if request
-            .extensions
-            .iter()
-            .any(|it| it.tag == Extension::NAME_CHECK)
-        {
+        if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
         if self.admissions.len() >= ADMISSIONS_MAX {

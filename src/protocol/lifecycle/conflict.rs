@@ -238,9 +238,8 @@ impl Lifecycle {
             Some(Update::Record(incoming)) => Arc::clone(&incoming.record),
             _ => return true,
         };
-        let yields = |extension: &Extension| extension.tag == Extension::YIELDS;
         let sound = cx.check_record(&incoming).is_ok();
-        if sound && ping.gossip.extensions.iter().any(yields) {
+        if sound && ping.gossip.extensions.has(Extension::YIELDS) {
             // If this node had yielded too, nobody holds the name, and admission decides again.
             self.conflict.return_at = self.conflict.return_at.min(cx.now);
             self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);

@@ -5,6 +5,8 @@
 //! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a silent seed,
 //! and to the end for one that has said that it is checking the name.
 
+use std::time::Duration;
+
 use super::Lifecycle;
 use super::admission::ADMISSIONS_MAX;
 use crate::protocol::context::{Context, Life, Timer};
@@ -14,6 +16,9 @@ use crate::situation;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{Join, RefusalCode};
+
+/// The longest wait for the first lookup of the join list.
+const LOOKUP_WAIT: Duration = Duration::from_secs(5);
 
 impl Lifecycle {
     /// Returns `request` if it can be screened now. Otherwise holds it, and asks all seeds at once.
@@ -62,8 +67,10 @@ impl Lifecycle {
     fn founding_waits_until(&self, cx: &Context) -> Option<Instant> {
         let until = if cx.is_downloading() {
             cx.now + cx.config.join_retry
+        } else if self.awaits_lookup && cx.now < self.started_at + LOOKUP_WAIT {
+            self.started_at + LOOKUP_WAIT
         } else if self.seeds.is_empty() {
-            // The caller is still looking them up.
+            // The caller has yet to pass them.
             self.started_at + cx.config.join_retry
         } else {
             self.seeds.awaited_until()?

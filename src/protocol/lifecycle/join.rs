@@ -45,6 +45,7 @@ impl Lifecycle {
         events: &mut UserEvents,
         addresses: &[SocketAddr],
     ) {
+        self.awaits_lookup = false;
         self.seeds.retain(addresses);
         if self.seeds.lead_only_here() {
             become_ready(cx, events);
@@ -254,11 +255,7 @@ impl Lifecycle {
 
     /// Follows the redirect of a seed that is overloaded, or about to check the name.
     pub fn on_join_busy(&mut self, cx: &mut Context, address: SocketAddr, busy: &Busy) {
-        if busy
-            .extensions
-            .iter()
-            .any(|it| it.tag == Extension::NAME_CHECK)
-        {
+        if busy.extensions.has(Extension::NAME_CHECK) {
             situation::note("seed-announces-a-name-check");
             self.seeds.note_name_check(address, cx.now + TABLE_TIMEOUT);
         }

@@ -18,6 +18,7 @@ impl Lifecycle {
         if entries.len() > 1 {
             entries.retain(|it| it.address != own_address(cx));
         }
+        self.awaits_lookup = entries.iter().any(|it| it.address.is_none());
         self.join_list = entries;
     }
 

@@ -94,10 +94,18 @@ impl Lifecycle {
     ) {
         let has_joined = self.admitted || (self.has_table && !cx.is_alone());
         let joining = !has_joined && is_being_admitted(cx);
-        let can_answer = |member| cx.table.is_active(member) && !cx.has_exited(member);
         let Some(leaving) = &mut self.leaving else {
             return;
         };
+        // A restarting member will fetch its table from one that knows of the leave.
+        let is_known = leaving.departure == Departure::Leave && leaving.acknowledged > 0;
+        let will_learn = |member| is_known && cx.is_restarting(member);
+        let can_answer =
+            |member| cx.table.is_active(member) && !cx.has_exited(member) && !will_learn(member);
+        let unconfirmed = &leaving.unconfirmed;
+        leaving
+            .expected
+            .retain(|it| !(will_learn(*it) && unconfirmed.contains(it)));
         let active = cx.table.active().iter().copied();
         for member in active.filter(|&it| !leaving.silent && can_answer(it)) {
             if leaving.expected.insert(member) {

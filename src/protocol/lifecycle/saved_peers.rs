@@ -2,7 +2,7 @@
 //!
 //! Agents that restart together lose their tables together, so none of them lists a slower one. They
 //! need not even have heard its announcement. A peer that was running a moment ago therefore gets the
-//! grace period of a restart, in which this node denies nothing.
+//! grace period of a restart, in which this node denies nothing. Nodes that join through it do the same.
 //!
 //! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
 //! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
@@ -17,6 +17,7 @@ use crate::protocol::context::Context;
 use crate::protocol::saved::{LastView, Peers, SEEN_PERIOD};
 use crate::situation;
 use crate::time::Instant;
+use crate::wire::{Extension, Gossip};
 
 /// The saved peers that have a time limit of their own.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +25,7 @@ pub(super) struct SavedPeers {
     restored_at: Instant,
     /// The peers that may be restarting. The last one has not returned.
     restarting: Vec<NameHash>,
+    grace_ends_at: Instant,
     /// The retention of each ephemeral peer.
     ephemeral: BTreeMap<NameHash, Duration>,
 }
@@ -54,6 +56,7 @@ impl Lifecycle {
         self.saved_peers = SavedPeers {
             restored_at: cx.now,
             restarting,
+            grace_ends_at: cx.now + cx.restart_grace(),
             ephemeral: by_member(&last.ephemeral),
         };
     }
@@ -74,12 +77,36 @@ impl Lifecycle {
         !self.saved_peers.restarting.is_empty()
     }
 
+    /// Tells a joiner which restarts this node awaits.
+    pub fn awaited_restarts(&self, cx: &Context) -> Option<Extension> {
+        let peers = self.saved_peers.restarting.iter().copied();
+        let mut missing = peers.filter(|&it| is_missing(cx, it)).peekable();
+        missing.peek()?;
+        Some(Extension::awaited(
+            missing,
+            self.saved_peers.grace_ends_at.since(cx.now),
+        ))
+    }
+
+    /// Adopts the [`awaited_restarts`](Self::awaited_restarts) of a seed, unless this node has its own
+    /// knowledge of the cluster.
+    pub fn adopt_awaited_restarts(&mut self, cx: &Context, gossip: &Gossip) {
+        if !self.has_table
+            && !self.awaits_restarts()
+            && let Some((members, left)) = gossip.extensions.iter().find_map(Extension::as_awaited)
+        {
+            situation::note("joiner-awaits-a-restart");
+            self.saved_peers.restarting = members;
+            self.saved_peers.grace_ends_at = cx.now + left.min(cx.restart_grace());
+        }
+    }
+
     /// Stops waiting for the peers that have returned, and for all after the grace period.
     pub(super) fn review_restarts(&mut self, cx: &mut Context) {
         if !self.awaits_restarts() {
             return;
         }
-        let is_in_time = cx.now.since(self.saved_peers.restored_at) < cx.restart_grace();
+        let is_in_time = cx.now < self.saved_peers.grace_ends_at;
         let is_awaited = |it| is_in_time && (is_missing(cx, it) || cx.lacks_metadata(it));
         while self
             .saved_peers

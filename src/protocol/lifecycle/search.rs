@@ -226,8 +226,7 @@ impl Lifecycle {
 
     /// Handles the push that precedes a partial table in the reply to a join.
     pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
-        let mut marks = gossip.extensions.iter();
-        if marks.any(|mark| mark.tag == Extension::PARTIAL_TABLE) {
+        if gossip.extensions.has(Extension::PARTIAL_TABLE) {
             self.partial_replies
                 .retain(|&other| cx.exchange_purpose(other).is_some());
             self.partial_replies.insert(exchange);

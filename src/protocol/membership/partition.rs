@@ -236,9 +236,8 @@ fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {
 /// Sends the refutation to a member that waits for it. Gossip might take it through another site, and
 /// arrive late or not at all.
 pub fn answer_accuser(cx: &mut Context, news: &News) {
-    let mut marks = news.gossip.extensions.iter();
     // Without an update, the request would be smaller than the answer.
-    if marks.any(|it| it.tag == Extension::REFUTATION_WANTED)
+    if news.gossip.extensions.has(Extension::REFUTATION_WANTED)
         && !news.gossip.updates.is_empty()
         && !cx.is_silent()
     {

@@ -17,8 +17,7 @@ impl Membership {
     /// Starts the sender's grace period if `ping` announces a restart.
     pub fn note_restart(&mut self, cx: &mut Context, ping: &Ping) {
         let member = ping.sender.member;
-        let mut marks = ping.gossip.extensions.iter();
-        if !marks.any(|mark| mark.tag == Extension::RESTART)
+        if !ping.gossip.extensions.has(Extension::RESTART)
             || !cx.table.is_active(member)
             || !cx.is_current(&ping.sender)
         {

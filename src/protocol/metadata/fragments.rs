@@ -51,8 +51,7 @@ impl Fragments {
 
     /// Whether `news` is a member's request for this node's record.
     pub fn is_request(cx: &Context, news: &News) -> bool {
-        let mut marks = news.gossip.extensions.iter();
-        marks.any(|it| it.tag == Extension::FRAGMENTS_WANTED)
+        news.gossip.extensions.has(Extension::FRAGMENTS_WANTED)
             && cx.table.is_active(news.sender.member)
     }
 

@@ -144,10 +144,7 @@ impl Prober {
         };
         self.close_probe(cx, ack.seq);
         cx.observe_sender(&ack.sender);
-        let by_stream = ack
-            .extensions
-            .iter()
-            .any(|extension| extension.tag == Extension::BY_STREAM);
+        let by_stream = ack.extensions.has(Extension::BY_STREAM);
         if let Some(findings) = self.diagnosis.of(ack.sender.member) {
             match (asked, by_stream) {
                 (Inquiry::BackByStream, true) => findings.back_by_stream = true,

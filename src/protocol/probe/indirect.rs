@@ -128,8 +128,7 @@ impl Prober {
             cx.drop_for_limit(Queue::Relays);
             return;
         }
-        let mut marks = request.gossip.extensions.iter();
-        if asker == request.target && marks.any(|mark| mark.tag == Extension::BY_STREAM) {
+        if asker == request.target && request.gossip.extensions.has(Extension::BY_STREAM) {
             return self.call_back(cx, piggyback, (from, asker.member), request.seq);
         }
         let budget = cx.reply_budget(&request.sender, from, bytes);

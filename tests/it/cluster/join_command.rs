@@ -80,6 +80,16 @@ fn an_agent_waits_until_the_command_names_a_member() {
 }
 
 #[test]
+fn a_joiner_founds_no_cluster_with_a_seed_whose_command_is_still_running() {
+    let n1 = Agent::start("n1", &[]);
+    let script = Script::new(&format!("sleep 2; echo {}", n1.gossip));
+    let n2 = script.start("n2");
+    let n3 = Agent::start("n3", &["--join", &n2.gossip]);
+    n3.wait_for_status("/readyz", 200);
+    assert_eq!(n3.get("/v1/members/n1").unwrap().status, 200);
+}
+
+#[test]
 fn output_with_only_the_agent_itself_founds_a_cluster() {
     let script = Script::new("");
     let n1 = script.start("n1");

@@ -5,7 +5,7 @@ use rumord::protocol::{ClusterView, Command};
 use rumord_sim::{ProcessId, Start, World};
 
 use super::leave::completed;
-use super::views::{assert_becomes, watching};
+use super::views::{assert_becomes, restart, watching};
 use crate::support::seconds;
 
 /// Three members, of which the first has `count` instances.
@@ -101,6 +101,22 @@ fn a_leave_waits_for_an_exited_peer_only_if_it_is_owed_an_event() {
         world.run_for(seconds(0.3));
         world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]; events]);
         assert_eq!(leaves_at_once(&mut world, nodes[0]), events == 0);
+    }
+}
+
+#[test]
+fn a_leave_waits_for_a_restarting_peer_only_if_nobody_else_can_tell_it() {
+    for (size, outcome) in [(3, Some((1, 1))), (2, None)] {
+        let (mut world, nodes) = watching(1, size);
+        world.announce_restart(nodes[1], seconds(1.0));
+        world.run_for(seconds(0.01));
+        world.exit(nodes[1]);
+        world.leave(nodes[0], seconds(5.0));
+        world.run_for(seconds(0.15));
+        assert_eq!(completed(&world, nodes[0]), outcome);
+        let returned = restart(&mut world, nodes[1], &nodes);
+        world.run_for(seconds(2.0));
+        assert_eq!(world.status(returned, nodes[0]), Some(Status::Left));
     }
 }
 

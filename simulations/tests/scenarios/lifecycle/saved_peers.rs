@@ -100,10 +100,11 @@ fn two_of_three_restarted(downtime: f64) -> (World, Vec<ProcessId>) {
 }
 
 #[test]
-fn members_that_restart_together_deny_nothing_until_the_last_returns_or_is_overdue() {
+fn restarted_members_and_their_joiners_deny_nothing_until_the_last_returns_or_is_overdue() {
     for returns in [true, false] {
         let (mut world, nodes) = two_of_three_restarted(0.1);
-        let denies = |world: &World| nodes[..2].iter().any(|&id| may_deny(world, id));
+        add_worker(&mut world, nodes[0]);
+        let denies = |world: &World| world.up().any(|it| may_deny(world, it.id));
         assert_eq!(world.run_until(seconds(7.0), denies), None);
         if returns {
             restart(&mut world, nodes[2], &nodes);
