@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::{EventRange, EventRef, Status};
+use rumord::member::{EventRange, EventRef, Record, Status};
 use rumord::protocol::{Event, EventCount};
 use rumord::situation;
 use rumord::time::Instant;
@@ -209,7 +209,8 @@ fn check_handover(
 }
 
 /// The members that a leaver counts as having `acknowledged` no longer list it as active. If it
-/// completes `early`, those include all of its active members that it has not seen exit.
+/// completes `early`, those include all of its active members that it has not seen exit. A restarting
+/// member may learn of the leave from them.
 fn check_announcement(
     world: &World,
     leaver: &Process,
@@ -227,11 +228,20 @@ fn check_announcement(
                 .is_some_and(|it| it.instance() == left.instance() && it.status.is_active())
     };
     let informed = BTreeSet::from_iter(world.processes().filter(is_informed).map(|it| &it.name));
+    let is_restarting = |member: &Record| {
+        let mut departing = world.processes().filter(|it| it.node.state().leaving);
+        departing.any(|it| {
+            it.name == member.name
+                && it.node.state().generation == member.standing.generation
+                && it.node.status_of(&it.name) != Some(Status::Left)
+        })
+    };
     let mut active = leaver
         .node
         .records()
         .filter(|it| it.standing.status.is_active())
-        .filter(|it| !leaver.node.decision(&it.name).is_some_and(|it| it.exited));
+        .filter(|it| !leaver.node.decision(&it.name).is_some_and(|it| it.exited))
+        .filter(|it| acknowledged == 0 || !is_restarting(it));
     if acknowledged > informed.len()
         || (!early.is_zero() && active.any(|it| !informed.contains(&it.name)))
     {
