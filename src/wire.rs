@@ -72,7 +72,7 @@ pub use message::{
     Refused, RelayedAck, Sender, StatusUpdate, Superseded, Table, Target, Update, WrongTarget,
 };
 pub(crate) use message_v2::MessageV2;
-pub(crate) use patch::{Attachment, Attachments, Patch};
+pub(crate) use patch::{Attachment, Attachments, Patch, Span};
 pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus};
 pub use reach::{ReachReport, Unreached, Ways};
 pub use sealer::{Opened, Sealer, SealingMode};

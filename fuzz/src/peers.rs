@@ -143,6 +143,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
             .chain(changes)
             .collect(),
     );
+    // Three zones. The last member's metadata is large, so its own tag takes the tree of the zones.
+    let set_zone = |node: u8| {
+        let head = vec![Step::Advance as u8, 60, Step::Command as u8, node];
+        [
+            head,
+            commands::encode(commands::Opcode::SetTag, node % 3, b"zone"),
+        ]
+        .concat()
+    };
+    starts.push((0..MEMBERS as u8).flat_map(set_zone).collect());
     starts.push(vec![Step::Crash as u8, 2]);
     let mut overwrite = vec![Step::Overwrite as u8, 0, 30];
     put_piece(&mut overwrite, &[1]);

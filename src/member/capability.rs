@@ -26,6 +26,8 @@ pub enum Capability {
     KeyedState,
     /// The peer tells whether its table has reached a checkpoint.
     Checkpoints,
+    /// The peer spreads changes zone by zone.
+    Zones,
 }
 
 impl Capability {
@@ -41,13 +43,14 @@ impl Capability {
             | Capability::Reverts
             | Capability::KeyedState
             | Capability::Checkpoints => 3,
+            Capability::Zones => 4,
         }
     }
 }
 
 impl WireRange {
     /// The versions that this build understands and advertises.
-    pub const CURRENT: WireRange = WireRange { min: 1, max: 3 };
+    pub const CURRENT: WireRange = WireRange { min: 1, max: 4 };
 
     /// Whether a peer that advertises this range has `capability`.
     #[must_use]

@@ -34,6 +34,11 @@ impl<'a> Site<'a> {
         }
     }
 
+    /// The region, and then the zone.
+    pub(crate) fn levels(self) -> [Option<&'a str>; 2] {
+        [self.region, self.zone]
+    }
+
     /// Zones of one name in different regions are different zones.
     pub(crate) fn distance(self, other: Site<'_>) -> Distance {
         if self.zone.is_some() && self == other {

@@ -219,6 +219,8 @@ pub enum Notification {
     /// The node starts without contacting these saved members, because it left them and has a new join
     /// list. It has moved to another cluster, or else its cluster's only seed was replaced.
     SavedMembersIgnored(Vec<Remembered>),
+    /// This many payload bytes went to members of other zones. Sent at most once per probe period.
+    SentToOtherZones(u64),
 }
 
 /// New identities for the last at-least-once events of a local generation.

@@ -17,6 +17,7 @@ mod member_events;
 mod members;
 mod origins;
 mod packing;
+mod push_peers;
 mod records;
 mod restarts;
 mod rngs;
@@ -91,7 +92,7 @@ pub struct Context {
     /// Overrides the number of peers in the first push round.
     pub push_fanout: Option<NonZeroU8>,
     pub stats: Stats,
-    /// The sender of the message being handled.
+    /// The sender of the message being handled or answered.
     pub current_sender: Option<NameHash>,
     /// At most one verdict origin per member, with the state that it explains.
     origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
@@ -101,6 +102,8 @@ pub struct Context {
     packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
+    /// Counted since the last report.
+    bytes_to_other_zones: u64,
     /// The latest join whose table came in several parts.
     download: Option<ExchangeId>,
     /// The caller's buffer while a command runs, and empty otherwise.
@@ -154,6 +157,7 @@ impl Context {
             leases: Leases::default(),
             packing: PackingCache::default(),
             exchanges: SortedMap::new(),
+            bytes_to_other_zones: 0,
             next_exchange: 0,
             download: None,
             effects: Effects::new(),

@@ -10,6 +10,7 @@
 //!
 //! Messages also carry heartbeats, [`reachability`] reports and [`convergence`] state.
 
+mod branches;
 mod coalescing;
 mod convergence;
 mod pacing;

@@ -104,9 +104,16 @@ impl AntiEntropy {
         } else {
             Comparison::Unsettled
         };
+        // Another zone usually differs only by changes in flight, and its own probes fetch the recent ones.
+        let is_in_flight = || {
+            comparison == Comparison::Unsettled
+                && cx
+                    .address_of(member)
+                    .is_some_and(|it| cx.table.is_in_other_zone(it))
+        };
         if comparison == Comparison::Equal {
             self.on_equal_tables(cx);
-        } else if learnt == 0 {
+        } else if learnt == 0 && !is_in_flight() {
             piggyback.send_recent(cx, member);
         }
         if self.trigger.compared(cx.now, comparison) {

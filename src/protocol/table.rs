@@ -1,7 +1,7 @@
 //! The member table: merged records, the hash ring and the fingerprint.
 //!
 //! A member costs 60 bytes in addition to its shareable record: 48 for the entry and 12 in the
-//! index.
+//! index. A cluster with [`zones`] needs about 100 more.
 
 mod entry;
 #[cfg(test)]
@@ -14,9 +14,11 @@ mod retiring;
 mod roster;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub use entry::{Change, Entry};
 use index::{Index, grow_gently, merged};
 use retention::Retention;
 pub use roster::Roster;
+pub use zones::ZoneRings;
+use zones::{Place, Zones};
 
 use crate::member::{Metadata, NameHash, Record, Status, Version};
 use crate::time::Instant;
@@ -52,6 +56,8 @@ pub struct Table<A> {
     gone: Index,
     /// Listed dead members (not left), sorted.
     dead: Vec<NameHash>,
+    /// `None` until a member has had a zone.
+    zones: Option<Zones>,
     local: NameHash,
     retention: Retention,
     fingerprint: u64,
@@ -74,6 +80,7 @@ impl<A> Table<A> {
             active: Index::default(),
             gone: Index::default(),
             dead: Vec::new(),
+            zones: None,
             local,
             retention: Retention::new(retention),
             fingerprint: 0,
@@ -178,6 +185,16 @@ impl<A> Table<A> {
         }
     }
 
+    /// The rings of the zones, unless gossip ignores zones.
+    pub fn zone_rings(&self) -> Option<ZoneRings<'_>> {
+        self.zones.as_ref()?.rings()
+    }
+
+    /// Whether an active member of another zone has `address`.
+    pub fn is_in_other_zone(&self, address: SocketAddr) -> bool {
+        self.zones.as_ref().is_some_and(|it| it.is_remote(address))
+    }
+
     /// The listed dead members, sorted.
     #[must_use]
     pub fn dead(&self) -> &[NameHash] {
@@ -257,6 +274,7 @@ impl<A> Table<A> {
                 keeps_metadata: false,
                 arrivals: no_arrivals,
             });
+            self.relocate(member, None, self.place(record));
             self.note_change(member, now, 0, *hash);
         }
     }
@@ -300,7 +318,12 @@ impl<A> Table<A> {
         if another {
             entry.listed = now.since(entry.since) < retention;
         }
-        let change = change(&record_before, &entry.record, since)?;
+        let change = change(&record_before, &entry.record, since);
+        if !Arc::ptr_eq(&record_before, &entry.record) {
+            let after = self.place(&self.entries[slot].record);
+            self.relocate(member, self.place(&record_before), after);
+        }
+        let (change, entry) = (change?, &mut self.entries[slot]);
         entry.isolated_verdict = false;
         let hash_after = entry.listed_hash();
         self.reindex(member, slot, change.after.status);
@@ -345,6 +368,7 @@ impl<A> Table<A> {
         self.entries.push(entry);
         let member = incoming.record.name.hash();
         self.reindex(member, self.entries.len() - 1, after.status);
+        self.relocate(member, None, self.place(&incoming.record));
         self.note_change(member, now, 0, hash);
         Some(Change {
             before: None,
@@ -377,6 +401,7 @@ impl<A> Table<A> {
                 continue;
             };
             let before = self.entries[slot].listed_hash();
+            self.relocate(member, self.place(&self.entries[slot].record), None);
             self.active.remove(member);
             self.remove_entry(slot);
             self.note_change(member, now, before, 0);
@@ -417,6 +442,31 @@ impl<A> Table<A> {
             self.gone.set(member, slot);
         }
         self.list_dead(member, self.entries[slot].listed && status == Status::Dead);
+    }
+
+    /// The place of a member among the zones. This node keeps its own while it leaves.
+    fn place(&self, record: &Record) -> Option<Place> {
+        let takes_part = record.standing.status.is_active() || record.name.hash() == self.local;
+        takes_part.then(|| Place::of(record))
+    }
+
+    /// Updates the zones after the entry of `member` has changed.
+    fn relocate(&mut self, member: NameHash, before: Option<Place>, after: Option<Place>) {
+        match &mut self.zones {
+            Some(zones) if before != after => {
+                before.into_iter().for_each(|it| zones.remove(member, it));
+                after.into_iter().for_each(|it| zones.insert(member, it));
+            }
+            None if after.is_some_and(Place::is_tagged) => self.zones = Some(self.group_by_zone()),
+            _ => {}
+        }
+    }
+
+    fn group_by_zone(&self) -> Zones {
+        let places = self
+            .iter()
+            .filter_map(|(member, it)| Some((member, self.place(&it.record)?)));
+        Zones::new(self.local, places)
     }
 
     fn list_dead(&mut self, member: NameHash, is_dead: bool) {

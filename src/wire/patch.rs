@@ -97,11 +97,24 @@ fn checksum(metadata: &Metadata, digest: MetadataDigest) -> [u8; 4] {
     hasher.finalize().to_be_bytes()
 }
 
+/// The members that the receiver of an announcement must inform.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) enum Span {
+    /// The announcement travels outside the broadcast tree.
+    #[default]
+    None,
+    /// This many of its successors on the ring of all members.
+    Ring(u32),
+    /// This many of its successors in its zone. Since wire version 4.
+    Neighbours(u32),
+    /// Its whole zone, and this many of the zones that follow. Since wire version 4.
+    Zones(u32),
+}
+
 /// The data that accompanies an announcement.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct Attachment {
-    /// In the broadcast tree: the number of its ring successors that the receiver must inform.
-    pub span: Option<u32>,
+    pub span: Span,
     pub patch: Option<Arc<Patch>>,
 }
 

@@ -20,6 +20,7 @@ mod rollback;
 mod scopes;
 mod services;
 mod stored_data;
+mod zones;
 
 use serde_json::Value;
 use support::{Agent, tools};

@@ -6,3 +6,4 @@ mod latency;
 mod limits;
 mod load;
 mod push_rounds;
+mod zones;

@@ -21,6 +21,23 @@ pub struct Round {
     pub ring_offset: usize,
 }
 
+impl Round {
+    pub fn peers(self) -> usize {
+        self.random + self.ring
+    }
+
+    pub fn is_first(self) -> bool {
+        self.ring_offset == 0
+    }
+
+    /// The round with `count` fewer peers, but at least one. Random peers are dropped first.
+    pub fn without(self, count: usize) -> Self {
+        let peers = self.peers().saturating_sub(count).max(1);
+        let ring = self.ring.min(peers);
+        round(peers - ring, ring, self.ring_offset)
+    }
+}
+
 const fn round(random: usize, ring: usize, ring_offset: usize) -> Round {
     Round {
         random,

@@ -1,14 +1,11 @@
-//! Queries on the member table, and the choice of peers from it.
+//! Queries on the member table.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::seq::IndexedRandom;
-
 use super::{Context, Instance};
 use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Standing, Status};
-use crate::protocol::common::{self, Round};
 use crate::wire::{Sender, Target};
 
 impl Context {
@@ -152,35 +149,5 @@ impl Context {
     /// The time within which an update normally reaches every member.
     pub fn quiet_period(&self) -> Duration {
         self.config.quiet * self.backoff.factor()
-    }
-
-    /// The push schedule for the current cluster size and packet loss.
-    pub fn push_rounds(&self) -> &'static [Round] {
-        common::rounds(self.table.active().len(), self.loss.share())
-    }
-
-    /// Chooses the peers of a push round: ring successors beyond those of earlier rounds, plus
-    /// random members. In a small cluster that is everybody.
-    pub fn push_peers(&mut self, mut round: Round) -> Vec<NameHash> {
-        if let Some(fanout) = self.push_fanout.filter(|_| round.ring_offset == 0) {
-            let fanout = usize::from(fanout.get());
-            round.random = (fanout / 2).max(1);
-            round.ring = fanout - round.random;
-        }
-        let active = self.table.active();
-        if active.len() <= round.random + round.ring {
-            return active.to_vec();
-        }
-        let start = self.table.ring_after(self.local.hash);
-        let mut peers: Vec<NameHash> = (0..round.ring)
-            .map(|step| active[(start + round.ring_offset + step) % active.len()])
-            .collect();
-        let random = active.sample(&mut self.rngs.spread, round.random + round.ring);
-        let fresh: Vec<NameHash> = random
-            .copied()
-            .filter(|peer| !peers.contains(peer))
-            .collect();
-        peers.extend(fresh.into_iter().take(round.random));
-        peers
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Context;
 use crate::member::{Capability, NameHash};
+use crate::protocol::command::Notification;
 use crate::protocol::config::Spreading;
 use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
 use crate::protocol::stats::{Direction, Transport};
@@ -117,7 +118,7 @@ impl Context {
             wire::peek_kind(self.cluster, &payload),
             payload.len()
         );
-        self.count_sent(Transport::Datagram, payload.len());
+        self.count_sent(Transport::Datagram, Some(to), payload.len());
         self.effects
             .outbox
             .transmits
@@ -153,7 +154,11 @@ impl Context {
         timeout: Duration,
     ) {
         self.exchanges.insert(exchange, purpose);
-        self.count_sent(Transport::Stream, frames.iter().map(Vec::len).sum());
+        self.count_sent(
+            Transport::Stream,
+            Some(to),
+            frames.iter().map(Vec::len).sum(),
+        );
         self.effects.outbox.transmits.push(Transmit::Open {
             exchange,
             to,
@@ -201,7 +206,8 @@ impl Context {
 
     /// Like [`Self::answer`], for encoded messages.
     pub fn answer_frames(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) {
-        self.count_sent(Transport::Stream, frames.iter().map(Vec::len).sum());
+        let to = self.current_sender.and_then(|it| self.address_of(it));
+        self.count_sent(Transport::Stream, to, frames.iter().map(Vec::len).sum());
         self.effects
             .outbox
             .transmits
@@ -236,7 +242,7 @@ impl Context {
     /// Encodes a message for a stream and counts it as sent.
     pub fn encode_frame(&mut self, message: &Message) -> Vec<u8> {
         let frame = self.encode(message, Transport::Stream);
-        self.count_sent(Transport::Stream, frame.len());
+        self.count_sent(Transport::Stream, None, frame.len());
         frame
     }
 
@@ -251,7 +257,17 @@ impl Context {
         self.stats.messages.add((direction, kind, by), 1);
     }
 
-    fn count_sent(&mut self, transport: Transport, bytes: usize) {
+    /// Notifies the caller of the bytes sent to other zones since the last call.
+    pub fn report_zone_traffic(&mut self) {
+        if let bytes @ 1.. = std::mem::take(&mut self.bytes_to_other_zones) {
+            self.notify(Notification::SentToOtherZones(bytes));
+        }
+    }
+
+    fn count_sent(&mut self, transport: Transport, to: Option<SocketAddr>, bytes: usize) {
+        if to.is_some_and(|it| self.table.is_in_other_zone(it)) {
+            self.bytes_to_other_zones += bytes as u64;
+        }
         self.stats
             .bytes
             .add((Direction::Sent, transport), bytes as u64);

@@ -268,6 +268,7 @@ impl Subsystems {
         self.merge_record(cx, joiner, Source::Peer);
         membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
+        cx.current_sender = Some(member);
         self.answer_table(cx, stream, request.extensions.has(Extension::NEW_MEMBER));
         self.lifecycle.join_through_any(cx);
     }

@@ -123,6 +123,7 @@ impl Subsystems {
         cx.health.recover(cx.now);
         prober.expire_probes(cx);
         prober.report_load(cx);
+        cx.report_zone_traffic();
         lifecycle.probe_cached_peers(cx, prober);
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(forgotten);

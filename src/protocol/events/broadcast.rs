@@ -173,7 +173,7 @@ impl UserEvents {
         let has_own = batch
             .iter()
             .any(|it| it.own && it.told.what.event_ref().delivery == Delivery::AtLeastOnce);
-        for peer in cx.push_peers(round) {
+        for peer in cx.push_peers(round, batch.iter().any(|it| it.own)) {
             let knows = |broadcast: &Broadcast| {
                 let origin = broadcast.told.what.event_ref().origin;
                 broadcast.source == Some(peer) || origin == peer

@@ -72,7 +72,10 @@ impl UserEvents {
         events: Option<&[Arc<UserEvent>]>,
     ) {
         match (self.reads.remove(&stream), events) {
-            (Some(request), Some(events)) => self.reply(cx, stream, &request, events),
+            (Some(request), Some(events)) => {
+                cx.current_sender = Some(request.sender.member);
+                self.reply(cx, stream, &request, events);
+            }
             (Some(_), None) => cx.answer(stream, &[]),
             (None, _) => {}
         }

@@ -10,7 +10,7 @@ use crate::situation;
 use crate::wire::{
     self, Attachment, Attachments, Centiseconds, Extension, Fingerprint, Flags, GenerationLow,
     Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message, NameHashHigh, News,
-    RecordUpdate, StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
+    RecordUpdate, Span, StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
 };
 
 /// The maximum encoded size of a heartbeat.
@@ -151,7 +151,7 @@ impl Disseminator {
         payload: &mut Payload,
         member: NameHash,
         form: Form,
-        span: Option<u32>,
+        span: Span,
     ) -> bool {
         let Some(update) = update_for(cx, member, form) else {
             return true;
@@ -170,7 +170,7 @@ impl Disseminator {
         }
         let mut misfits = 0;
         for (member, form) in self.queue.to_piggyback() {
-            if self.put(cx, payload, member, form, None) {
+            if self.put(cx, payload, member, form, Span::None) {
                 self.queue.piggybacked(member);
                 continue;
             }
@@ -184,7 +184,7 @@ impl Disseminator {
     /// Adds the most recently changed records.
     pub(super) fn add_recent(&self, cx: &Context, payload: &mut Payload) {
         for member in self.queue.recent() {
-            if !self.put(cx, payload, member, Form::Record, None) {
+            if !self.put(cx, payload, member, Form::Record, Span::None) {
                 break;
             }
         }

@@ -6,10 +6,10 @@ use super::Disseminator;
 use super::payload::{Payload, bare_gossip};
 use super::queue::Form;
 use crate::member::NameHash;
-use crate::protocol::common::{self, Round};
+use crate::protocol::common;
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
-use crate::wire::{Message, News, Update};
+use crate::wire::{Message, News, Span, Update};
 
 impl Disseminator {
     /// Sets the push timer to the first instant at which an update is due, the push window has
@@ -54,7 +54,7 @@ impl Disseminator {
         let mut payload = Payload::new(cx.datagram_budget());
         let mut done = Vec::new();
         for &(member, form) in batch {
-            if !self.put(cx, &mut payload, member, form, None) {
+            if !self.put(cx, &mut payload, member, form, Span::None) {
                 self.pacer.record_overflow();
                 break;
             }
@@ -68,12 +68,13 @@ impl Disseminator {
             .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
-            self.push_to_round(cx, round, &message);
+            let peers = cx.push_peers(round, done.contains(&cx.local.hash));
+            self.push_to(cx, peers, &message);
         }
     }
 
-    fn push_to_round(&mut self, cx: &mut Context, round: Round, message: &Message) {
-        for peer in cx.push_peers(round) {
+    fn push_to(&mut self, cx: &mut Context, peers: Vec<NameHash>, message: &Message) {
+        for peer in peers {
             if let Some(to) = cx.address_of(peer) {
                 let bytes = cx.send_measured(to, message);
                 self.push_budget.take(cx.now, bytes);

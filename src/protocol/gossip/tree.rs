@@ -7,21 +7,21 @@
 //! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
 //! in one batch to the member opposite on the ring, which is in another branch. A member that
 //! learns of a change outside the tree pushes it like any other update, and that fills the hole.
+//!
+//! [`branches`] chooses the receivers, and keeps most copies within their zone.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Disseminator;
 use super::payload::Payload;
-use super::queue::Form;
-use crate::member::{NameHash, Status};
+use super::queue::{Form, Urgency};
+use super::{Disseminator, branches};
+use crate::member::NameHash;
 use crate::protocol::context::{Context, Instance, Timer};
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{Announcement, Attachment, MetadataDigest, Patch};
+use crate::wire::{Announcement, Attachment, MetadataDigest, Patch, Span};
 
-/// The number of children of a member.
-const FANOUT: usize = 8;
 /// The maximum number of changes sent before the byte budget is checked again.
 const BATCH_MAX: usize = 16;
 /// The probe miss rate from which repeats are sent sooner, and to two ring successors as well.
@@ -34,10 +34,10 @@ const RETENTION: Duration = Duration::from_secs(10);
 enum Role {
     /// The announcement has arrived only outside the tree.
     Bystander,
-    /// This many successors are waiting until this node has the metadata.
-    Fetching(u32),
-    /// This many successors are waiting until the byte budget allows sending.
-    Forwarding(u32),
+    /// These members are waiting until this node has the metadata.
+    Fetching(Span),
+    /// These members are waiting until the byte budget allows sending.
+    Forwarding(Span),
     Done,
 }
 
@@ -121,7 +121,7 @@ impl Disseminator {
         digest: MetadataDigest,
         patch: Option<Arc<Patch>>,
     ) {
-        let span = Some(cx.table.active().len() as u32);
+        let span = branches::everybody(cx);
         self.begin_broadcast(cx, cx.local.hash, cx.own_standing().instance(), digest);
         self.join_broadcast(cx, cx.local.hash, digest, Attachment { span, patch });
     }
@@ -156,8 +156,8 @@ impl Disseminator {
             return;
         };
         broadcast.patch = broadcast.patch.take().or(with.patch);
-        if let (Role::Bystander, Some(span)) = (broadcast.role, with.span) {
-            broadcast.role = Role::Fetching(span);
+        if broadcast.role == Role::Bystander && with.span != Span::None {
+            broadcast.role = Role::Fetching(with.span);
             self.continue_broadcast(cx, member);
         }
     }
@@ -223,8 +223,12 @@ impl Disseminator {
                 && let Role::Forwarding(span) = broadcast.role
             {
                 broadcast.role = Role::Done;
-                for (child, span) in children(cx, span as usize) {
-                    batches.entry(child).or_default().push((member, Some(span)));
+                let Some(children) = branches::children(cx, member, span) else {
+                    self.publish(cx, member, Form::Record, Urgency::Normal);
+                    continue;
+                };
+                for (child, span) in children {
+                    batches.entry(child).or_default().push((member, span));
                 }
                 if self.tree.repeats.iter().all(|&(_, it)| it != member) {
                     self.tree.repeats.push_back((cx.now, member));
@@ -241,23 +245,17 @@ impl Disseminator {
         let repeats = &mut self.tree.repeats;
         let count = repeats.partition_point(|&(at, _)| at + repeat_gap(cx) <= cx.now);
         let due = repeats.drain(..count.min(BATCH_MAX));
-        let batch: Vec<_> = due.map(|(_, member)| (member, None)).collect();
+        let batch: Vec<_> = due.map(|(_, member)| (member, Span::None)).collect();
         for &(member, _) in &batch {
             self.queue.note_recent(member);
         }
-        let mut positions = BTreeSet::from([cx.table.active().len() / 2]);
-        if is_lossy(cx) {
-            positions.extend([0, 1]);
-        }
-        for position in positions {
-            if let Some(peer) = successor(cx, position) {
-                self.send_batch(cx, peer, &batch);
-            }
+        for peer in branches::repeat_peers(cx, is_lossy(cx)) {
+            self.send_batch(cx, peer, &batch);
         }
     }
 
     /// Sends the records of some members, with their spans, in as few datagrams as possible.
-    fn send_batch(&mut self, cx: &mut Context, peer: NameHash, batch: &[(NameHash, Option<u32>)]) {
+    fn send_batch(&mut self, cx: &mut Context, peer: NameHash, batch: &[(NameHash, Span)]) {
         let Some(to) = cx.address_of(peer).filter(|_| !cx.is_silent()) else {
             return;
         };
@@ -286,30 +284,4 @@ fn is_lossy(cx: &Context) -> bool {
 fn repeat_gap(cx: &Context) -> Duration {
     let gap = cx.config.push_gap * cx.backoff.factor();
     if is_lossy(cx) { gap / 4 } else { gap }
-}
-
-/// The active member that follows this node on the ring after `skipped` others.
-fn successor(cx: &Context, skipped: usize) -> Option<NameHash> {
-    let ring = cx.table.active();
-    let position = cx.table.ring_after(cx.local.hash) + skipped;
-    Some(ring[position.checked_rem(ring.len())?])
-}
-
-/// Divides the next `span` members among children, and returns those with their own spans. A
-/// member that may be down becomes a leaf.
-fn children(cx: &Context, span: usize) -> Vec<(NameHash, u32)> {
-    let span = span.min(cx.table.active().len());
-    let mut children = Vec::new();
-    for segment in 0..FANOUT {
-        let (start, end) = (span * segment / FANOUT, span * (segment + 1) / FANOUT);
-        for (skipped, child) in (start..end).filter_map(|at| Some((at, successor(cx, at)?))) {
-            let status = cx.table.get(child).map(|it| it.record.standing.status);
-            if status == Some(Status::Alive) && !cx.in_maintenance(child) {
-                children.push((child, (end - skipped - 1) as u32));
-                break;
-            }
-            children.push((child, 0));
-        }
-    }
-    children
 }

@@ -48,7 +48,7 @@ fn an_attachment_has_a_fixed_layout() {
     let attachments = vec![(
         2,
         Attachment {
-            span: Some(9),
+            span: Span::Ring(9),
             patch,
         },
     )]
@@ -62,6 +62,19 @@ fn an_attachment_has_a_fixed_layout() {
         [&entry[..], &step, edits, &checksum].concat()
     );
     assert_eq!(extension.as_patches(), Some(Ok(attachments)));
+}
+
+#[test]
+fn each_span_has_a_fixed_layout() {
+    let mut bytes = Vec::new();
+    let spans = [
+        Span::None,
+        Span::Ring(7),
+        Span::Neighbours(8),
+        Span::Zones(9),
+    ];
+    codec::encode_into(&spans, &mut bytes);
+    assert_eq!(bytes, [0, 1, 7, 2, 8, 3, 9]);
 }
 
 #[test]

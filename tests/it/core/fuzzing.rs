@@ -168,6 +168,7 @@ fn cluster_seeds_reach_the_features_of_later_wire_versions() {
         Notification::MetadataPatched => Some("patch"),
         Notification::QueryFinished { .. } => Some("query"),
         Notification::Reverted(_) => Some("revert"),
+        Notification::SentToOtherZones(_) => Some("zone"),
         Notification::Watch(WatchAction::Confirm { .. }) => Some("watch"),
         _ => None,
     };
@@ -178,7 +179,15 @@ fn cluster_seeds_reach_the_features_of_later_wire_versions() {
     let reached: BTreeSet<_> = notifications.filter_map(feature).collect();
     assert_eq!(
         reached,
-        BTreeSet::from(["address", "coordinate", "patch", "query", "revert", "watch"])
+        BTreeSet::from([
+            "address",
+            "coordinate",
+            "patch",
+            "query",
+            "revert",
+            "watch",
+            "zone"
+        ])
     );
 }
 

@@ -9,6 +9,7 @@ const PROBES_SHED: &str = "rumord_probes_shed_total";
 const PROBE_BACKOFF: &str = "rumord_probe_backoff_factor";
 const PATCHES: &str = "rumord_metadata_patches_total";
 const FETCHES: &str = "rumord_metadata_fetches_total";
+const CROSS_ZONE_BYTES: &str = "rumord_cross_zone_bytes_total";
 const QUERIES: &str = "rumord_queries_total";
 const RATE_LIMITED: &str = "rumord_queries_rate_limited_total";
 const REPLIES: &str = "rumord_query_replies_total";
@@ -34,6 +35,11 @@ pub(super) fn register() {
     );
     counter!(PATCHES).absolute(0);
     counter!(FETCHES).absolute(0);
+    describe_counter!(
+        CROSS_ZONE_BYTES,
+        "Payload bytes sent to members of other zones."
+    );
+    counter!(CROSS_ZONE_BYTES).absolute(0);
     describe_counter!(QUERIES, "Queries sent and received, without retries.");
     describe_counter!(RATE_LIMITED, "Local queries refused by the rate limit.");
     describe_counter!(
@@ -81,6 +87,7 @@ pub(super) fn record(notification: &Notification) {
             gauge!(PROBE_BACKOFF).set(load.backoff);
         }
         Notification::EventStalls(stalls) => record_stalls(stalls),
+        Notification::SentToOtherZones(bytes) => counter!(CROSS_ZONE_BYTES).increment(*bytes),
         Notification::MetadataPatched => counter!(PATCHES).increment(1),
         Notification::MetadataFetched => counter!(FETCHES).increment(1),
         Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),

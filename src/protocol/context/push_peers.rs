@@ -1,0 +1,90 @@
+//! Chooses the receivers of a push, for updates and events alike.
+//!
+//! A member pushes to its successors on a ring, and to random members. With zones, it does that within
+//! its own zone, and each zone does the same among the zones. The first few members of a zone share that
+//! work, so a change leaves each zone about ten times, however large the zone is. Every zone forwards,
+//! which takes a change around a broken link.
+
+use rand::seq::{IndexedRandom, index};
+use rand::{Rng, RngExt};
+
+use super::Context;
+use crate::member::NameHash;
+use crate::protocol::common::{self, Round};
+use crate::protocol::table::ZoneRings;
+
+/// The zones on either side of its own that the origin of a change informs directly.
+const ADJACENT_ZONES: usize = 2;
+
+impl Context {
+    /// The push schedule for the current cluster size and packet loss.
+    pub fn push_rounds(&self) -> &'static [Round] {
+        common::rounds(self.table.active().len(), self.loss.share())
+    }
+
+    /// Chooses the peers of a push round, given whether this node `is_origin` of any of its contents.
+    pub fn push_peers(&mut self, mut round: Round, is_origin: bool) -> Vec<NameHash> {
+        if let Some(fanout) = self.push_fanout.filter(|_| round.is_first()) {
+            let fanout = usize::from(fanout.get());
+            round.random = (fanout / 2).max(1);
+            round.ring = fanout - round.random;
+        }
+        let rng = &mut self.rngs.spread;
+        if let Some(rings) = self.table.zone_rings() {
+            return peers_by_zone(rings, round, is_origin, rng);
+        }
+        let (active, start) = (self.table.active(), self.table.ring_after(self.local.hash));
+        let positions = positions(active.len(), start, round, rng);
+        positions.into_iter().map(|it| active[it]).collect()
+    }
+}
+
+/// Chooses among the `count` positions of a ring: those from `start` on that earlier rounds have not
+/// covered, plus random ones. On a small ring that is all of them.
+fn positions(count: usize, start: usize, round: Round, rng: &mut impl Rng) -> Vec<usize> {
+    if count <= round.peers() {
+        return (0..count).collect();
+    }
+    let mut chosen =
+        Vec::from_iter((0..round.ring).map(|it| (start + round.ring_offset + it) % count));
+    let mut random = index::sample(rng, count, round.peers()).into_vec();
+    random.retain(|it| !chosen.contains(it));
+    chosen.extend(random.into_iter().take(round.random));
+    chosen
+}
+
+fn peers_by_zone(
+    rings: ZoneRings<'_>,
+    mut round: Round,
+    is_origin: bool,
+    rng: &mut impl Rng,
+) -> Vec<NameHash> {
+    let mut zones = assigned_zones(rings, round, rng);
+    if is_origin && round.is_first() {
+        let count = rings.other_zones();
+        zones.extend((0..count.min(ADJACENT_ZONES)).flat_map(|it| [it, count - 1 - it]));
+    } else {
+        round = round.without(zones.len());
+    }
+    zones.sort_unstable();
+    zones.dedup();
+    let near = positions(rings.neighbours(), 0, round, rng).into_iter();
+    let far = zones
+        .into_iter()
+        .filter_map(|it| rings.other_zone(it).choose(rng).copied());
+    near.filter_map(|it| rings.neighbour(it))
+        .chain(far)
+        .collect()
+}
+
+/// This node's share of the zones that its zone pushes to. Each round starts with another member.
+fn assigned_zones(rings: ZoneRings<'_>, round: Round, rng: &mut impl Rng) -> Vec<usize> {
+    let (members, count) = (rings.neighbours() + 1, rings.other_zones());
+    let copies =
+        (0..round.peers()).filter(|it| (2 * round.ring_offset + it) % members == rings.rank);
+    let zone = |copy| match copy < round.ring || count <= round.peers() {
+        true => (round.ring_offset + copy) % count,
+        false => (round.ring_offset + rng.random_range(round.ring..count)) % count,
+    };
+    copies.map(zone).collect()
+}

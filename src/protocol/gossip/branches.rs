@@ -1,0 +1,116 @@
+//! Chooses the receivers of the broadcast [`tree`](super::tree).
+//!
+//! With zones, the tree has two levels. It enters each zone once, at a member that informs the rest of it.
+//! Members repeat within their zone, and a few of them also repeat to other zones.
+
+use std::collections::BTreeSet;
+
+use rand::seq::IndexedRandom;
+
+use crate::member::{NameHash, Status};
+use crate::protocol::context::Context;
+use crate::wire::Span;
+
+/// The number of children of a member on each level.
+const FANOUT: usize = 8;
+/// The members of a zone that repeat to other zones, by their position in it. Small zones have fewer, so
+/// that their cost per member stays low.
+const BRIDGES: [usize; 4] = [0, 8, 16, 24];
+
+/// The span of the root.
+pub fn everybody(cx: &Context) -> Span {
+    match cx.table.zone_rings() {
+        Some(rings) => Span::Zones(rings.other_zones() as u32),
+        None => Span::Ring(cx.table.active().len() as u32),
+    }
+}
+
+/// The children for a change of `owner`, with their spans. Returns `None` if `span` refers to zones that
+/// this node does not follow, as when it has just learned of an older member.
+pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHash, Span)>> {
+    let (neighbours, zones) = match span {
+        Span::None => return None,
+        Span::Ring(count) => {
+            let count = cx.table.active().len().min(count as usize);
+            return Some(divide(cx, count, |it| successor(cx, it), Span::Ring));
+        }
+        Span::Neighbours(count) => (count as usize, 0),
+        Span::Zones(count) => (usize::MAX, count as usize),
+    };
+    let rings = cx.table.zone_rings()?;
+    let entry = |it| entry_member(cx, rings.other_zone(it), owner);
+    let mut children = divide(cx, zones.min(rings.other_zones()), entry, Span::Zones);
+    let neighbours = neighbours.min(rings.neighbours());
+    children.extend(divide(
+        cx,
+        neighbours,
+        |it| rings.neighbour(it),
+        Span::Neighbours,
+    ));
+    Some(children)
+}
+
+/// The receivers of this node's repeats.
+pub fn repeat_peers(cx: &mut Context, is_lossy: bool) -> Vec<NameHash> {
+    let positions = |count: usize| {
+        let opposite = count / 2;
+        let next = (0..2).filter(|_| is_lossy);
+        BTreeSet::from_iter(next.chain([opposite])).into_iter()
+    };
+    let Some(rings) = cx.table.zone_rings() else {
+        return positions(cx.table.active().len())
+            .filter_map(|it| successor(cx, it))
+            .collect();
+    };
+    let mut peers =
+        Vec::from_iter(positions(rings.neighbours()).filter_map(|it| rings.neighbour(it)));
+    if let Some(bridge) = BRIDGES.iter().position(|&it| it == rings.rank) {
+        let zones = positions(rings.other_zones()).map(|it| rings.other_zone(it + bridge));
+        peers.extend(zones.filter_map(|it| it.choose(&mut cx.rngs.spread)));
+    }
+    peers
+}
+
+/// Divides `count` positions among children. A member that may be down gets no other position than its own.
+fn divide(
+    cx: &Context,
+    count: usize,
+    member_at: impl Fn(usize) -> Option<NameHash>,
+    span: fn(u32) -> Span,
+) -> Vec<(NameHash, Span)> {
+    let mut children = Vec::new();
+    for segment in 0..FANOUT {
+        let (start, end) = (count * segment / FANOUT, count * (segment + 1) / FANOUT);
+        for (position, child) in (start..end).filter_map(|at| Some((at, member_at(at)?))) {
+            if is_reliable(cx, child) {
+                children.push((child, span((end - position - 1) as u32)));
+                break;
+            }
+            children.push((child, span(0)));
+        }
+    }
+    children
+}
+
+/// The member that carries the changes of `owner` into `zone`. It differs between owners, which spreads
+/// the work.
+fn entry_member(cx: &Context, zone: &[NameHash], owner: NameHash) -> Option<NameHash> {
+    let (before, after) = zone.split_at(zone.partition_point(|&it| it < owner));
+    let mut candidates = after.iter().chain(before).copied().take(FANOUT);
+    candidates
+        .clone()
+        .find(|&it| is_reliable(cx, it) && !cx.is_restarting(it))
+        .or(candidates.next())
+}
+
+fn is_reliable(cx: &Context, member: NameHash) -> bool {
+    let status = cx.table.get(member).map(|it| it.record.standing.status);
+    status == Some(Status::Alive) && !cx.in_maintenance(member)
+}
+
+/// The active member that follows this node on the ring after `skipped` others.
+fn successor(cx: &Context, skipped: usize) -> Option<NameHash> {
+    let ring = cx.table.active();
+    let position = cx.table.ring_after(cx.local.hash) + skipped;
+    Some(ring[position.checked_rem(ring.len())?])
+}
