@@ -22,6 +22,7 @@ mod swarm;
 mod sweep;
 mod textbook;
 mod tune;
+mod zones;
 
 use std::fmt;
 use std::io::Write;

@@ -82,6 +82,11 @@ impl Environment {
         self.is_preset() && self.spec.profile() == "lan"
     }
 
+    /// Whether gossip follows the zones.
+    pub fn has_tagged_zones(&self) -> bool {
+        self.spec.zone_tags && self.spec.zones.len() > 1
+    }
+
     /// Whether members detect process exits from closed connections.
     fn exit_detection(&self) -> bool {
         self.spec

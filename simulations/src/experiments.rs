@@ -12,3 +12,4 @@ mod settled;
 pub mod sync_cost;
 pub(crate) mod textbook;
 pub(crate) mod traffic;
+pub(crate) mod zones;

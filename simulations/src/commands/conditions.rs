@@ -51,6 +51,9 @@ pub struct Flags {
     /// Zones of equal size (a,b,c) or with member counts (a=10,b=20)
     #[arg(long, value_delimiter = ',')]
     zones: Vec<Zone>,
+    /// Give the members of --zones or --from no `zone` tag, so that the protocol ignores the zones
+    #[arg(long)]
+    untagged: bool,
     /// One-way latency between all zones (40ms) or by pair (a:b=2ms,a:c=40ms)
     #[arg(long, value_delimiter = ',', value_name = "MATRIX")]
     zone_latency: Vec<ZoneLatency>,
@@ -90,6 +93,7 @@ impl Flags {
             zone_latency: self.zone_latency.clone(),
             ..Spec::default()
         });
+        spec.zone_tags = spec.zones.len() > 1 && !self.untagged;
         for pair in &self.set {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 format!("invalid --set {pair:?}: expected KEY=VALUE, such as relays=5")
@@ -174,6 +178,7 @@ impl Conditions {
             nodes: self.nodes.iter().copied().max().unwrap_or(0),
             changing,
             metadata_bytes: self.environment.metadata_bytes(),
+            has_zone_tags: self.environment.spec.zone_tags,
         };
         footprint.concurrency().map_err(Trouble::Usage)
     }
@@ -210,6 +215,9 @@ impl Conditions {
                 .map(|(key, value)| ("--set", format!("{key}={value}"))),
         );
         flags.retain(|(_, value)| !value.is_empty());
+        if spec.zones.len() > 1 && !spec.zone_tags {
+            flags.push(("--untagged", String::new()));
+        }
         flags
     }
 }

@@ -15,7 +15,7 @@ use self::workload::Workload;
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files};
+use super::{Trouble, files, zones};
 use crate::experiments::converge::{Dissemination, Spreader, Trial, converge_in, timeout};
 
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -116,6 +116,16 @@ impl Measurement for ConvergeArguments {
     fn report(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
         let groups = groups(&self.conditions, found);
         export(&groups, output)?;
+        let runs = found
+            .iter()
+            .filter(|it| !self.both || it.0.spreader == Spreader::Product);
+        let runs = Vec::from_iter(runs.map(|(trial, run)| zones::Run {
+            nodes: trial.nodes,
+            loss: trial.loss,
+            changes: trial.changes,
+            results: &run.zones,
+        }));
+        zones::report(Self::NAME, &self.conditions, &runs, output)?;
         // The times of the two protocols have different units.
         let main = if self.both {
             Metric::Rounds

@@ -185,6 +185,7 @@ impl ReportArguments {
                 .chars()
                 .all(|it| it.is_ascii_alphanumeric() || "%,-./:=_".contains(it));
             command += &match plain {
+                _ if value.is_empty() => format!(" {flag}"),
                 true => format!(" {flag} {value}"),
                 false => format!(" {flag} '{}'", value.replace('\'', r"'\''")),
             };

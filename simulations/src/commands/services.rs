@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, positive_seconds, share};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files};
+use super::{Trouble, files, zones};
 use crate::experiments::services::{INSTANCES_MAX, Outcome, Trial, measure};
 use crate::report::fit::Sample;
 use crate::report::svg::short;
@@ -124,6 +124,13 @@ impl Measurement for ServicesArguments {
                 row.false_deaths
             )?;
         }
+        let runs = Vec::from_iter(found.iter().map(|(trial, run)| zones::Run {
+            nodes: trial.nodes,
+            loss: trial.loss,
+            changes: trial.changes,
+            results: &run.zones,
+        }));
+        zones::report(Self::NAME, &self.conditions, &runs, output)?;
         let records: Vec<Value> = rows.iter().map(|row| json!(row)).collect();
         files::export(output.directory, Self::NAME, &records)
     }

@@ -5,6 +5,8 @@ use std::path::Path;
 
 /// Bytes per table entry. Members that start with full tables share their records.
 const ENTRY_BYTES: u64 = 64;
+/// Additional bytes per table entry if members have zones.
+const ZONE_ENTRY_BYTES: u64 = 100;
 /// Bytes per member for everything but its table.
 const MEMBER_BYTES: u64 = 64 << 10;
 /// Bytes per observer for a member that changes: a private copy of its record, and its events.
@@ -19,6 +21,7 @@ pub struct Footprint {
     pub changing: usize,
     /// The mean size of a member's metadata.
     pub metadata_bytes: usize,
+    pub has_zone_tags: bool,
 }
 
 impl Footprint {
@@ -30,7 +33,8 @@ impl Footprint {
     fn concurrency_in(self, available: u64) -> Result<usize, String> {
         let nodes = self.nodes as u64;
         let changes = nodes.min(self.changing as u64) * (CHANGE_BYTES + self.metadata_bytes as u64);
-        let need = nodes * (nodes * ENTRY_BYTES + MEMBER_BYTES + changes);
+        let entry = ENTRY_BYTES + u64::from(self.has_zone_tags) * ZONE_ENTRY_BYTES;
+        let need = nodes * (nodes * entry + MEMBER_BYTES + changes);
         if need > available {
             return Err(format!(
                 "{nodes} members need about {:.1} GiB of memory, but {:.1} GiB is available; give \

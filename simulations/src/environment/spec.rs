@@ -69,9 +69,9 @@ impl Spec {
         self.fanout = other.fanout.or(self.fanout);
         if !other.zones.is_empty() {
             (self.zones, self.members, self.source) = (other.zones, other.members, other.source);
+            self.zone_tags = other.zone_tags;
             self.zone_latency.clear();
         }
-        self.zone_tags |= other.zone_tags;
         self.zone_latency.extend(other.zone_latency);
     }
 }

@@ -15,6 +15,7 @@ use crate::engine::world::{WatchId, World};
 use crate::environment::Environment;
 use crate::experiments::settled::Settled;
 use crate::experiments::traffic::Traffic;
+use crate::experiments::zones::ZoneResults;
 
 /// Time between the end of a change and the next one: all its rounds are over.
 const GAP: Duration = Duration::from_millis(500);
@@ -113,6 +114,8 @@ pub struct Dissemination {
     pub bytes: Option<u64>,
     /// The prediction, if the model covers the run.
     pub(crate) predicted: Option<Prediction>,
+    #[serde(default)]
+    pub(crate) zones: ZoneResults,
 }
 
 /// The time after which a change counts as lost.
@@ -161,6 +164,7 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     let sent = Traffic::of(&world).since(before);
     result.times.datagrams = sent.datagrams;
     result.bytes = Some(sent.bytes);
+    result.zones.traffic = world.network.topology.traffic;
     result
 }
 
@@ -207,13 +211,17 @@ impl Dissemination {
         let receipts = world.take_receipts(watch);
         count_informed(
             &mut self.informed,
-            receipts.iter().map(|it| it.after),
+            receipts.iter().map(|it| it.1.after),
             round,
         );
         match world.known_after(watch) {
             Some(length) => {
                 self.times.milliseconds.push(length.as_secs_f64() * 1000.0);
-                self.hops.extend(receipts.iter().map(|it| it.hops).max());
+                self.hops.extend(receipts.iter().map(|it| it.1.hops).max());
+                if let Some(&(origin, _)) = receipts.iter().min_by_key(|it| it.1.after) {
+                    self.zones
+                        .record(world, origin, receipts.iter().map(|it| (it.0, it.1.after)));
+                }
             }
             None => self.times.lost += 1,
         }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::converge::timeout;
 use super::settled::Settled;
 use super::traffic::wire_bytes;
+use super::zones::ZoneResults;
 use crate::engine::instances::{instance, toggle};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Options, Start, World};
@@ -60,6 +61,8 @@ pub struct Outcome {
     pub syncs: u64,
     /// Running members that any node declared dead.
     pub false_deaths: usize,
+    #[serde(default)]
+    pub zones: ZoneResults,
 }
 
 /// Runs one trial in a cluster whose members already know all instances.
@@ -93,6 +96,13 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     while world.versions.pending() > 0 && world.now() < end {
         world.run_for(POLL);
     }
+    let mut zones = ZoneResults {
+        traffic: world.network.topology.traffic,
+        ..ZoneResults::default()
+    };
+    for (owner, receipts) in &world.versions.last_receipts {
+        zones.record(&world, *owner, receipts.iter().copied());
+    }
     let latencies = world.versions.latencies.iter();
     let fetch = (Direction::Sent, MessageKind::Pull, Transport::Stream);
     Outcome {
@@ -104,6 +114,7 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
         fetches: world.total(|stats| stats.messages.get(fetch)),
         syncs: world.total(|stats| stats.exchanges),
         false_deaths: world.versions.false_deaths.len(),
+        zones,
     }
 }
 

@@ -51,6 +51,7 @@ impl Settled {
         prepare(&mut world, &mut rng);
         let nodes = world.start_full(nodes);
         world.run_for(warm_up);
+        world.network.topology.traffic = Default::default();
         Settled { world, nodes, rng }
     }
 }

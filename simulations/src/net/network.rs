@@ -321,6 +321,7 @@ impl Network {
 
     /// The one-way transfer time of `bytes` over TCP, including retransmissions.
     pub fn stream_delay(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Duration {
+        self.topology.count(from, to, bytes, false);
         let link = self.link(from, to);
         let ruled = match self.rules.ruling(from, to, Carried::Streams) {
             Ruling::Lose(share) => share,

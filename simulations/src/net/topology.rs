@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::link::{Latency, Link};
 use super::rules::Hosts;
 
@@ -18,6 +20,16 @@ pub enum Impairment {
     Corrupt(f64),
 }
 
+/// The payload sent in a network with zones, over UDP and TCP.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct ZoneTraffic {
+    pub bytes: u64,
+    /// The part that went to another zone.
+    pub crossing_bytes: u64,
+    /// The pushes among that part, including those of the broadcast tree.
+    pub crossing_pushes: u64,
+}
+
 /// Adjustments to the network's default link.
 #[derive(Default)]
 pub struct Topology {
@@ -29,6 +41,7 @@ pub struct Topology {
     pub detours: BTreeMap<u64, ([Hosts; 2], Duration)>,
     /// The active impairments and their receivers, by an id of the caller's choice.
     pub impairments: BTreeMap<usize, (Hosts, Impairment)>,
+    pub traffic: ZoneTraffic,
 }
 
 impl Topology {
@@ -61,7 +74,16 @@ impl Topology {
         link
     }
 
-    fn zone(&self, address: SocketAddr) -> Option<usize> {
+    /// Counts a message of `bytes`.
+    pub fn count(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize, is_push: bool) {
+        self.traffic.bytes += bytes as u64;
+        if self.zone(from) != self.zone(to) {
+            self.traffic.crossing_bytes += bytes as u64;
+            self.traffic.crossing_pushes += u64::from(is_push);
+        }
+    }
+
+    pub fn zone(&self, address: SocketAddr) -> Option<usize> {
         let IpAddr::V4(ip) = address.ip() else {
             return None;
         };

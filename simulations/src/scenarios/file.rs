@@ -81,6 +81,7 @@ impl Script {
                 nodes,
                 changing: timeline.affected(),
                 metadata_bytes: environment.metadata_bytes(),
+                has_zone_tags: environment.spec.zone_tags,
             }
             .concurrency()?;
             timelines.push(timeline);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rand::seq::IteratorRandom;
 use rand::{Rng, RngExt};
+use rumord::member::ring::ZONE_TAG;
 use rumord::member::{
     Generation, Metadata, MetadataError, NodeId, ServiceChange, ServiceError, ServiceInstance, Tags,
 };
@@ -82,6 +83,19 @@ impl Catalog {
             other => return Err(format!("{id} answered {edit:?} with {other:?}")),
         }
         self.record(world, id).map(|()| true)
+    }
+
+    /// Sets or removes the tag `zone` of a process.
+    pub fn set_zone(
+        &mut self,
+        world: &mut World,
+        id: ProcessId,
+        zone: Option<u8>,
+    ) -> Result<(), String> {
+        let mut tags = self.members.entry(id).or_default().tags.clone();
+        tags.remove(ZONE_TAG);
+        tags.extend(zone.map(|it| (ZONE_TAG.into(), it.to_string())));
+        self.describe(world, id, MetadataChange::Tags(tags))
     }
 
     /// Changes the tags or the maintenance window of a process.

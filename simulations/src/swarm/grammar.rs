@@ -61,6 +61,8 @@ phrases! { Step:
     [Self::AnnounceRestart(node)]        [node "announces a restart"]
     [Self::ExpectScaleDowns(node)]       [node "expects scale-downs"]
     [Self::Describe(node, change)]       [node change]
+    [Self::SetZone(node, Some(zone))]    [node "moves to zone" {zone}]
+    [Self::SetZone(node, None)]          [node "drops its zone"]
     [Self::Publish(node, batch)]         [node "publishes" batch]
     [Self::PublishOnce(node, key, body)] [node "publishes body" {body} "under key" {key}]
     [Self::StallDisk(node, length)]      ["stall the disk of" node "for" length]

@@ -115,6 +115,8 @@ pub(super) enum Step {
     AnnounceRestart(Slot),
     ExpectScaleDowns(Slot),
     Describe(Slot, What),
+    /// Sets or removes the tag `zone`, until the node restarts or replaces its tags.
+    SetZone(Slot, Option<u8>),
     Publish(Slot, Batch),
     /// An event with this idempotency key and this body.
     PublishOnce(Slot, u8, u8),

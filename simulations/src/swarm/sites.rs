@@ -21,7 +21,7 @@ const LENGTH_MAX: Duration = Duration::from_secs(160);
 pub(super) fn append(script: &mut Script) {
     let rng = &mut fork(script.seed.rotate_left(32), Consumer::Scenario);
     if script.nodes < 4 || !rng.random_bool(SHARE) {
-        return;
+        return append_zone_tags(script, rng);
     }
     let mut rest = Vec::from_iter(0..script.nodes);
     rest.shuffle(rng);
@@ -42,6 +42,25 @@ pub(super) fn append(script: &mut Script) {
         (fault.damage, fault.other, fault.length) = (Damage::Lose(1.0), None, LENGTH_MAX);
     }
     script.trials.push(Trial::ImpairLinks(fault));
+}
+
+/// Gives some scripts without sites one zone per member, and others zones that are incomplete and change.
+fn append_zone_tags(script: &mut Script, rng: &mut impl Rng) {
+    match rng.random_range(0..10) {
+        0 => {
+            script.sites = (1..script.nodes).map(|it| BTreeSet::from([it])).collect();
+            script.has_zone_tags = true;
+        }
+        1..=3 => {
+            for slot in Vec::from_iter(script.started()).repeat(3) {
+                // Most changes come early, so that the faults meet them.
+                let at = script.ends.mul_f64(libm::pow(rng.random(), 2.0));
+                let zone = rng.random_bool(0.8).then(|| rng.random_range(0..3));
+                script.add(at, Step::SetZone(slot, zone));
+            }
+        }
+        _ => {}
+    }
 }
 
 fn draw_fault(sites: &mut [Slot], rng: &mut impl Rng) -> LinkFault {

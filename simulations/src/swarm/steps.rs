@@ -37,6 +37,7 @@ impl Run<'_> {
                 }
             }
             Step::Describe(slot, what) => self.describe(slot, what, number())?,
+            Step::SetZone(slot, zone) => self.set_zone(slot, zone)?,
             Step::Publish(slot, batch) => self.publish(slot, batch, number()),
             Step::PublishOnce(slot, key, body) => self.publish_once(slot, key, body),
             Step::StallDisk(slot, length) => self.stall_disk(slot, length),
@@ -70,6 +71,15 @@ impl Run<'_> {
             let changed = catalog.describe(&mut self.world, id, what.change(number));
             self.require(CATALOG_INVARIANT, changed)?;
             self.coverage.count("saying", what.word());
+        }
+        Ok(())
+    }
+
+    fn set_zone(&mut self, slot: Slot, zone: Option<u8>) -> Result<(), Failure> {
+        if let Some(id) = self.healthy(slot) {
+            let changed = self.application.catalog.set_zone(&mut self.world, id, zone);
+            self.require(CATALOG_INVARIANT, changed)?;
+            self.coverage.count("sites", "zone-change");
         }
         Ok(())
     }

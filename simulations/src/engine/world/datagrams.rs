@@ -24,6 +24,10 @@ impl World {
                 let from = process.address;
                 self.note_datagram(id, "send", &payload, to);
                 self.check_datagram(id, &payload);
+                let is_push = kind_of(&payload) == MessageKind::News.as_str();
+                self.network
+                    .topology
+                    .count(from, to, payload.len(), is_push);
                 let packet = Packet {
                     from,
                     to,

@@ -9,6 +9,7 @@ use rumord::member::{Metadata, NodeName, Service, Tags};
 use rumord::protocol::Config;
 
 use super::World;
+use crate::engine::process::ProcessId;
 
 /// Maximum size of one padding tag.
 const TAG_BYTES: usize = 250;
@@ -32,6 +33,11 @@ impl World {
     /// process keeps its own until it restarts.
     pub fn set_config(&mut self, name: &str, config: Config) {
         self.presets.configs.insert(name.into(), config);
+    }
+
+    /// The zone of the network in which a process runs, whatever its tags say.
+    pub(crate) fn zone_of(&self, id: ProcessId) -> Option<usize> {
+        self.network.topology.zone(self.address(id))
     }
 
     /// Sets the `zone` tag with which the member `name` starts from now on.

@@ -18,8 +18,11 @@ use crate::engine::process::{Process, ProcessId};
 #[derive(Default)]
 pub(crate) struct Versions {
     owners: BTreeMap<NameHash, Owner>,
+    zones: BTreeMap<ProcessId, usize>,
     /// For each version, the time until every running member had it or a later one.
     pub latencies: Vec<Duration>,
+    /// With zones, the owner of each such version, and the last member of each zone with its delay.
+    pub last_receipts: Vec<(ProcessId, Vec<(ProcessId, Duration)>)>,
     /// The running members that any node has declared dead.
     pub false_deaths: BTreeSet<NameHash>,
 }
@@ -36,6 +39,8 @@ struct Pending {
     metadata: Arc<Metadata>,
     since: Instant,
     holders: BTreeSet<ProcessId>,
+    /// The latest holder in each zone, and its delay.
+    last_receipts: BTreeMap<usize, (ProcessId, Duration)>,
 }
 
 impl Versions {
@@ -61,19 +66,26 @@ impl Versions {
             if process.node.status_of(&owner.name) == Some(Status::Dead) {
                 self.false_deaths.insert(member);
             }
-            owner.update(process.id, &mut process.node, now);
+            owner.update(
+                process.id,
+                self.zones.get(&process.id).copied(),
+                &mut process.node,
+                now,
+            );
             let complete = owner
                 .pending
                 .partition_point(|it| it.holders.len() == running);
-            let complete = owner.pending.drain(..complete);
-            self.latencies
-                .extend(complete.map(|it| now.since(it.since)));
+            for version in owner.pending.drain(..complete) {
+                self.latencies.push(now.since(version.since));
+                self.last_receipts
+                    .push((owner.id, version.last_receipts.into_values().collect()));
+            }
         }
     }
 }
 
 impl Owner {
-    fn update(&mut self, observer: ProcessId, node: &mut Node, now: Instant) {
+    fn update(&mut self, observer: ProcessId, zone: Option<usize>, node: &mut Node, now: Instant) {
         let record = node.record_of(&self.name);
         let Some(held) = record.and_then(|record| record.current_metadata()) else {
             return;
@@ -85,14 +97,16 @@ impl Owner {
                 metadata: Arc::clone(held),
                 since: now,
                 holders: BTreeSet::new(),
+                last_receipts: BTreeMap::new(),
             });
         }
         for pending in &mut self.pending {
             // A copy that differs from the owner's does not count.
-            if pending.metadata.version < version
-                || node.share_metadata(self.name.hash(), &pending.metadata)
-            {
-                pending.holders.insert(observer);
+            let is_held = pending.metadata.version < version
+                || node.share_metadata(self.name.hash(), &pending.metadata);
+            if is_held && pending.holders.insert(observer) {
+                let receipt = (observer, now.since(pending.since));
+                pending.last_receipts.extend(zone.map(|it| (it, receipt)));
             }
         }
     }
@@ -111,5 +125,9 @@ impl World {
             Some((process.name.hash(), owner))
         };
         self.versions.owners = self.up().filter_map(owner).collect();
+        self.versions.zones = self
+            .up()
+            .filter_map(|it| Some((it.id, self.zone_of(it.id)?)))
+            .collect();
     }
 }

@@ -119,9 +119,12 @@ impl World {
     }
 
     /// Stops recording and returns one receipt per informed process.
-    pub(crate) fn take_receipts(&mut self, id: WatchId) -> Vec<Receipt> {
+    pub(crate) fn take_receipts(&mut self, id: WatchId) -> Vec<(ProcessId, Receipt)> {
         let receipts = std::mem::take(&mut self.watches[id.0].receipts);
-        receipts.into_iter().flatten().collect()
+        let numbered = receipts.into_iter().enumerate();
+        numbered
+            .filter_map(|(id, it)| Some((ProcessId(id), it?)))
+            .collect()
     }
 
     fn sender(&self, receiver: ProcessId, source: Source<'_>) -> Option<ProcessId> {

@@ -36,11 +36,13 @@ pub struct Prediction {
     pub informed: Vec<u64>,
 }
 
-/// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
+/// Returns `None` for concurrent pushes, which members batch, for pushes by zone, and if no datagram arrives.
 pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
     let pushes = match trial.spreader {
         _ if trial.loss >= 1.0 => return None,
-        Spreader::Product if trial.concurrency() > 1 => return None,
+        Spreader::Product if trial.concurrency() > 1 || environment.has_tagged_zones() => {
+            return None;
+        }
         Spreader::Product => pushes(environment, trial),
         Spreader::Infection => Vec::new(),
     };

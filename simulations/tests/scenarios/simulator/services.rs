@@ -39,6 +39,33 @@ fn figures_follow_the_latency_and_the_rate() {
 }
 
 #[test]
+fn delays_and_traffic_are_reported_by_zone() {
+    let space = Workspace::new("zones");
+    let sites =
+        "--profile wan --zones a=12,b=12 --zone-latency 50ms --jitter 0% --loss 0 --runs 1 --out .";
+    for (command, options) in [("services", "--rate 1"), ("converge", "--changes 10")] {
+        let [tagged, untagged] = ["", " --untagged"].map(|tags| {
+            space.run(&format!("{command} {options} {sites}{tags}"));
+            space.records(&format!("{command}-zones.jsonl"))
+        });
+        assert_eq!(tagged.len(), 4);
+        for (row, other) in tagged.iter().zip(&untagged) {
+            let least = if row["from"] == row["to"] { 0.0 } else { 50.0 };
+            assert!(
+                (least..least + 25.0).contains(&row["p50_ms"].as_f64().unwrap()),
+                "{row}"
+            );
+            for field in ["crossing_pushes_per_change", "crossing_bytes_per_change"] {
+                assert!(
+                    row[field].as_f64() < other[field].as_f64(),
+                    "{command}: {field}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn false_deaths_fail_the_command() {
     let space = Workspace::new("services-deaths");
     space.exits(
