@@ -20,7 +20,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for gossip and open suspicions to finish.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time for piggybacked updates to drain before idle traffic is counted.
-const DRAIN: Duration = Duration::from_secs(10);
+pub const DRAIN: Duration = Duration::from_secs(10);
 /// A member that is alive again is logged as joined or, if it has restarted, as updated.
 const ALIVE: &[Change] = &[Change::Joined, Change::Updated];
 
@@ -35,6 +35,8 @@ struct Observation {
 /// Running agents of one program. They are killed on drop.
 pub struct Cluster {
     program: Program,
+    /// The number of consecutive agents that share a `zone` tag. Trials use those of the first site.
+    site_size: Option<usize>,
     profile: String,
     timeout: Duration,
     directory: Dir,
@@ -50,6 +52,7 @@ impl Cluster {
     pub fn start(
         program: Program,
         nodes: usize,
+        site_size: Option<usize>,
         profile: &str,
         timeout: Duration,
     ) -> (Self, Duration) {
@@ -57,6 +60,7 @@ impl Cluster {
         let (sender, observations) = mpsc::channel();
         let mut cluster = Cluster {
             program,
+            site_size,
             profile: profile.to_owned(),
             timeout,
             directory,
@@ -83,9 +87,17 @@ impl Cluster {
 
     /// Times a tag change, made by reloading an agent's settings.
     pub fn change_tag(&mut self) -> Duration {
+        self.change_tag_at_each()
+            .into_iter()
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Like [`change_tag`](Self::change_tag), with the time of each agent.
+    pub fn change_tag_at_each(&mut self) -> Vec<Duration> {
         let member = self.next_trial();
         self.write_settings(member);
-        self.wait(
+        self.wait_for_each(
             self.signal(member, Signal::HUP),
             [member],
             &[Change::Updated],
@@ -140,7 +152,7 @@ impl Cluster {
     fn next_trial(&mut self) -> usize {
         self.trial += 1;
         thread::sleep(Duration::from_millis(500 + self.trial as u64 * 382 % 1000));
-        1 + self.trial % (self.agents.len() - 1)
+        1 + self.trial % (self.site_size.unwrap_or(self.agents.len()) - 1)
     }
 
     fn remove(&mut self, signal: Signal, expected: &[Change]) -> Duration {
@@ -178,29 +190,44 @@ impl Cluster {
         expected: &[Change],
         timeout: Duration,
     ) -> Duration {
+        let times = self.wait_for_each(start, members, expected, timeout);
+        times.into_iter().max().unwrap_or_default()
+    }
+
+    /// Like [`wait`](Self::wait), with the time of each agent.
+    fn wait_for_each(
+        &self,
+        start: Instant,
+        members: impl IntoIterator<Item = usize>,
+        expected: &[Change],
+        timeout: Duration,
+    ) -> Vec<Duration> {
         let mut pending: BTreeSet<_> = members
             .into_iter()
             .flat_map(|member| (0..self.agents.len()).map(move |observer| (observer, member)))
             .filter(|(observer, member)| observer != member)
             .collect();
-        let mut end = start;
+        let mut times = vec![Duration::ZERO; self.agents.len()];
         while !pending.is_empty() {
             let remaining = timeout.saturating_sub(start.elapsed());
             let Ok(seen) = self.observations.recv_timeout(remaining) else {
-                return timeout;
+                pending.iter().for_each(|it| times[it.0] = timeout);
+                break;
             };
             if seen.at >= start
                 && expected.contains(&seen.change)
                 && pending.remove(&(seen.observer, seen.member))
             {
-                end = end.max(seen.at);
+                times[seen.observer] = seen.at - start;
             }
         }
-        end - start
+        times
     }
 
     fn write_settings(&self, index: usize) -> PathBuf {
-        let settings = self.program.settings(self.trial);
+        let settings = self
+            .program
+            .settings(self.trial, self.site_size.map(|it| index / it));
         self.directory
             .write(&format!("n{index}.conf"), &settings)
             .into()

@@ -4,6 +4,7 @@
 //! cargo bench --bench agents -- --nodes 20,50
 //! cargo bench --bench agents -- --crowd --nodes 500 --program rumord
 //! cargo bench --bench agents -- --query --nodes 100
+//! cargo bench --bench agents -- --sites --nodes 30 --profile wan
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
@@ -11,9 +12,11 @@
 
 mod cluster;
 mod crowd;
+mod links;
 mod program;
 mod query;
 mod report;
+mod sites;
 
 use std::process::{self, Command};
 use std::time::Duration;
@@ -71,7 +74,7 @@ impl Plan {
     fn measure(&self, program: Program, nodes: usize) -> Results {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
-        let (mut cluster, join) = Cluster::start(program, nodes, &self.profile, self.timeout);
+        let (mut cluster, join) = Cluster::start(program, nodes, None, &self.profile, self.timeout);
         Results {
             title,
             join,
@@ -101,6 +104,14 @@ fn main() {
         let results =
             runs.map(|(program, nodes)| query::measure(program, nodes, &plan.profile, queries));
         report::print_queries(&results.collect::<Vec<_>>());
+    } else if flags.has("--sites") {
+        let site_size = match plan.sizes[..] {
+            [nodes] if nodes >= 6 && nodes.is_multiple_of(3) => nodes / 3,
+            _ => fail("--sites needs one size for three equal sites, such as --nodes 30"),
+        };
+        links::delay(site_size);
+        let results = runs.map(|(program, _)| sites::measure(&plan, program, site_size));
+        report::print_sites(&results.collect::<Vec<_>>(), plan.timeout);
     } else if flags.has("--crowd") {
         let scenario = Scenario {
             gap: Duration::from_millis(flags.number("--gap", 20)),

@@ -116,11 +116,20 @@ impl Program {
             .collect()
     }
 
-    /// A settings file that sets the tag `trial`.
-    pub fn settings(self, trial: usize) -> String {
+    /// A settings file that sets the tags `trial` and `zone`.
+    pub fn settings(self, trial: usize, zone: Option<usize>) -> String {
+        let tags = [("trial", trial)]
+            .into_iter()
+            .chain(zone.map(|it| ("zone", it)));
         match self {
-            Program::Rumord => format!(r#"tags = ["trial={trial}"]"#),
-            Program::Serf => format!(r#"{{"tags": {{"trial": "{trial}"}}}}"#),
+            Program::Rumord => format!(
+                "tags = {}",
+                Value::from_iter(tags.map(|(key, value)| format!("{key}={value}")))
+            ),
+            Program::Serf => format!(
+                r#"{{"tags": {}}}"#,
+                Value::from_iter(tags.map(|(key, value)| (key, value.to_string())))
+            ),
         }
     }
 

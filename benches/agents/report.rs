@@ -6,6 +6,7 @@ use support::usage::Usage;
 
 use crate::crowd::{self, CrowdResults, Incident};
 use crate::query::{self, QueryResults};
+use crate::sites::SiteResults;
 
 /// The measurements of one cluster: a column of the table.
 pub struct Results {
@@ -79,6 +80,32 @@ pub fn print_queries(columns: &[QueryResults]) {
         summary(&it.last_response, query::TIMEOUT)
     });
     print_row("Missing responses", columns, |it| it.missing.to_string());
+}
+
+/// Prints one column per cluster of three sites.
+pub fn print_sites(columns: &[SiteResults], timeout: Duration) {
+    print_row("Median (worst)", columns, |it| it.title.clone());
+    println!("|---|{}", "--:|".repeat(columns.len()));
+    print_row(
+        "Tag change seen by all in a cluster of site a alone, s",
+        columns,
+        |it| summary(&it.alone, timeout),
+    );
+    for (site, name) in ["a", "b", "c"].into_iter().enumerate() {
+        print_row(&format!("Seen by all in site {name}, s"), columns, |it| {
+            summary(&it.sites[site], timeout)
+        });
+    }
+    print_row("Traffic per change, kB", columns, |it| {
+        format!("{:.1}", it.bytes[0] / 1e3)
+    });
+    print_row("Of that between sites, kB", columns, |it| {
+        format!(
+            "{:.1} ({:.0} %)",
+            it.bytes[1] / 1e3,
+            100.0 * it.bytes[1] / it.bytes[0]
+        )
+    });
 }
 
 fn print_idle<T>(columns: &[T], usage: impl Fn(&T) -> &Usage) {

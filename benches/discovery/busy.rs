@@ -1,5 +1,5 @@
 //! A busy cluster: all agents register instances at once. Then checks fail and instances are replaced
-//! at a steady rate, while every agent serves a blocking query, as it would for a local proxy.
+//! at a steady rate, while every agent serves blocking queries, as it would for a local proxy.
 
 mod plan;
 mod report;
@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use support::flags::Flags;
-use support::usage::{Usage, field};
+use support::usage::{Usage, cpu_ms, field};
 
 use crate::clients::Http;
 use crate::cluster::Cluster;
@@ -22,24 +22,30 @@ use plan::Plan;
 use report::{Cost, Phase, Results};
 use watchers::Watchers;
 
+/// The numbers of Consul's servers, and of blocking queries per agent.
+const SETUPS: [(usize, usize); 2] = [(1, 1), (3, 20)];
 const REGISTRATION_LIMIT: Duration = Duration::from_secs(300);
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 /// Work that follows the last change within this time counts towards the changes' cost.
 const AFTERMATH: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs the same workload with each program and prints a Markdown table.
+/// Runs the same workloads with each program, and prints a Markdown table for each.
 pub fn compare(programs: &[Program], flags: &Flags) {
-    let plan = Plan::new(flags);
-    let columns: Vec<_> = programs.iter().map(|it| measure(it, &plan)).collect();
-    report::print(&plan, &columns);
+    for (servers, watches) in SETUPS {
+        let plan = Plan::new(flags, servers, watches);
+        let columns: Vec<_> = programs.iter().map(|it| measure(it, &plan)).collect();
+        report::print(&plan, &columns);
+    }
 }
 
 fn measure(program: &Program, plan: &Plan) -> Results {
     eprintln!("measuring a busy cluster of {program}");
     let (verdicts, log) = Verdicts::listen();
     let mut cluster = Cluster::production(program, log);
+    cluster.servers = plan.servers;
     cluster.grow(plan.agents);
+    cluster.await_voters();
     let ((), registration) = cost(&cluster, || register(plan));
     let watchers = Watchers::start(plan);
     thread::sleep(SETTLING);
@@ -65,12 +71,19 @@ fn cost<T>(cluster: &Cluster, work: impl FnOnce() -> T) -> (T, Cost) {
     let written = |agent: &Child| field(&format!("/proc/{}/io", agent.id()), "\nwrite_bytes:", 0);
     let disk_mb = || cluster.agents.iter().map(written).sum::<f64>() / 1e6;
     let earlier_disk_mb = disk_mb();
+    let earlier_cpu_ms = Vec::from_iter(cluster.agents.iter().map(cpu_ms));
     let ((result, seconds), usage) = Usage::during(&cluster.agents, || {
         let start = Instant::now();
         (work(), start.elapsed().as_secs_f64())
     });
     let agent_seconds = cluster.agents.len() as f64 * seconds;
+    let spent_ms = cluster
+        .agents
+        .iter()
+        .zip(earlier_cpu_ms)
+        .map(|(agent, earlier)| cpu_ms(agent) - earlier);
     let cost = Cost {
+        busiest_cpu_seconds: spent_ms.fold(0.0, f64::max) / 1e3,
         seconds,
         cpu_seconds: usage.cpu_ms_per_second * agent_seconds / 1e3,
         network_mb: usage.bytes_per_second * agent_seconds / 1e6,

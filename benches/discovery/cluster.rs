@@ -4,7 +4,8 @@ use std::io::PipeWriter;
 use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
-use support::{Dir, key_file};
+use serde_json::Value;
+use support::{Dir, key_file, poll};
 
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
 use crate::program::Program;
@@ -21,10 +22,12 @@ enum Setup {
     Production(PipeWriter),
 }
 
-/// Running agents, which are killed on drop. Agent 0 is the seed and Consul's server.
+/// Running agents, which are killed on drop. Agent 0 is the seed and Consul's leader.
 pub struct Cluster {
     pub program: Program,
     pub agents: Vec<Child>,
+    /// The number of Consul's servers, which come first. Several need an IP address each.
+    pub servers: usize,
     setup: Setup,
     /// Holds the data directories and the key file.
     dir: Dir,
@@ -46,6 +49,7 @@ impl Cluster {
         Cluster {
             program: program.clone(),
             agents: Vec::new(),
+            servers: 1,
             setup,
             dir: Dir::within(parent),
         }
@@ -59,6 +63,22 @@ impl Cluster {
         }
         for index in 0..self.agents.len() {
             Http::new(index).await_list("/v1/catalog/nodes", self.agents.len());
+        }
+    }
+
+    /// Waits until all of Consul's servers vote.
+    pub fn await_voters(&self) {
+        if let Program::Consul = self.program {
+            poll("the promotion of the servers", || {
+                let raft: Value =
+                    serde_json::from_slice(Http::new(0).get("/v1/operator/raft/configuration")?)
+                        .ok()?;
+                let voters = raft["Servers"]
+                    .as_array()?
+                    .iter()
+                    .filter(|it| it["Voter"] == true);
+                (voters.count() == self.servers).then_some(())
+            });
         }
     }
 
@@ -138,6 +158,9 @@ impl Cluster {
             (Program::Rumord(_), 0) => "",
             // `-dev` would shorten the gossip intervals and indent the JSON.
             (Program::Consul, 0) => " -server -bootstrap",
+            (Program::Consul, _) if index < self.servers => {
+                &format!(" -server --join {}:{GOSSIP_PORT}", self.host(0))
+            }
             _ => &format!(" --join {}:{GOSSIP_PORT}", self.host(0)),
         };
         format!("agent --data-dir n{index} {identity} {setup}{role}")

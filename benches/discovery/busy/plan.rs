@@ -11,8 +11,10 @@ use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 
 pub struct Plan {
     pub agents: usize,
+    /// The number of Consul's agents that are servers.
+    pub servers: usize,
     pub instances: Vec<Instance>,
-    /// The service that each agent's watcher follows.
+    /// The service that each watcher follows. The agents get the watchers in turn.
     pub watched: Vec<usize>,
     /// The instances whose checks fail, one per `interval`.
     pub failures: Vec<Instance>,
@@ -22,7 +24,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(flags: &Flags) -> Self {
+    pub fn new(flags: &Flags, servers: usize, watches: usize) -> Self {
         let agents: usize = flags.number("--busy-agents", 100).max(2);
         let per_agent: usize = flags.number("--busy-instances", 50).max(1);
         let rate: u32 = flags.number("--busy-rate", 10).max(1);
@@ -45,8 +47,11 @@ impl Plan {
         };
         Plan {
             agents,
+            servers: servers.min(agents),
             instances,
-            watched: (0..agents).map(|agent| agent % services).collect(),
+            watched: (0..agents * watches)
+                .map(|it| (it % agents * watches + it / agents) % services)
+                .collect(),
             failures,
             deployments: replaced.into_iter().map(deploy).collect(),
             interval: Duration::from_secs(1) / rate,

@@ -11,6 +11,8 @@ use super::plan::Plan;
 pub struct Cost {
     pub seconds: f64,
     pub cpu_seconds: f64,
+    /// The CPU time of the agent that used most.
+    pub busiest_cpu_seconds: f64,
     /// Includes the clients' requests and responses.
     pub network_mb: f64,
     pub disk_mb: f64,
@@ -47,10 +49,13 @@ pub fn print(plan: &Plan, columns: &[Results]) {
     };
     let changes = plan.failures.len();
     println!(
-        "\n{} agents, {} instances, {changes} changes of each kind, {:.0?} apart\n",
+        "\n{} agents, {} instances, {changes} changes of each kind, {:.0?} apart; watches per agent: {}; \
+         Consul servers: {}\n",
         plan.agents,
         plan.instances.len(),
-        plan.interval
+        plan.interval,
+        plan.watched.len() / plan.agents,
+        plan.servers
     );
     row("Whole cluster", &|it| it.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
@@ -64,6 +69,9 @@ pub fn print(plan: &Plan, columns: &[Results]) {
             },
         );
         figure(&format!("{name}: CPU, s"), &|it| of(it).cost.cpu_seconds);
+        row(&format!("{name}: CPU of the busiest host, s"), &|it| {
+            format!("{:.2}", of(it).cost.busiest_cpu_seconds)
+        });
         figure(&format!("{name}: network, MB"), &|it| {
             of(it).cost.network_mb
         });

@@ -1,8 +1,10 @@
-//! One blocking query per agent.
+//! The blocking queries of the agents.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::RETRY_PAUSE;
 use super::plan::Plan;
@@ -14,8 +16,18 @@ pub struct Watchers(Arc<AtomicUsize>);
 
 impl Watchers {
     pub fn start(plan: &Plan) -> Self {
+        // Each watcher has a connection.
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: limit.maximum,
+                ..limit
+            },
+        )
+        .expect("the hard limit is allowed");
         let wakes = Arc::new(AtomicUsize::new(0));
-        for (agent, &service) in plan.watched.iter().enumerate() {
+        for (agent, &service) in (0..plan.agents).cycle().zip(&plan.watched) {
             let wakes = Arc::downgrade(&wakes);
             thread::spawn(move || {
                 let (mut http, path) = (Http::new(agent), health_path(service));

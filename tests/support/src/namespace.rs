@@ -18,8 +18,11 @@ pub fn enter(flags: &Flags) {
     if flags.has(IN_NAMESPACE) {
         return;
     }
+    // A user namespace may not rewrite packets, and root does not need one.
+    let is_root = rustix::process::geteuid().is_root();
     let error = Command::new("unshare")
-        .args(["--map-root-user", "--net", "sh", "-c"])
+        .args((!is_root).then_some("--map-root-user"))
+        .args(["--net", "sh", "-c"])
         .args([r#"ip link set lo up && exec "$@""#, "sh"])
         .arg(env::current_exe().expect("find this executable"))
         .args(env::args_os().skip(1))

@@ -38,7 +38,8 @@ impl Usage {
     }
 }
 
-pub(crate) fn cpu_ms(agent: &Child) -> f64 {
+/// The CPU time that `agent` has used.
+pub fn cpu_ms(agent: &Child) -> f64 {
     let path = format!("/proc/{}/stat", agent.id());
     // utime and stime, in ticks of 10 ms.
     10.0 * (field(&path, ")", 11) + field(&path, ")", 12))
