@@ -220,6 +220,7 @@ impl Follower {
         make: M,
     ) -> crate::node::Endpoints<M> {
         let shared = Arc::clone(&self.0.shared);
+        let selection = selection.for_endpoints();
         let shown = move || crate::node::Endpoint::keyed(&shared.view.load().instances(&selection));
         crate::node::Endpoints::new(Box::new(shown), self.changes(), make)
     }

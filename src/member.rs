@@ -13,6 +13,8 @@ mod instance;
 mod keyring;
 mod metadata;
 mod name;
+#[cfg(feature = "runtime")]
+mod nearby;
 mod query;
 mod record;
 mod remembered;
@@ -41,6 +43,8 @@ pub use metadata::{
     TAG_BYTES_MAX, TAG_KEY_BYTES_MAX, TAGS_MAX, Tags, WireRange, is_advertisable,
 };
 pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
+#[cfg(feature = "runtime")]
+pub(crate) use nearby::Nearby;
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;

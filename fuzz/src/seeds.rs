@@ -36,6 +36,7 @@ const REQUESTS: &[&str] = &[
     "/v1/join\nhost: localhost@evil.example\nif-match: *\n\n{\"addresses\":[\"n1:7480\"]}",
     "/v1/health/service/web?index=7&wait=525s&passing&tag=a&node-meta=zone:a&near=_agent&dc=x&stale\
      &filter=a%20in%20b&ns=default\nhost: localhost\n\n",
+    "/v1/services?service=web&nearby=3\nhost: localhost\n\n",
     "/v1/members/n%31/explain?a=%zz&b=%00\nhost: 127.1\n\n[]",
 ];
 
@@ -63,6 +64,8 @@ const NAMES: &[(&str, u8)] = &[
     ("WEB/Service/Rumord", 33),
     ("_web/_tcp/service/rumord", 33),
     ("green/web/service/rumord", 33),
+    ("green/web/nearby/rumord", 1),
+    ("_web/_tcp/nearby/default/rumord", 33),
     ("v1/2/web/service/rumord", 1),
     ("_a/b/_x/y/service/rumord", 33),
     ("n1/node/rumord", 255),

@@ -6,9 +6,12 @@
 //! - `SERVICE.service` and `TAG.SERVICE.service`: A, AAAA and SRV for the healthy instances, in
 //!   random order, or a CNAME if they all have host names;
 //! - `_SERVICE._tcp` and `_SERVICE._TAG`, with or without `.service`: SRV only (RFC 2782);
+//! - the same names with `nearby` in place of `service`: only the instances nearest to this node;
 //! - `HEX.addr`: an address of a member or instance, used as an SRV target that has no other name;
 //! - `ns`: this node, the zone's name server;
 //! - `consul.service`, in the zone `consul`: this agent's HTTP API, unless a service has that name.
+//!
+//! The cluster's name may precede the zone. The SRV targets in the answer then have it too.
 //!
 //! Host names within the zone are followed, for answers and for the addresses of SRV targets.
 //! PTR queries are answered for the addresses of members and instances.
@@ -26,6 +29,7 @@
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 
 mod answer;
+mod cluster_label;
 mod completion;
 mod consul_service;
 mod context;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
-use crate::member::{Generation, NodeName, Service, ServiceSet, Status, Tags};
+use crate::member::{Generation, NodeName, Service, ServiceSet, Site, Status, Tags};
 use crate::node::{DiscoveredInstance, Provider, Selection, serving};
 
 /// A snapshot of one agent's member table.
@@ -96,10 +96,13 @@ impl View {
     }
 
     /// The instances of the selected service that should receive traffic. See
-    /// [`Snapshot::instances`](crate::node::Snapshot::instances).
+    /// [`Snapshot::instances`](crate::node::Snapshot::instances). A [nearby](Selection::nearby)
+    /// selection starts from the zone of this view's agent.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        selection.discover(self.members.iter().filter_map(|member| {
+        let agent = self.agent.as_ref().and_then(|it| self.member(it.as_str()));
+        let origin = agent.map(|it| Site::of(&it.tags)).unwrap_or_default();
+        let providers = self.members.iter().filter_map(|member| {
             Some(Provider {
                 name: &member.name,
                 ip: member.address?.ip(),
@@ -109,7 +112,8 @@ impl View {
                 tags: &member.tags,
                 serving: move |name: &str| serving(&member.service_set(), name),
             })
-        }))
+        });
+        selection.discover(origin, providers)
     }
 }
 

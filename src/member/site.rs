@@ -49,6 +49,16 @@ impl<'a> Site<'a> {
             Distance::Remote
         }
     }
+
+    /// `REGION/ZONE` or `ZONE`, if the site has a zone.
+    #[cfg(feature = "status")]
+    pub(crate) fn zone_name(self) -> Option<String> {
+        let zone = self.zone?;
+        Some(
+            self.region
+                .map_or_else(|| zone.to_owned(), |region| format!("{region}/{zone}")),
+        )
+    }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod lock_command;
 #[cfg(feature = "locks")]
 mod locks;
 mod mixed_cluster;
+mod nearby;
 mod queries;
 mod restart;
 mod rollback;

@@ -8,6 +8,7 @@ pub mod fixtures;
 #[cfg(feature = "follower")]
 mod follower;
 mod local_member;
+mod nearby;
 mod nodes;
 mod notices;
 mod queries;

@@ -86,7 +86,9 @@ fn convert(problem: &Finding) -> Vec<Check> {
     check.peer = members.first().cloned();
     match problem.kind() {
         Some(Kind::Partition) => {
-            let check = check.grouped("failed together, which may be a partition", remedy);
+            // The line of a group already begins with the number of members.
+            let summary = title.split_once(" members ").map_or(&**title, |it| it.1);
+            let check = check.grouped(summary, remedy);
             members.iter().map(|it| check.clone().about(it)).collect()
         }
         Some(Kind::MemberDead) => vec![check.grouped("dead", DEAD_MEMBERS_REMEDY)],

@@ -447,6 +447,12 @@ fn many_dead_members_take_one_line_and_ephemeral_ones_do_not_fail() {
         text.contains("spot259 and more; see --format json): failed together"),
         "{text}"
     );
+
+    for member in &mut facts.table.members {
+        member.tags.0.to_mut().insert("zone".into(), "b".into());
+    }
+    let (_, text) = failures(&facts);
+    assert_eq!(text.matches("(zone b is unreachable)").count(), 1, "{text}");
 }
 
 #[test]

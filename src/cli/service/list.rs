@@ -1,5 +1,6 @@
 //! `rumord service list`: the cluster's service instances and their health.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::Args;
@@ -30,6 +31,10 @@ pub(in crate::cli) struct Arguments {
     /// Show only instances that are not passing
     #[arg(long)]
     failing: bool,
+    /// Show only the healthy instances in the agent's zone, or else its region, or else all; a zone or
+    /// region must have COUNT of them [default: 1]
+    #[arg(long, value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
+    nearby: Option<NonZeroUsize>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -39,17 +44,31 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut query = vec![("failing", arguments.failing.to_string())];
     query.extend(arguments.name.clone().map(|name| ("service", name)));
     query.extend(arguments.member.clone().map(|name| ("name", name)));
-    let (body, list) = fetch(&arguments.target.client()?, &query)?;
+    query.extend(arguments.nearby.map(|count| ("nearby", count.to_string())));
+    let (body, list) = fetch(&arguments.target.client()?, &query).map_err(advise_upgrade)?;
     show(arguments.format, &body, |_| table(&list.instances))?;
     // A filter may hide the healthy instances of a service.
     if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
-        let down = groups::names(&Group::all(list.instances), Status::Down);
+        let down = match arguments.nearby {
+            Some(_) if list.instances.is_empty() => Vec::from_iter(arguments.name.clone()),
+            _ => groups::names(&Group::all(list.instances), Status::Down),
+        };
         if !down.is_empty() {
             let down = names::list(&down, NAMES_MAX);
             print_stderr(&format!("warning: no healthy instance of {down}"));
         }
     }
     Ok(())
+}
+
+/// Explains an older agent's refusal of `nearby`.
+fn advise_upgrade(failure: Failure) -> Failure {
+    if !failure.message.contains(r#""nearby": unknown parameter"#) {
+        return failure;
+    }
+    let message =
+        "the agent is older than 0.6.0 and has no nearby lookups; upgrade it, or omit --nearby";
+    Failure::new(failure.code, message)
 }
 
 /// Reads the instances as JSON and as values, and warns if some may be missing.

@@ -15,7 +15,7 @@ use std::time::SystemTime;
 use self::row::Difference;
 pub(super) use self::row::Row;
 pub(crate) use self::topic::Topic;
-use crate::member::Status;
+use crate::member::{Distance, Site, Status, Tags};
 use crate::node::{MemberView, ServiceCache};
 
 /// The number of removed services and members whose index is remembered.
@@ -28,6 +28,8 @@ pub(crate) struct Directory {
     /// Whether a service or a member that is missing here may exist all the same.
     pub(super) is_partial: bool,
     cache: ServiceCache,
+    /// This node's tags as of its last move. The rows' distances are measured from their site.
+    origin: Tags,
     /// In table order.
     pub(super) rows: Vec<Arc<Row>>,
     /// The sorted positions of the members that run each service, by lower-case name.
@@ -80,6 +82,11 @@ impl Directory {
         index: u64,
     ) -> BTreeSet<Topic> {
         let mut changed = BTreeSet::new();
+        let has_moved = match &replaced {
+            Some(positions) => self.update_origin(positions.iter().map(|&at| &members[at])),
+            None => self.update_origin(members.iter()),
+        };
+        let replaced = replaced.filter(|_| !has_moved);
         let names = self.rows.iter().map(|row| &row.name);
         if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
             self.realign(members, &mut changed);
@@ -87,8 +94,14 @@ impl Directory {
         for position in replaced.unwrap_or_else(|| (0..members.len()).collect()) {
             let member = &members[position];
             let (old, status) = (&self.rows[position], self.status(member));
-            if !old.describes(member, status) {
-                let (new, keys) = Row::new(member, status, Some(old), &self.cache);
+            if has_moved || !old.describes(member, status) {
+                let (new, keys) = Row::new(
+                    member,
+                    status,
+                    self.distance(member),
+                    Some(old),
+                    &self.cache,
+                );
                 let new = Arc::new(new);
                 let old = std::mem::replace(&mut self.rows[position], Arc::clone(&new));
                 self.withdraw(position, &old, Some((&new, &keys)), &mut changed);
@@ -108,6 +121,23 @@ impl Directory {
             self.indexes.clear();
         }
         is_same
+    }
+
+    /// Returns whether this node is among `members` and has changed its site.
+    fn update_origin<'a>(&mut self, mut members: impl Iterator<Item = &'a MemberView>) -> bool {
+        let moved = members.find(|it| it.local && it.site() != Site::of(&self.origin));
+        if let Some(own) = moved {
+            self.origin = own
+                .metadata
+                .as_ref()
+                .map(|it| it.user_tags())
+                .unwrap_or_default();
+        }
+        moved.is_some()
+    }
+
+    fn distance(&self, member: &MemberView) -> Distance {
+        Site::of(&self.origin).distance(member.site())
     }
 
     fn status(&self, member: &MemberView) -> Status {
@@ -134,7 +164,13 @@ impl Directory {
         }
         for (position, (member, row)) in members.iter().zip(kept).enumerate() {
             let row = row.unwrap_or_else(|| {
-                let (row, _) = Row::new(member, self.status(member), None, &self.cache);
+                let (row, _) = Row::new(
+                    member,
+                    self.status(member),
+                    self.distance(member),
+                    None,
+                    &self.cache,
+                );
                 self.offer(position, &row, None, changed);
                 Arc::new(row)
             });

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use super::directory::{Directory, Row};
 use super::{View, address};
-use crate::member::{Availability, Check, Health, IndexedInstance, InstanceRef, Status};
+use crate::member::{Availability, Check, Distance, Health, IndexedInstance, InstanceRef, Status};
 use crate::node::MemberView;
 
 /// The instances on the members that have not left, by service.
@@ -158,6 +158,11 @@ impl<'a> Instance<'a> {
             self.host.is_in_maintenance(),
             self.check_health(),
         )
+    }
+
+    /// The distance of its member from this node.
+    pub(crate) fn distance(&self) -> Distance {
+        self.host.row.distance
     }
 
     /// The load-balancing weight for the state of its checks.

@@ -7,11 +7,11 @@ use domain::base::iana::Rtype;
 
 use super::consul_service::{self, CONSUL};
 use super::context::Context;
-use super::reverse;
-use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
+use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone};
+use super::{cluster_label, reverse};
 use crate::daemon::catalog::{Catalog, Host, Instance, address, routable};
 use crate::daemon::json::full_name;
-use crate::member::{Health, Tags};
+use crate::member::{Health, Nearby, Tags};
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
@@ -111,7 +111,10 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
         return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
-    let target = match target(catalog, &labels) {
+    let relative = cluster_label::strip(&labels, catalog.cluster).unwrap_or(&labels);
+    let target = match target(catalog, relative) {
+        // The cluster's name alone is not the apex.
+        Target::Apex if !labels.is_empty() => Target::Empty,
         vacant @ (Target::Unknown | Target::Empty) => {
             of_agent(cx, catalog, &labels).unwrap_or(vacant)
         }
@@ -143,9 +146,13 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
+            let mut found = routable(found);
+            if relative.last().is_some_and(|it| it == NEARBY.as_bytes()) {
+                Nearby::ANY.narrow(&mut found, Instance::distance);
+            }
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.
-            return match routable(found) {
+            return match found {
                 healthy if !healthy.is_empty() => service_entry(zone, name, &healthy, kind),
                 _ if catalog.may_deny() => Entry::Found(Found::NoData),
                 _ => Entry::Found(Found::Isolated),
@@ -290,16 +297,10 @@ fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
 fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
     match (last, rest) {
         (NAME_SERVER, []) => own_address(catalog).map_or(Target::Empty, Target::Host),
-        (NODE | SERVICE | ADDRESS, []) => Target::Empty,
+        (NODE | SERVICE | NEARBY | ADDRESS, []) => Target::Empty,
         (NODE, rest) => of_member(catalog, &rest.join(".")),
         (ADDRESS, [hex]) => of_address(catalog, hex),
-        (SERVICE, rest) => of_service(catalog, rest),
-        // As in Consul, the datacenter is optional: `web.service.dc1`.
-        (last, rest) if last.eq_ignore_ascii_case(catalog.cluster) => match rest.split_last() {
-            None => Target::Empty,
-            Some((&kind @ (NODE | SERVICE | ADDRESS), rest)) => labelled(catalog, kind, rest),
-            Some((last, rest)) => of_short_form(catalog, last, rest),
-        },
+        (SERVICE | NEARBY, rest) => of_service(catalog, rest),
         _ => of_short_form(catalog, last, rest),
     }
 }
@@ -312,9 +313,11 @@ fn of_agent<'a>(cx: Context<'_>, catalog: Catalog<'_>, labels: &[Vec<u8>]) -> Op
     let labels: Vec<_> = labels.iter().map(Vec::as_slice).collect();
     let target = |labels: &[&[u8]]| -> Option<fn(u16, Vec<IpAddr>) -> Target<'a>> {
         match labels {
-            [b"consul", b"service"] => Some(Target::Agent),
-            [b"_consul", b"_tcp", b"service"] | [b"_consul", b"_tcp"] => Some(Target::AgentPort),
-            [b"_tcp", b"service"] | [b"_tcp"] => Some(|_, _| Target::Empty),
+            [b"consul", b"service" | b"nearby"] => Some(Target::Agent),
+            [b"_consul", b"_tcp", b"service" | b"nearby"] | [b"_consul", b"_tcp"] => {
+                Some(Target::AgentPort)
+            }
+            [b"_tcp", b"service" | b"nearby"] | [b"_tcp"] => Some(|_, _| Target::Empty),
             _ => None,
         }
     };

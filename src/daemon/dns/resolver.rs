@@ -8,6 +8,7 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 
+use super::cluster_label;
 use super::context::Context;
 use super::lookup::{Data, Entry, Found, look_up};
 use super::zone::{DnsName, Zone};
@@ -39,7 +40,26 @@ pub(super) fn resolve(
         Found::Data(data) if resolver.met_isolation && is_negative(cx.zone, &data, kind) => {
             Found::Isolated
         }
+        Found::Data(mut data) if kind == Rtype::SRV => {
+            qualify_targets(cx.zone, catalog.cluster, name, &mut data);
+            Found::Data(data)
+        }
         found => found,
+    }
+}
+
+/// Names the cluster in the SRV targets of `data`, if the `queried` name does.
+fn qualify_targets(zone: &Zone, cluster: &str, queried: &DnsName, data: &mut [Data]) {
+    let labels = zone.below(queried).unwrap_or_default();
+    if cluster_label::strip(&labels, cluster).is_none() {
+        return;
+    }
+    for record in data {
+        if let Data::Service { host, ips, .. } = record
+            && let Some(name) = cluster_label::qualify(zone, cluster, host, ips)
+        {
+            *host = name;
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod consul_service;
 mod mock;
 mod recursors;
 mod serving;
+mod sites;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -191,7 +192,6 @@ fn services_resolve_to_healthy_instances() {
         "_web._tcp.service.rumord.",
         "_WEB._TCP.Service.RUMORD.",
         "_web._tcp.rumord.",
-        "_web._tcp.default.rumord.",
     ];
     for name in names {
         assert_eq!(texts(&snapshot, name, Rtype::SRV), all, "{name}");

@@ -21,6 +21,8 @@ const LABEL_BYTES_MAX: usize = 63;
 pub(super) const NODE: &str = "node";
 /// The subdomain for services.
 pub(super) const SERVICE: &str = "service";
+/// The subdomain for the nearest instances of services.
+pub(super) const NEARBY: &str = "nearby";
 /// The subdomain for addresses.
 pub(super) const ADDRESS: &str = "addr";
 /// The labels of the SOA's name server and mailbox.
@@ -135,6 +137,14 @@ impl Zone {
             IpAddr::V6(v6) => format!("{:032x}", v6.to_bits()),
         };
         self.child(&format!("{hex}.{ADDRESS}"))
+    }
+
+    /// Inserts `label` before the zone in `name`, which is in the zone. `None` if the result is too long.
+    pub(super) fn insert_label(&self, name: &DnsName, label: &str) -> Option<DnsName> {
+        let (name, zone) = (name.as_slice(), self.name.as_slice());
+        let relative = &name[..name.len().checked_sub(zone.len())?];
+        let length = [u8::try_from(label.len()).ok()?];
+        Name::from_octets([relative, &length, label.as_bytes(), zone].concat()).ok()
     }
 
     fn child(&self, relative: &str) -> Option<DnsName> {

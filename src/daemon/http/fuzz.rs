@@ -21,6 +21,7 @@ use super::routes::maintenance::{self, MaintenanceBody};
 use super::routes::metadata::{TagsBody, precondition};
 use super::routes::queries::{QueryBody, matching};
 use super::routes::registration::ServiceBody;
+use super::routes::services::nearby_of;
 use super::table::filter::Filter;
 use super::work::Meter;
 use crate::daemon::consul_format::{self, Fields, Source};
@@ -88,6 +89,7 @@ fn read_query(request: &Request) -> Vec<Result<(), Problem>> {
         Filter::from_query(&query).map(|filter| _ = filter.hash()),
         EventFilter::from_query(&query).map(drop),
         ConsulQuery::read(&query).and_then(|query| query.selector(&meter()).map(drop)),
+        nearby_of(&query).map(drop),
         query.integer("after").map(|_| ()),
         query.duration("wait").map(|_| ()),
     ]

@@ -22,5 +22,6 @@ mod reachability;
 mod reads;
 mod ring;
 mod scopes;
+mod sites;
 
 pub(in crate::daemon) use self::fake::snapshot;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::named;
 use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
-use crate::member::Status;
+use crate::member::{Site, Status};
 use crate::node::Snapshot;
 
 /// Deaths with at most this time between them are taken to have one cause.
@@ -15,8 +15,19 @@ const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of 
                                    Remove no member or voter unless you know that its host is gone \
                                    for good";
 
-/// The problems of `members`, which need not include the alive ones.
+/// The problems of a whole table of `members`.
+#[cfg(feature = "daemon")]
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
+    let alive = || members.iter().filter(|it| it.status == "alive");
+    find_among(members, |site| alive().any(|it| Site::of(&it.tags) == site))
+}
+
+/// The problems of `members`, which need not include the alive ones. `is_reachable` tells whether a site
+/// has an alive member.
+pub(crate) fn find_among(
+    members: &[Member<'_>],
+    is_reachable: impl Fn(Site<'_>) -> bool,
+) -> Vec<Finding> {
     // The verdicts of an isolated node say nothing about their members.
     let is_excused =
         |it: &Member<'_>| Plans::listed(it).explain(Symptom::Silence) || it.isolated_verdict;
@@ -30,7 +41,7 @@ pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
     let groups = deaths.chunk_by(|a, b| time_between(a, b).is_some_and(|it| it <= TOGETHER));
     let dead = groups.map(|group| match group {
         [member] => failure(Kind::MemberDead, member),
-        _ => partition(group),
+        _ => partition(group, lost_zone(group, &is_reachable)),
     });
     dead.chain(with_status("suspect").map(|it| failure(Kind::MemberSuspect, it)))
         .collect()
@@ -62,13 +73,24 @@ fn failure(kind: Kind, member: &Member<'_>) -> Finding {
     Finding::new(kind, title, format!("{status} since {since}"), remedy).about(name)
 }
 
-fn partition(group: &[&Member<'_>]) -> Finding {
+/// The name of the zone that has all of `group`, and no alive member.
+fn lost_zone(group: &[&Member<'_>], is_reachable: impl Fn(Site<'_>) -> bool) -> Option<String> {
+    let mut sites = group.iter().map(|it| Site::of(&it.tags));
+    let site = sites.next()?;
+    site.zone_name()
+        .filter(|_| sites.all(|it| it == site) && !is_reachable(site))
+}
+
+fn partition(group: &[&Member<'_>], zone: Option<String>) -> Finding {
+    let zone = zone
+        .map(|it| format!(" (zone {} is unreachable)", it.escape_debug()))
+        .unwrap_or_default();
     let mut names = Vec::from_iter(group.iter().map(|it| display_name(it)));
     names.sort_unstable();
     let finding = Finding::new(
         Kind::Partition,
         format!(
-            "{} members failed together, which may be a partition",
+            "{} members failed together, which may be a partition{zone}",
             group.len()
         ),
         format!(

@@ -79,6 +79,7 @@ impl Node {
         make: M,
     ) -> Endpoints<M> {
         let (snapshot, cache) = (Arc::clone(&self.snapshot), self.services.clone());
+        let selection = selection.for_endpoints();
         let shown = move || shown(&snapshot.load(), &selection, &cache);
         Endpoints::new(Box::new(shown), self.changes(), make)
     }

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use super::Snapshot;
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
+use super::{Snapshot, position};
 use crate::member::{
     Availability, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
-    ServiceSet, Status, Tags,
+    ServiceSet, Site, Status, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -58,8 +58,10 @@ pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
 }
 
 impl Selection {
+    /// `origin` is the site of the member that asks.
     pub(crate) fn discover<'a, F: FnOnce(&str) -> Serving>(
         &self,
+        origin: Site<'_>,
         providers: impl Iterator<Item = Provider<'a, F>>,
     ) -> Vec<DiscoveredInstance> {
         let Some(name) = self.service() else {
@@ -81,11 +83,16 @@ impl Selection {
                 };
                 candidates.push((
                     Availability::of(status, provider.in_maintenance, found.health),
-                    found,
+                    (found, provider.tags),
                 ));
             }
         }
-        Availability::select(candidates)
+        let mut selected = Availability::select(candidates);
+        selected.retain(|(found, _)| !self.needs_address || found.address().is_some());
+        if let Some(nearby) = self.nearby {
+            nearby.narrow(&mut selected, |(_, tags)| origin.distance(Site::of(tags)));
+        }
+        selected.into_iter().map(|(found, _)| found).collect()
     }
 }
 
@@ -121,7 +128,8 @@ impl Snapshot {
         selection: &Selection,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
     ) -> Vec<DiscoveredInstance> {
-        selection.discover(self.members.iter().filter_map(|member| {
+        let origin = position(&self.members, &self.local).map(|at| self.members[at].site());
+        let providers = self.members.iter().filter_map(|member| {
             let metadata = member.metadata.as_ref()?;
             Some(Provider {
                 name: &member.name,
@@ -132,6 +140,7 @@ impl Snapshot {
                 tags: &metadata.tags,
                 serving: move |name: &str| serving(&member.name, metadata, name),
             })
-        }))
+        });
+        selection.discover(origin.unwrap_or_default(), providers)
     }
 }

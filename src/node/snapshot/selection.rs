@@ -1,9 +1,11 @@
 //! Filters members by tag and service.
 
+use std::num::NonZeroUsize;
+
 use super::{MemberView, Readiness, Snapshot};
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{
-    Attribute, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, tags,
+    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Site, Status, Tags, tags,
 };
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
@@ -18,6 +20,9 @@ pub struct Selection {
     tags: Vec<(String, String)>,
     service: Option<String>,
     pub(super) keep_suspects: bool,
+    pub(super) nearby: Option<Nearby>,
+    /// Whether instances without a socket address are left out.
+    pub(super) needs_address: bool,
 }
 
 impl Selection {
@@ -47,6 +52,32 @@ impl Selection {
     #[must_use]
     pub fn keeping_suspects(mut self) -> Self {
         self.keep_suspects = true;
+        self
+    }
+
+    /// Limits `instances` and `endpoints` to this node's zone. If no instance there receives traffic,
+    /// they use its region, and otherwise the whole cluster. The member tags `zone` and `region` say
+    /// where a member is. A follower uses those of the agent that it currently follows.
+    ///
+    /// This applies after all other conditions. It affects neither rings nor lists of members.
+    #[must_use]
+    pub fn nearby(self) -> Self {
+        self.nearby_at_least(1)
+    }
+
+    /// Like [`nearby`](Self::nearby), but uses a zone or a region alone only if it has `count`
+    /// instances, so that one survivor does not get all of its load. A `count` of 0 is taken as 1.
+    #[must_use]
+    pub fn nearby_at_least(mut self, count: usize) -> Self {
+        self.nearby =
+            Some(NonZeroUsize::new(count).map_or(Nearby::ANY, |minimum| Nearby { minimum }));
+        self
+    }
+
+    /// Leaves out the instances that a balancer cannot use, so that they do not count as nearby.
+    #[cfg(feature = "tower")]
+    pub(crate) fn for_endpoints(mut self) -> Self {
+        self.needs_address = true;
         self
     }
 
@@ -130,6 +161,13 @@ impl MemberView {
     #[must_use]
     pub fn tag(&self, key: &str) -> Option<&str> {
         self.metadata.as_deref()?.tag(key)
+    }
+
+    pub(crate) fn site(&self) -> Site<'_> {
+        self.metadata
+            .as_deref()
+            .map(|it| Site::of(&it.tags))
+            .unwrap_or_default()
     }
 
     /// The service that it offers under `name`, ignoring case; see [`Metadata::services`].

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::Topic;
 use super::versions::Versions;
 use crate::member::{
-    ChangedKey, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex, Status, Tags,
+    ChangedKey, Distance, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex,
+    Status, Tags,
 };
 use crate::node::{MemberView, ServiceCache};
 
@@ -17,6 +18,8 @@ pub(in crate::daemon::catalog) struct Row {
     identity: Identity,
     pub(in crate::daemon::catalog) status: Status,
     isolated_verdict: bool,
+    /// The distance from this node.
+    pub(in crate::daemon::catalog) distance: Distance,
     /// The reason for the current maintenance window.
     maintenance: Option<String>,
     pub(in crate::daemon::catalog) tags: Arc<Tags>,
@@ -53,6 +56,7 @@ impl Row {
     pub(super) fn new(
         member: &MemberView,
         status: Status,
+        distance: Distance,
         old: Option<&Row>,
         cache: &ServiceCache,
     ) -> (Self, Arc<[ChangedKey]>) {
@@ -75,6 +79,7 @@ impl Row {
             identity: Identity::of(member),
             status,
             isolated_verdict: member.isolated_verdict,
+            distance,
             maintenance: member.maintenance_until.map(|_| reason.to_owned()),
             tags,
             services,
@@ -127,6 +132,7 @@ impl Row {
         let same_host = other.filter(|(it, _)| it.has_host_of(self));
         let same_health = same_host.filter(|(other, keys)| {
             self.has_status_of(other)
+                && self.distance == other.distance
                 && self.maintenance == other.maintenance
                 && !keys.contains(&ChangedKey::NodeChecks)
         });

@@ -1,7 +1,7 @@
 //! A change must affect only its own topics.
 
 use super::*;
-use crate::daemon::catalog::tests::{offering, service};
+use crate::daemon::catalog::tests::{in_sites, offering, place, service};
 use crate::member::{Health, ServiceInstance, ServiceSet};
 
 #[test]
@@ -40,6 +40,23 @@ fn a_health_change_affects_one_service_and_one_row() {
             .zip(&directory.rows[1..])
             .all(|(a, b)| Arc::ptr_eq(a, b))
     );
+}
+
+#[test]
+fn only_a_move_of_this_node_affects_the_services_of_other_members() {
+    let mut members = in_sites().members;
+    let mut directory = Directory::new(&members);
+    let web = Topic::service("web");
+    let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
+    metadata.tags.insert("load".into(), "7".into());
+    assert!(
+        !directory
+            .update(&members, Some([0].into()), 10)
+            .contains(&web)
+    );
+    place(&mut members[0], "eu/b");
+    let changed = directory.update(&members, Some([0].into()), 20);
+    assert!(changed.contains(&web) && !changed.contains(&Topic::host("n4")));
 }
 
 #[test]

@@ -70,6 +70,26 @@ pub(in crate::daemon) fn offering() -> Snapshot {
     snapshot
 }
 
+/// Moves `member` to `REGION/ZONE`, either of which may be empty.
+pub(in crate::daemon) fn place(member: &mut MemberView, site: &str) {
+    let (region, zone) = site.split_once('/').expect("a slash");
+    let tags = [("region", region), ("zone", zone)].map(|(key, value)| (key.into(), value.into()));
+    metadata_mut(member).tags.extend(tags);
+}
+
+/// Like [`offering`], but n1 offers only `db`. Of the healthy instances of `web`, n2 is in its zone, n3
+/// in its region, and n4 in a zone of the same name elsewhere. The others are in its zone.
+pub(in crate::daemon) fn in_sites() -> Snapshot {
+    let mut snapshot = offering();
+    metadata_mut(&mut snapshot.members[0]).services.truncate(1);
+    snapshot.members[3].status = Status::Alive;
+    let sites = ["eu/a", "eu/a", "eu/b", "us/a", "eu/a", "eu/a", "eu/a"];
+    for (member, site) in snapshot.members.iter_mut().zip(sites) {
+        place(member, site);
+    }
+    snapshot
+}
+
 /// Isolates n1: it marks the alive members dead, and no longer runs `web` itself.
 pub(in crate::daemon) fn isolate(snapshot: &mut Snapshot) {
     snapshot.index += 1;

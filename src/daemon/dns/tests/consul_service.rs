@@ -66,19 +66,18 @@ fn the_address_is_one_at_which_the_client_reaches_http() {
 
 #[test]
 fn srv_names_the_http_port_in_every_spelling() {
-    for name in [
-        "Consul.service",
-        "consul.service.default",
-        "_consul._tcp.service",
-        "_consul._tcp.default",
+    let (short, long) = ("consul.service.consul", "consul.service.default.consul");
+    for (name, target) in [
+        ("Consul.service", short),
+        ("consul.nearby", short),
+        ("consul.service.default", long),
+        ("_consul._tcp.service", short),
+        ("_consul._tcp.nearby.default", long),
+        ("_consul._tcp.default", long),
     ] {
         let response = ask_agent(&offering(), WILDCARD, &format!("{name}.consul"), Rtype::SRV);
-        assert_eq!(
-            response.texts(),
-            ["1 1 8500 consul.service.consul"],
-            "{name}"
-        );
-        let glue = ("consul.service.consul".into(), "172.17.0.1".into());
+        assert_eq!(response.texts(), [format!("1 1 8500 {target}")], "{name}");
+        let glue = (target.into(), "172.17.0.1".into());
         let lower = |(name, ip): (String, String)| (name.to_lowercase(), ip);
         assert_eq!(
             Vec::from_iter(response.addresses().into_iter().map(lower)),

@@ -123,7 +123,9 @@ pub(super) fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
         .iter()
         .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
         .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
-    members::find(&Vec::from_iter(
-        failed.map(|it| api::Member::cached(it, Some(&app.views.cache))),
-    ))
+    let failed = Vec::from_iter(failed.map(|it| api::Member::cached(it, Some(&app.views.cache))));
+    members::find_among(&failed, |site| {
+        let mut members = snapshot.members.iter();
+        members.any(|it| it.status == Status::Alive && it.site() == site)
+    })
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,14 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
-use crate::member::{CheckRef, Health};
+use crate::member::{CheckRef, Health, Nearby};
 
-const PARAMETERS: [&str; 8] = [
+const PARAMETERS: [&str; 9] = [
     "service",
     "instance_tag",
     "passing",
     "failing",
+    "nearby",
     "name",
     "tag",
     "index",
@@ -84,6 +86,12 @@ pub(crate) fn list_doc() -> Operation {
          warning, and those on suspect members if no others match.",
     )
     .flag("failing", "Only instances that are not passing.")
+    .flag(
+        "nearby",
+        "Only each service's instances in this node's zone, or else in its region, or else all. \
+         With a number, a zone or region must have that many instances. This implies `passing`, \
+         and applies after the other filters.",
+    )
     .query(
         "name",
         strings(),
@@ -105,8 +113,8 @@ pub(crate) fn list_doc() -> Operation {
         .header(&[200], headers::INDEX)
         .error(
             503,
-            "The query has `passing` and this node's view is incomplete, or there are too many \
-             blocking queries.",
+            "The query has `passing` or `nearby` and this node's view is incomplete, or there are \
+             too many blocking queries.",
         )
 }
 
@@ -155,6 +163,18 @@ async fn block(
     blocking.wait(patience, view).await.map(drop)
 }
 
+/// Reads `nearby`, which is a flag or a number of instances.
+pub(crate) fn nearby_of(query: &Parameters) -> Result<Option<Nearby>, Problem> {
+    if let Some(Ok(minimum)) = query.one("nearby")?.map(str::parse::<NonZeroUsize>) {
+        return Ok(Some(Nearby { minimum }));
+    }
+    let remedy = "expected no value, true, false or a number of instances, such as 3";
+    let is_set = query
+        .flag("nearby")
+        .map_err(|_| Problem::parameter("nearby", remedy))?;
+    Ok(is_set.then_some(Nearby::ANY))
+}
+
 /// The instances that a query asks for.
 #[derive(Debug)]
 struct Selection {
@@ -162,6 +182,7 @@ struct Selection {
     instance_tags: Vec<String>,
     passing: bool,
     failing: bool,
+    nearby: Option<Nearby>,
 }
 
 impl Selection {
@@ -171,11 +192,13 @@ impl Selection {
             let remedy = "expected a tag, such as primary or v=2";
             return Err(Problem::parameter("instance_tag", remedy));
         }
+        let nearby = nearby_of(query)?;
         Ok(Selection {
             filter: Filter::from_query(query)?,
             instance_tags,
-            passing: query.flag("passing")?,
+            passing: query.flag("passing")? || nearby.is_some(),
             failing: query.flag("failing")?,
+            nearby,
         })
     }
 
@@ -233,10 +256,13 @@ impl Selection {
         if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
         }
-        let selected = names
-            .into_iter()
-            .flat_map(of_service)
-            .filter(|(one, _)| !self.failing || one.health() != Health::Passing);
+        let selected = names.into_iter().map(of_service).flat_map(|mut found| {
+            found.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
+            if let Some(nearby) = self.nearby {
+                nearby.narrow(&mut found, |(one, _)| one.distance());
+            }
+            found
+        });
         output.list(selected.map(|(one, routable)| Ok(api::ServiceInstance::new(one, routable))))
     }
 }

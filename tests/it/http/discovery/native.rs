@@ -95,6 +95,24 @@ fn a_read_blocks_until_its_own_result_changes() {
 }
 
 #[test]
+fn a_nearby_read_follows_the_tags_of_both_members() {
+    let n1 = Agent::start("n1", &["--tag", "zone=a", "--keep-suspects", "on"]);
+    let n2 = Agent::start("n2", &["--tag", "zone=a", "--join", &n1.gossip]);
+    let n3 = Agent::start("n3", &["--tag", "zone=b", "--join", &n1.gossip]);
+    register(&n2, "web2", &[], "passing");
+    register(&n3, "web3", &[], "passing");
+    poll("both instances", || {
+        (ids(&n1.json("/v1/services")) == "web2 web3").then_some(())
+    });
+    for (moved, expected) in [(&n1, "web3"), (&n2, "web2 web3")] {
+        let changed = after_change(&n1.http, "service=web&nearby", || {
+            assert!(moved.command_line("tags set zone=b").status.success());
+        });
+        assert_eq!(ids(&changed), expected);
+    }
+}
+
+#[test]
 fn the_end_of_a_maintenance_window_ends_a_wait() {
     let agent = Agent::start("n1", &["--service", "web=80"]);
     let begun = agent.post("/v1/maintenance", r#"{"for": "1s"}"#);
