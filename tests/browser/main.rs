@@ -23,3 +23,4 @@ mod overview;
 mod scenes;
 mod services;
 mod tokens;
+mod zones;

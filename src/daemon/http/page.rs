@@ -89,6 +89,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "sources.js": SCRIPT,
     "style.css": CSS,
     "theme.js": SCRIPT,
+    "zones.js": SCRIPT,
 };
 
 /// The page.

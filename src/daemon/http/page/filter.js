@@ -4,7 +4,7 @@ import { fullName } from "./names.js";
 
 /** Statuses, most urgent first. */
 const RANKS = ["suspect", "dead", "alive", "left"];
-const FIELDS = ["name", "status", "address", "tag", "service"];
+const FIELDS = ["name", "status", "address", "tag", "service", "in"];
 
 const natural = new Intl.Collator("en", { numeric: true, sensitivity: "base" });
 
@@ -56,6 +56,8 @@ function holds(member, field, value) {
       return Object.entries(member.tags).some((tag) => hasTag(tag, value));
     case "service":
       return serviceWords(member).some((word) => word.toLowerCase().includes(value));
+    case "in":
+      return siteOf(member).toLowerCase() === value;
     default:
       return words(member).some((word) => word.toLowerCase().includes(value))
         || holds(member, "tag", value);
@@ -79,6 +81,16 @@ function words(member) {
   const more = member.maintenance ? ["maintenance", member.maintenance.reason] : [];
   const address = String(member.address ?? "");
   return [member.name, fullName(member), member.status, address, ...serviceWords(member), ...more];
+}
+
+/** A member's `REGION/ZONE` or `ZONE`. It has no double quotes, which a filter cannot express. */
+export function siteOf({ tags: { region, zone } }) {
+  return zone ? [region, zone].filter(Boolean).join("/").replaceAll('"', "'") : "no zone";
+}
+
+/** The filter term that selects `site`. */
+export function siteTerm(site) {
+  return /\s/.test(site) ? `in:"${site}"` : `in:${site}`;
 }
 
 /** A member's tags as display strings. */

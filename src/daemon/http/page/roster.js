@@ -7,6 +7,7 @@ import { Members } from "./members.js";
 import { fullName } from "./names.js";
 import { Panel } from "./panel.js";
 import { go, link } from "./route.js";
+import { showZones, sitesByMember } from "./zones.js";
 
 export class Roster {
   #table = null;
@@ -45,6 +46,7 @@ export class Roster {
     }
     if (changed || route !== before) {
       showCounts(table.counts, route.query);
+      showMemberZones(table.members, route);
       this.#select(route.name, this.#all);
     }
     this.members.tick();
@@ -70,6 +72,14 @@ export class Roster {
       this.members.focus();
     }
   }
+}
+
+function showMemberZones(members, route) {
+  const present = members.filter(({ status }) => status !== "left");
+  const sites = sitesByMember(present);
+  const items = present.map(({ name, status }) =>
+    ({ site: sites.get(name), good: status === "alive" }));
+  showZones(byId("member-zones"), items, "alive", { ...route, name: null });
 }
 
 function showCounts(counts, query) {

@@ -6,6 +6,7 @@ import { matcher } from "./filter.js";
 import { counted, number, visible } from "./format.js";
 import { PagedList, badge, chips, memberLink } from "./list.js";
 import { link } from "./route.js";
+import { showZones, sitesByMember } from "./zones.js";
 
 const SERVICES_PER_PAGE = 25;
 const INSTANCES_PER_PAGE = 50;
@@ -27,20 +28,26 @@ const words = (it) =>
 
 export class Services {
   #catalog;
+  #tableIndex;
+  #sites = new Map();
   #route = {};
   #services = new PagedList(byId("service-list"), SERVICES_PER_PAGE, (service) => {
     const { name, query } = this.#route;
     return serviceRow(service, query, service.key === name?.toLowerCase());
   });
-  #instances = new PagedList(byId("instances"), INSTANCES_PER_PAGE, instanceRow);
+  #instances = new PagedList(byId("instances"), INSTANCES_PER_PAGE, (instance) =>
+    instanceRow(instance, this.#sites.get(instance.member)));
 
-  render({ catalog }, route) {
-    if (catalog === null || (catalog === this.#catalog && route === this.#route)) {
+  render({ table, catalog }, route) {
+    const same = catalog === this.#catalog && table?.index === this.#tableIndex;
+    if (catalog === null || (same && route === this.#route)) {
       return;
     }
     const moved = route !== this.#route;
-    [this.#catalog, this.#route] = [catalog, route];
-    const matches = matcher(route.query, FIELDS, words);
+    [this.#catalog, this.#tableIndex, this.#route] = [catalog, table.index, route];
+    this.#sites = sitesByMember(table.members);
+    const site = (instance) => this.#sites.get(instance.member);
+    const matches = matcher(route.query, { ...FIELDS, in: (it) => [site(it)] }, words);
     const services = catalog.services.filter((service) => service.instances.some(matches));
     const isSelected = (service) => service.key === route.name?.toLowerCase();
     const selected = catalog.services.find(isSelected);
@@ -52,6 +59,8 @@ export class Services {
     this.#services.show(services, catalog.services.length ? "No services match." : "None yet.");
     this.#instances.show(all.filter(matches), absence(all, route.name));
     this.#head(catalog, selected, all);
+    const items = all.map((instance) => ({ site: site(instance), good: instance.routable }));
+    showZones(byId("instance-zones"), items, "healthy", route);
   }
 
   #head({ services, complete }, selected, instances) {
@@ -98,14 +107,15 @@ function shares({ passing, healthy, instances: { length: total } }) {
   }, part("dead", total), part("suspect", healthy), part("alive", Math.min(passing, healthy)));
 }
 
-function instanceRow(instance) {
+function instanceRow(instance, site) {
   const { service, id, member, health, reason, tags, routable, checks } = instance;
   const traffic = routable ? "receives traffic" : "no traffic";
   return el("li", { "data-key": `${member} ${id}`, "data-health": health },
     badge(LOOKS[health] ?? "suspect", health),
     el("p", {}, el("b", {}, visible(id)),
       id === service ? "" : el("span", { class: "quiet" }, ` ${visible(service)}`),
-      " on ", memberLink(member), " ", chips(tags)),
+      " on ", memberLink(member),
+      site ? el("span", { class: "quiet" }, ` in ${visible(site)}`) : "", " ", chips(tags)),
     el("code", {}, visible(endpoint(instance))),
     el("span", { class: "quiet" }, checks.length ? counted(checks.length, "check") : "no checks"),
     health === "passing" ? null : el("p", { class: "reason" }, `${visible(reason)} (${traffic})`));
