@@ -100,6 +100,11 @@ pub struct Dns {
 
 impl Dns {
     pub fn new(index: usize, service: &str) -> Self {
+        Self::of(index, &format!("{service}.service.consul"))
+    }
+
+    /// Like `new`, for a whole name.
+    pub fn of(index: usize, name: &str) -> Self {
         let socket = UdpSocket::bind(address(0)).expect("a free port");
         socket
             .connect(address(DNS_PORT + index))
@@ -107,7 +112,7 @@ impl Dns {
         socket
             .set_read_timeout(Some(BOUND))
             .expect("a valid timeout");
-        let name = Name::vec_from_str(&format!("{service}.service.consul")).expect("a valid name");
+        let name = Name::vec_from_str(name).expect("a valid name");
         let mut query = MessageBuilder::new_vec().question();
         query.push((name, Rtype::A)).expect("the question fits");
         Dns {

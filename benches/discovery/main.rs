@@ -18,6 +18,7 @@
 //! | `--giant` | | Measures only one real rumord agent among scripted members |
 //! | `--giant-members` | `100,10000` | The numbers of those members |
 //! | `--giant-instances` | 17 | Their instances per member |
+//! | `--nearby` | | Measures only rumord's nearby and plain lookups of 300 instances in three zones, on `--members` agents |
 //! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed |
 //! | `--outage-agents` | 100 | Cluster size for the time that a frozen host stays in discovery |
 //! | `--outage-trials` | 9 | Hosts to freeze for that, within 25 s; up to three for the proxies |
@@ -28,6 +29,7 @@ mod clients;
 mod cluster;
 mod giant;
 mod instance;
+mod nearby;
 mod outages;
 mod program;
 mod verdicts;
@@ -61,6 +63,9 @@ fn main() {
         return giant::run(&flags);
     }
     let programs = Program::selected(&flags);
+    if flags.has("--nearby") {
+        return nearby::compare(&programs, &flags);
+    }
     if flags.has("--outages") {
         return outages::compare(&programs, &flags);
     }
