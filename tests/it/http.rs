@@ -1,7 +1,7 @@
 //! The HTTP and DNS interfaces of running agents.
 
 mod contract;
-mod discovery;
+pub mod discovery;
 mod idempotency;
 mod manual;
 mod metrics;

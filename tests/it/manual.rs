@@ -114,6 +114,7 @@ pages! {
     security,
     services,
     settings,
+    sites,
     tags,
     troubleshooting,
 }

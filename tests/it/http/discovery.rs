@@ -5,10 +5,11 @@ mod dig;
 mod haproxy;
 mod isolation;
 mod native;
-mod programs;
+pub mod programs;
 mod prometheus;
 mod python;
 mod settings;
+mod sites;
 mod victoria_metrics;
 
 use support::{Agent, count, member};

@@ -3,6 +3,7 @@
 mod fleet;
 mod host;
 mod sampler;
+mod sites;
 
 use support::{binary, tools};
 

@@ -115,6 +115,10 @@ impl Fleet {
         }
     }
 
+    pub fn dns_address(&mut self, name: &str) -> String {
+        self.host(name).dns_address()
+    }
+
     /// Discards a machine. The next host of this name has a new address and an empty disk.
     pub fn discard(&mut self, name: &str) {
         self.hosts.remove(name);
@@ -204,6 +208,30 @@ impl Fleet {
     pub fn drain(&mut self, name: &str, service: &str, port: u16) {
         self.observer.record(name, Step::Withdraw(service, port));
         self.command(name, &format!("service disable {service}-{port}"));
+    }
+
+    pub fn undrain(&mut self, name: &str, service: &str, port: u16) {
+        self.observer.record(name, Step::Register(service, port));
+        self.command(name, &format!("service enable {service}-{port}"));
+    }
+
+    /// Registers an instance with a TTL check, and reports it as passing.
+    pub fn add_checked(&mut self, name: &str, service: &str, port: u16) {
+        self.command(
+            name,
+            &format!("service add {service} --id {service}-{port} --port {port} --check-ttl 1h"),
+        );
+        self.pass_check(name, service, port);
+    }
+
+    pub fn pass_check(&mut self, name: &str, service: &str, port: u16) {
+        self.observer.record(name, Step::Register(service, port));
+        self.command(name, &format!("service report {service}-{port} passing"));
+    }
+
+    pub fn fail_check(&mut self, name: &str, service: &str, port: u16) {
+        self.observer.record(name, Step::Withdraw(service, port));
+        self.command(name, &format!("service report {service}-{port} critical"));
     }
 
     pub fn remove(&mut self, name: &str, service: &str, port: u16) {

@@ -46,6 +46,10 @@ impl Host {
         format!("{}:7480", self.ip)
     }
 
+    pub fn dns_address(&self) -> String {
+        format!("{}:{DNS_PORT}", self.ip)
+    }
+
     pub fn write_key(&self, key: &str) -> String {
         key_file(&self.dir, "keys", &[key])
     }

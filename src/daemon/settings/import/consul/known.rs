@@ -33,6 +33,11 @@ const HARMLESS: &[(&str, &str)] = &[
         "with a key, plaintext is refused unless you set sealing",
     ),
     (
+        "retry_join_wan start_join_wan",
+        "clusters are not federated; forward DNS queries to the other datacenters, as in \"Separate \
+         clusters\" in docs/sites.md",
+    ),
+    (
         "primary_* *_wan *_wan_ipv4 *_wan_ipv6 serf_wan_* translate_wan_addrs peering",
         "a cluster is one datacenter",
     ),
