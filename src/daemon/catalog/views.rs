@@ -21,6 +21,7 @@ pub(crate) struct View {
     /// Whether the node answers lookups.
     pub(crate) is_serving: bool,
     /// Whether a list of all services would omit those of a restarting peer.
+    #[cfg(feature = "daemon")]
     pub(crate) awaits_restarts: bool,
 }
 
@@ -92,6 +93,7 @@ impl Views {
             }
         }
         View {
+            #[cfg(feature = "daemon")]
             awaits_restarts: self.authority.awaits_restarts(&snapshot),
             snapshot,
             is_serving,
