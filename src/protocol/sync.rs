@@ -107,6 +107,7 @@ impl AntiEntropy {
         // Another zone usually differs only by changes in flight, and its own probes fetch the recent ones.
         let is_in_flight = || {
             comparison == Comparison::Unsettled
+                && cx.table.zone_rings().is_some()
                 && cx
                     .address_of(member)
                     .is_some_and(|it| cx.table.is_in_other_zone(it))

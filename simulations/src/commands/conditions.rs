@@ -93,6 +93,11 @@ impl Flags {
             zone_latency: self.zone_latency.clone(),
             ..Spec::default()
         });
+        if self.untagged && spec.zones.is_empty() {
+            return Err(
+                "--untagged needs --zones or --from; in a scenario file, set `zone_tags`".into(),
+            );
+        }
         spec.zone_tags = spec.zones.len() > 1 && !self.untagged;
         for pair in &self.set {
             let (key, value) = pair.split_once('=').ok_or_else(|| {

@@ -3,7 +3,10 @@
 //! A member pushes to its successors on a ring, and to random members. With zones, it does that within
 //! its own zone, and each zone does the same among the zones. The first few members of a zone share that
 //! work, so a change leaves each zone about ten times, however large the zone is. Every zone forwards,
-//! which takes a change around a broken link.
+//! which takes a change around a broken link. A zone that is smaller than a round has too few senders to make up
+//! for a lost datagram, so its members fill the round from the ring of all members.
+
+use std::collections::BTreeSet;
 
 use rand::seq::{IndexedRandom, index};
 use rand::{Rng, RngExt};
@@ -30,12 +33,18 @@ impl Context {
             round.ring = fanout - round.random;
         }
         let rng = &mut self.rngs.spread;
-        if let Some(rings) = self.table.zone_rings() {
-            return peers_by_zone(rings, round, is_origin, rng);
-        }
+        let by_zone = self
+            .table
+            .zone_rings()
+            .map(|it| peers_by_zone(it, round, is_origin, rng));
+        let mut peers = by_zone.unwrap_or_default();
         let (active, start) = (self.table.active(), self.table.ring_after(self.local.hash));
-        let positions = positions(active.len(), start, round, rng);
-        positions.into_iter().map(|it| active[it]).collect()
+        for position in positions(active.len(), start, round, rng) {
+            if peers.len() < round.peers() && !peers.contains(&active[position]) {
+                peers.push(active[position]);
+            }
+        }
+        peers
     }
 }
 
@@ -66,8 +75,6 @@ fn peers_by_zone(
     } else {
         round = round.without(zones.len());
     }
-    zones.sort_unstable();
-    zones.dedup();
     let near = positions(rings.neighbours(), 0, round, rng).into_iter();
     let far = zones
         .into_iter()
@@ -78,10 +85,11 @@ fn peers_by_zone(
 }
 
 /// This node's share of the zones that its zone pushes to. Each round starts with another member.
-fn assigned_zones(rings: ZoneRings<'_>, round: Round, rng: &mut impl Rng) -> Vec<usize> {
+fn assigned_zones(rings: ZoneRings<'_>, round: Round, rng: &mut impl Rng) -> BTreeSet<usize> {
+    // Earlier rounds had at most as many random peers as successors.
+    let first = 2 * round.ring_offset;
     let (members, count) = (rings.neighbours() + 1, rings.other_zones());
-    let copies =
-        (0..round.peers()).filter(|it| (2 * round.ring_offset + it) % members == rings.rank);
+    let copies = (0..round.peers()).filter(|it| (first + it) % members == rings.rank);
     let zone = |copy| match copy < round.ring || count <= round.peers() {
         true => (round.ring_offset + copy) % count,
         false => (round.ring_offset + rng.random_range(round.ring..count)) % count,

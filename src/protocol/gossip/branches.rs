@@ -5,16 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use rand::seq::IndexedRandom;
-
 use crate::member::{NameHash, Status};
 use crate::protocol::context::Context;
 use crate::wire::Span;
 
 /// The number of children of a member on each level.
 const FANOUT: usize = 8;
-/// The members of a zone that repeat to other zones, by their position in it. Small zones have fewer, so
-/// that their cost per member stays low.
+/// The members of a zone that repeat to other zones, by their position in it. At most one in eight does, so
+/// that the cost per member stays low.
 const BRIDGES: [usize; 4] = [0, 8, 16, 24];
 
 /// The span of the root.
@@ -50,25 +48,39 @@ pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHa
     Some(children)
 }
 
-/// The receivers of this node's repeats.
-pub fn repeat_peers(cx: &mut Context, is_lossy: bool) -> Vec<NameHash> {
-    let positions = |count: usize| {
-        let opposite = count / 2;
-        let next = (0..2).filter(|_| is_lossy);
-        BTreeSet::from_iter(next.chain([opposite])).into_iter()
-    };
-    let Some(rings) = cx.table.zone_rings() else {
-        return positions(cx.table.active().len())
+/// The members to which this node repeats all changes.
+pub fn repeat_peers(cx: &Context, is_lossy: bool) -> Vec<NameHash> {
+    match cx.table.zone_rings() {
+        Some(rings) => repeat_positions(rings.neighbours(), is_lossy)
+            .filter_map(|it| rings.neighbour(it))
+            .collect(),
+        None => repeat_positions(cx.table.active().len(), is_lossy)
             .filter_map(|it| successor(cx, it))
-            .collect();
-    };
-    let mut peers =
-        Vec::from_iter(positions(rings.neighbours()).filter_map(|it| rings.neighbour(it)));
-    if let Some(bridge) = BRIDGES.iter().position(|&it| it == rings.rank) {
-        let zones = positions(rings.other_zones()).map(|it| rings.other_zone(it + bridge));
-        peers.extend(zones.filter_map(|it| it.choose(&mut cx.rngs.spread)));
+            .collect(),
     }
-    peers
+}
+
+/// The members of other zones to which this node repeats a change of `owner`. The owner's zone is left out of
+/// the ring, so that each zone gets a repeat over another link than the one that the tree takes.
+pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Option<Vec<NameHash>> {
+    let rings = cx.table.zone_rings()?;
+    let bridge = BRIDGES.iter().position(|&it| it == rings.rank)?;
+    let skipped = rings.position_of(&cx.table.get(owner)?.record);
+    let count = rings.other_zones() - usize::from(skipped.is_some());
+    let peer = |position: usize| {
+        let position = (position + bridge).checked_rem(count)?;
+        let zone =
+            rings.other_zone(position + usize::from(skipped.is_some_and(|it| it <= position)));
+        // The receiver rotates, and all changes of a batch share it.
+        Some(zone[(cx.local.periods as usize + bridge) % zone.len()])
+    };
+    repeat_positions(count, is_lossy).map(peer).collect()
+}
+
+/// The opposite one of `count` successors, and also the first two under packet loss.
+fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize> {
+    let next = (0..2).filter(|_| is_lossy);
+    BTreeSet::from_iter(next.chain([count / 2])).into_iter()
 }
 
 /// Divides `count` positions among children. A member that may be down gets no other position than its own.

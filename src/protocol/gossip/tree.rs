@@ -252,6 +252,16 @@ impl Disseminator {
         for peer in branches::repeat_peers(cx, is_lossy(cx)) {
             self.send_batch(cx, peer, &batch);
         }
+        let mut remote = BTreeMap::<_, Vec<_>>::new();
+        for item in batch {
+            for peer in branches::remote_repeat_peers(cx, item.0, is_lossy(cx)).unwrap_or_default()
+            {
+                remote.entry(peer).or_default().push(item);
+            }
+        }
+        for (peer, batch) in remote {
+            self.send_batch(cx, peer, &batch);
+        }
     }
 
     /// Sends the records of some members, with their spans, in as few datagrams as possible.

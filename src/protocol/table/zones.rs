@@ -151,6 +151,15 @@ impl<'a> ZoneRings<'a> {
         self.zones.len() - 1
     }
 
+    /// The argument for [`other_zone`](Self::other_zone) that gives the zone of `record`, if there is one.
+    pub fn position_of(self, record: &Record) -> Option<usize> {
+        let index = self
+            .zones
+            .binary_search_by_key(&Place::of(record).zone, |it| it.0)
+            .ok()?;
+        ((index + self.zones.len() - self.own) % self.zones.len()).checked_sub(1)
+    }
+
     /// The members of the zone that follows this node's after `skipped` others.
     pub fn other_zone(self, skipped: usize) -> &'a [NameHash] {
         &self.zones[(self.own + 1 + skipped % self.other_zones()) % self.zones.len()].1

@@ -125,7 +125,7 @@ impl Cluster {
             Path::Event => {
                 events = self
                     .world
-                    .publish(self.origin, Delivery::AtMostOnce, vec![vec![7]])
+                    .publish(self.origin, Delivery::AtLeastOnce, vec![vec![7]])
             }
         }
         let origin = self.origin;
@@ -218,7 +218,7 @@ fn a_change_reaches_each_zone_without_a_detour() {
         };
         let (alone, near, far) = (time(&[10], 1), time(&[10; 3], 1), time(&[10; 3], 3));
         println!("{path:?}: {alone:.4} s alone, {near:.4} s in its zone, {far:.4} s everywhere");
-        assert!(near < 1.5 * alone && far < 0.09 + 1.5 * alone, "{path:?}");
+        assert!(near < 1.25 * alone && far < 0.09 + 1.5 * alone, "{path:?}");
     }
 }
 
@@ -246,7 +246,7 @@ fn most_bytes_of_a_change_stay_in_their_zone() {
 /// several times.
 fn assert_survives(prepare: impl Fn(u64, &dyn Fn() -> Cluster) -> Cluster) {
     for sizes in [[10, 10, 10], [6, 3, 2]] {
-        for path in [Path::Push, Path::Tree] {
+        for path in PATHS {
             let time =
                 |seed| prepare(seed, &|| Cluster::new(seed, &sizes, BY_SITE, path)).spread(3);
             let late = Vec::from_iter((1..=100).filter(|&seed| time(seed) > seconds(2.0)));
@@ -279,6 +279,32 @@ fn a_change_goes_around_a_broken_link() {
         cluster.world.run_for(seconds((seed % 4 * 2) as f64));
         cluster
     });
+}
+
+/// In a busy cluster, probes have no room to repair every change.
+#[test]
+fn the_repeats_alone_take_a_change_around_a_broken_link() {
+    for size in [1, 2, 8] {
+        for seed in 1..=20 {
+            let mut cluster = Cluster::new(seed, &[size; 3], BY_SITE, Path::Tree);
+            cluster.lose(0, 2, 1.0);
+            let repeated = 3 * Config::wan().push_gap + seconds(0.2);
+            assert!(cluster.spread(3) < repeated, "zones of {size}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn small_zones_rarely_need_a_second_round() {
+    for size in [2, 3] {
+        let is_late = |&seed: &u64| {
+            let mut cluster =
+                Cluster::new(seed, &[3 * size], |_, number| Some(number % 3), Path::Push);
+            cluster.lose(0, 0, 0.05);
+            cluster.spread(1) > seconds(0.05)
+        };
+        assert!((1..=200).filter(is_late).count() <= 2, "zones of {size}");
+    }
 }
 
 #[test]

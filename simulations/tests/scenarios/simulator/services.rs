@@ -84,6 +84,7 @@ fn the_workload_is_limited_to_what_fits() {
     );
     for (options, remedy) in [
         ("--instances 501", "1..=500"),
+        ("--untagged", "needs --zones"),
         ("--rate 0", "adjust --rate"),
         ("--rate nan", "adjust --rate"),
         ("--rate inf", "adjust --rate"),
