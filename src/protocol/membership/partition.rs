@@ -53,12 +53,13 @@ impl Membership {
         })
     }
 
-    /// Whether `sender` and this node considered each other dead until recently, in either direction.
+    /// Whether `sender` and this node considered each other dead until recently, in either direction. An
+    /// unknown sender may have been dead for so long that its record has expired.
     fn was_partitioned(&self, cx: &Context, sender: NameHash) -> bool {
         let held_dead = cx
             .table
             .get(sender)
-            .is_some_and(|entry| entry.shown_status() == Status::Dead || entry.is_forgotten());
+            .is_none_or(|entry| entry.shown_status() == Status::Dead || entry.is_forgotten());
         held_dead
             || self.is_verdict_overdue(cx, sender)
             || self.deferred.is_returning(sender, Absence::Long, cx.now)
@@ -203,6 +204,19 @@ impl Membership {
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
     }
+}
+
+/// Whether this node and the newly listed `member` have both run for long enough to have forgotten each other.
+pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
+    let periods = cx
+        .config
+        .dead_retention
+        .div_duration_f64(cx.config.probe_period) as u64;
+    cx.local.periods >= periods
+        && cx
+            .table
+            .get(member)
+            .is_some_and(|it| it.version.0 >= periods)
 }
 
 fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::deferred::Absence;
-use super::{Membership, ephemeral, origins, restarts};
+use super::{Membership, ephemeral, origins, partition, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Timer, restated, state_update};
@@ -263,6 +263,9 @@ impl Membership {
         self.review_origin(cx, member, change);
         self.deferred.settle(member, after);
         let new_instance = change.is_new_instance();
+        if change.before.is_none() && partition::may_have_expired(cx, member) {
+            self.deferred.note_return(member, Absence::Long, cx.now);
+        }
         if let Some(before) = change.before
             && (before.status == Status::Dead || before.forgotten)
         {

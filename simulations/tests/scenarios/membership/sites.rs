@@ -208,6 +208,33 @@ fn the_end_of_a_short_cut_harms_no_neighbour() {
 }
 
 #[test]
+fn a_site_survives_the_return_of_members_that_it_no_longer_knows() {
+    for seed in 1..=20 {
+        let mut world = World::new(Options::seeded(seed));
+        let forgetful = Config {
+            dead_retention: seconds(60.0),
+            ..Config::lan()
+        };
+        for name in ["n1", "n2", "n3"] {
+            world.set_config(name, forgetful.clone());
+        }
+        let nodes = world.start_full(6);
+        let rules = world.partition(&nodes[..3]);
+        world.run_for(seconds(160.0));
+        rules.into_iter().for_each(|it| world.lift(it));
+        let repaired = world.now();
+        assert!(world.run_until(seconds(30.0), World::all_alive).is_some());
+        for &id in &nodes[..3] {
+            assert_eq!(
+                world.news_of(id, EventKind::MemberDead, repaired).count(),
+                0,
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_pause_at_the_end_of_a_cut_is_tolerated() {
     for (seed, before_repair) in (1..).zip([0.0, 0.5, 3.0]) {
         let mut sites = Sites::new(seed, &[8, 2], Tags::Zone);
