@@ -188,8 +188,8 @@ impl Verdict<'_> {
             .any(|at| self.history.has_witness(member.address, &others, at))
     }
 
-    /// The other members that have run recently, with the addresses of those that ran throughout the
-    /// suspicion.
+    /// The other processes that have run recently. Only those have an address that still run, and that could
+    /// meet the observer before the suspicion.
     fn relays(&self) -> Vec<Option<SocketAddr>> {
         let since = self.at.before(evidence_time(&self.observer.config));
         let others = self.world.processes().filter(|it| {
@@ -198,9 +198,18 @@ impl Verdict<'_> {
                 && it.ended_at.is_none_or(|at| at > since)
         });
         let suspected_at = self.at.before(self.observer.config.pause_tolerance);
-        let has_run = |it: &Process| it.ended_at.is_none() && it.clock.started <= suspected_at;
-        let relays = others.map(|it| (&it.name, has_run(it).then_some(it.address)));
-        BTreeMap::from_iter(relays).into_values().collect()
+        let has_met = |relay: &Process| {
+            let times = (0..).map(|it| relay.clock.started + SAMPLE * it);
+            let mut earlier = times.take_while(|&at| at <= suspected_at);
+            earlier.any(|at| {
+                !self
+                    .history
+                    .is_broken(self.observer.address, relay.address, at)
+            })
+        };
+        others
+            .map(|it| (it.ended_at.is_none() && has_met(it)).then_some(it.address))
+            .collect()
     }
 
     /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.
