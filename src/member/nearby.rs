@@ -18,10 +18,18 @@ impl Nearby {
     };
 
     /// Keeps the `instances` of the zone if they are enough, or else those of the region, or else all.
-    /// Pass those of one service that receive traffic, after all other filters.
-    pub(crate) fn narrow<T>(self, instances: &mut Vec<T>, distance: impl Fn(&T) -> Distance) {
+    /// Pass those of one service that receive traffic, after all other filters. An instance of weight 0 does
+    /// not count, because a proxy sends it nothing.
+    pub(crate) fn narrow<T>(
+        self,
+        instances: &mut Vec<T>,
+        distance: impl Fn(&T) -> Distance,
+        weight: impl Fn(&T) -> u16,
+    ) {
         let has_enough = |limit: &Distance| {
-            let mut within = instances.iter().filter(|it| distance(it) <= *limit);
+            let mut within = instances
+                .iter()
+                .filter(|it| distance(it) <= *limit && weight(it) > 0);
             within.nth(self.minimum.get() - 1).is_some()
         };
         let limits = [Distance::SameZone, Distance::SameRegion];
@@ -51,7 +59,7 @@ mod tests {
             (&[], 1, &[]),
         ] {
             let (mut found, minimum) = (instances.to_vec(), minimum.try_into().unwrap());
-            Nearby { minimum }.narrow(&mut found, |it| *it);
+            Nearby { minimum }.narrow(&mut found, |it| *it, |_| 1);
             assert_eq!(found, expected, "{minimum} of {instances:?}");
         }
     }

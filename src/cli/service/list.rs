@@ -1,6 +1,5 @@
 //! `rumord service list`: the cluster's service instances and their health.
 
-use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::Args;
@@ -34,7 +33,8 @@ pub(in crate::cli) struct Arguments {
     /// Show only the healthy instances in the agent's zone, or else its region, or else all; a zone or
     /// region must have COUNT of them [default: 1]
     #[arg(long, value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
-    nearby: Option<NonZeroUsize>,
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    nearby: Option<u32>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -56,6 +56,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         if !down.is_empty() {
             let down = names::list(&down, NAMES_MAX);
             print_stderr(&format!("warning: no healthy instance of {down}"));
+            if arguments.nearby.is_some() && down.parse::<u32>().is_ok() {
+                print_stderr(&format!(
+                    "if {down} is a number of instances, write --nearby={down}"
+                ));
+            }
         }
     }
     Ok(())

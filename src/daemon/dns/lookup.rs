@@ -7,7 +7,7 @@ use domain::base::iana::Rtype;
 
 use super::consul_service::{self, CONSUL};
 use super::context::Context;
-use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone};
+use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, replace_label};
 use super::{cluster_label, reverse};
 use crate::daemon::catalog::{Catalog, Host, Instance, address, routable};
 use crate::daemon::json::full_name;
@@ -147,13 +147,16 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
             found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
             let mut found = routable(found);
+            let mut plain = None;
             if relative.last().is_some_and(|it| it == NEARBY.as_bytes()) {
-                Nearby::ANY.narrow(&mut found, Instance::distance);
+                Nearby::ANY.narrow(&mut found, Instance::distance, Instance::weight);
+                plain = replace_label(name, relative.len() - 1, SERVICE);
             }
+            let names = [name, plain.as_ref().unwrap_or(name)];
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.
             return match found {
-                healthy if !healthy.is_empty() => service_entry(zone, name, &healthy, kind),
+                healthy if !healthy.is_empty() => service_entry(zone, names, &healthy, kind),
                 _ if catalog.may_deny() => Entry::Found(Found::NoData),
                 _ => Entry::Found(Found::Isolated),
             };
@@ -194,11 +197,16 @@ fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     ips.into_iter().map(Data::Address).collect()
 }
 
-/// The entry of the service `name`, from the `instances` that receive traffic.
-fn service_entry(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: Rtype) -> Entry {
+/// The entry of the service with these `names`, from the `instances` that receive traffic.
+fn service_entry(
+    zone: &Zone,
+    names: [&DnsName; 2],
+    instances: &[Instance<'_>],
+    kind: Rtype,
+) -> Entry {
     let located = instances
         .iter()
-        .filter_map(|one| Some((one, locate(one, name)?)));
+        .filter_map(|one| Some((one, locate(one, names)?)));
     if kind == Rtype::SRV {
         let mut seen = HashSet::new();
         let records = located.filter_map(|(one, location)| srv_record(zone, one, location));
@@ -221,8 +229,9 @@ fn service_entry(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: 
     }
 }
 
-/// As in Consul, an instance whose address is the `queried` name itself has its member's address.
-fn locate(one: &Instance<'_>, queried: &DnsName) -> Option<Location> {
+/// As in Consul, an instance whose address is the `queried` name itself has its member's address. For
+/// a nearby name, that includes its form with `service`.
+fn locate(one: &Instance<'_>, queried: [&DnsName; 2]) -> Option<Location> {
     let Some(address) = one.indexed.address() else {
         return Some(Location::Member(one.host.ip));
     };
@@ -230,7 +239,7 @@ fn locate(one: &Instance<'_>, queried: &DnsName) -> Option<Location> {
         return Some(Location::Ip(ip));
     }
     let name = DnsName::vec_from_str(address).ok()?;
-    Some(match name == *queried {
+    Some(match queried.contains(&&name) {
         true => Location::Member(one.host.ip),
         false => Location::Name(name),
     })

@@ -152,6 +152,21 @@ impl Zone {
     }
 }
 
+/// Replaces the label at `index` in `name`. `None` if the result is too long.
+pub(super) fn replace_label(name: &DnsName, index: usize, label: &str) -> Option<DnsName> {
+    let mut octets = Vec::new();
+    for (at, held) in name.iter_labels().enumerate() {
+        let bytes = if at == index {
+            label.as_bytes()
+        } else {
+            held.as_slice()
+        };
+        octets.push(u8::try_from(bytes.len()).ok()?);
+        octets.extend(bytes);
+    }
+    Name::from_octets(octets).ok()
+}
+
 /// A label of a host name (RFC 1123 2.1).
 fn is_host_label(label: &str) -> bool {
     is_label(label) && !label.contains('_')

@@ -90,7 +90,14 @@ impl Selection {
         let mut selected = Availability::select(candidates);
         selected.retain(|(found, _)| !self.needs_address || found.address().is_some());
         if let Some(nearby) = self.nearby {
-            nearby.narrow(&mut selected, |(_, tags)| origin.distance(Site::of(tags)));
+            nearby.narrow(
+                &mut selected,
+                |(_, tags)| origin.distance(Site::of(tags)),
+                |(found, _)| match found.health {
+                    Health::Passing => found.instance.weight,
+                    _ => found.instance.warning_weight,
+                },
+            );
         }
         selected.into_iter().map(|(found, _)| found).collect()
     }

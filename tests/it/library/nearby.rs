@@ -66,6 +66,14 @@ async fn nearby_narrows_the_instances_but_not_the_ring() {
         "n2"
     );
 
+    for (warning_weight, expected) in [(1, "n2"), (0, "n2 n3")] {
+        let mut warning = ServiceInstance::new("web", 80).with_health(Health::Warning, "");
+        warning.warning_weight = warning_weight;
+        local.register_instance(warning).await.unwrap();
+        sleep(SPREAD).await;
+        assert_eq!(members(&client.instances(&nearby)), expected);
+    }
+
     local.set_health("web", Health::Critical, "").await.unwrap();
     sleep(SPREAD).await;
     assert_eq!(members(&client.instances(&nearby)), "n3");

@@ -56,6 +56,16 @@ fn suspects_are_the_last_resort_however_near_they_are() {
 }
 
 #[test]
+fn an_address_that_names_its_own_service_stands_for_the_member() {
+    let snapshot = with_instances(&[
+        ("own", "own.service.rumord"),
+        ("alias", "own.service.rumord"),
+    ]);
+    assert_eq!(targets(&snapshot, "own.nearby"), "n1.node");
+    assert_eq!(targets(&snapshot, "alias.nearby"), "own.service");
+}
+
+#[test]
 fn an_isolated_agent_denies_no_nearby_name() {
     let mut snapshot = in_sites();
     isolate(&mut snapshot);

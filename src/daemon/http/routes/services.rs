@@ -165,13 +165,13 @@ async fn block(
 
 /// Reads `nearby`, which is a flag or a number of instances.
 pub(crate) fn nearby_of(query: &Parameters) -> Result<Option<Nearby>, Problem> {
-    if let Some(Ok(minimum)) = query.one("nearby")?.map(str::parse::<NonZeroUsize>) {
+    let remedy = "expected no value, true, false or a positive number of instances, such as 3";
+    let invalid = || Problem::parameter("nearby", remedy);
+    if let Some(Ok(count)) = query.one("nearby")?.map(str::parse) {
+        let minimum = NonZeroUsize::new(count).ok_or_else(invalid)?;
         return Ok(Some(Nearby { minimum }));
     }
-    let remedy = "expected no value, true, false or a number of instances, such as 3";
-    let is_set = query
-        .flag("nearby")
-        .map_err(|_| Problem::parameter("nearby", remedy))?;
+    let is_set = query.flag("nearby").map_err(|_| invalid())?;
     Ok(is_set.then_some(Nearby::ANY))
 }
 
@@ -259,7 +259,11 @@ impl Selection {
         let selected = names.into_iter().map(of_service).flat_map(|mut found| {
             found.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
             if let Some(nearby) = self.nearby {
-                nearby.narrow(&mut found, |(one, _)| one.distance());
+                nearby.narrow(
+                    &mut found,
+                    |(one, _)| one.distance(),
+                    |(one, _)| one.weight(),
+                );
             }
             found
         });

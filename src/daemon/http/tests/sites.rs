@@ -32,7 +32,6 @@ async fn nearby_applies_to_each_service_after_the_other_filters() {
         ("service=web&nearby=9", "n2 n3 n4"),
         ("service=web&passing", "n2 n3 n4"),
         ("service=web&nearby=false", "n2 n3 n4 n5 n7"),
-        ("service=web&nearby=0", "n2 n3 n4 n5 n7"),
         ("nearby&instance_tag=green", "n3"),
         ("nearby&tag=region=us", "n4"),
         ("nearby&name=n1,n3,n4", "n1 n3"),
@@ -42,7 +41,7 @@ async fn nearby_applies_to_each_service_after_the_other_filters() {
         let answer = api.get(&format!("/v1/services?{query}")).await;
         assert_eq!(members(&answer), expected, "{query}");
     }
-    for value in ["-1", "1.5", "eu", "99999999999999999999", "1&nearby=2"] {
+    for value in ["0", "-1", "1.5", "eu", "99999999999999999999", "1&nearby=2"] {
         let answer = api.get(&format!("/v1/services?nearby={value}")).await;
         assert!(answer.problem(400).contains("nearby"), "{value}");
     }
