@@ -78,7 +78,12 @@ impl Cluster {
             }
         }
         cluster.register(if path == Path::Tree { 40 } else { 1 });
-        let metadata = cluster.world.process(origin).node.own_metadata().unwrap();
+        let metadata = cluster
+            .world
+            .process(origin)
+            .node
+            .own_metadata()
+            .expect("a running node");
         assert_eq!(metadata.is_large(), path == Path::Tree);
         cluster.world.run_for(seconds(4.0));
         cluster
