@@ -25,6 +25,8 @@ const EVIDENCE_TIME: Duration = Duration::from_secs(5);
 const SEPARATED_SHARE: f64 = 0.8;
 /// The resolution at which a separation is measured.
 const SAMPLE: Duration = Duration::from_millis(20);
+/// The samples that two processes need to learn of each other, which allows for retries of a join.
+const MEETING_SAMPLES: usize = 100;
 
 /// The time for which a fault justifies a first-hand verdict.
 pub(super) fn evidence_time(config: &Config) -> Duration {
@@ -200,12 +202,13 @@ impl Verdict<'_> {
         let suspected_at = self.at.before(self.observer.config.pause_tolerance);
         let has_met = |relay: &Process| {
             let times = (0..).map(|it| relay.clock.started + SAMPLE * it);
-            let mut earlier = times.take_while(|&at| at <= suspected_at);
-            earlier.any(|at| {
+            let earlier = times.take_while(|&at| at <= suspected_at);
+            let is_open = |at: &Instant| {
                 !self
                     .history
-                    .is_broken(self.observer.address, relay.address, at)
-            })
+                    .is_broken(self.observer.address, relay.address, *at)
+            };
+            earlier.filter(is_open).nth(MEETING_SAMPLES).is_some()
         };
         others
             .map(|it| (it.ended_at.is_none() && has_met(it)).then_some(it.address))
