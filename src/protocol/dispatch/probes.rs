@@ -96,10 +96,10 @@ impl Subsystems {
         if probe.purpose == Purpose::Scheduled {
             self.locator.on_ack(cx, ack, cx.now.since(probe.sent_at));
         }
-        // The ping of a late ack has usually waited in a paused process, so the ack itself is fresh.
-        let under_way = match probe.timed_out {
-            true => Duration::ZERO,
-            false => cx.now.since(probe.sent_at) / 2,
+        // After a pause of the member, the ping has waited but the ack itself is fresh.
+        let under_way = match cx.now.since(probe.sent_at) {
+            waited if probe.timed_out && waited > cx.config.probe_period => Duration::ZERO,
+            round_trip => round_trip / 2,
         };
         self.prober
             .record_phase(cx, ack.sender.member, ack.period, under_way);

@@ -56,10 +56,10 @@ impl Membership {
     /// Whether `sender` and this node considered each other dead until recently, in either direction. An
     /// unknown sender may have been dead for so long that its record has expired.
     fn was_partitioned(&self, cx: &Context, sender: NameHash) -> bool {
-        let held_dead = cx
-            .table
-            .get(sender)
-            .is_none_or(|entry| entry.shown_status() == Status::Dead || entry.is_forgotten());
+        let held_dead = match cx.table.get(sender) {
+            Some(entry) => entry.shown_status() == Status::Dead || entry.is_forgotten(),
+            None => may_have_expired(cx, sender),
+        };
         held_dead
             || self.is_verdict_overdue(cx, sender)
             || self.deferred.is_returning(sender, Absence::Long, cx.now)
@@ -206,7 +206,8 @@ impl Membership {
     }
 }
 
-/// Whether this node and the newly listed `member` have both run for long enough to have forgotten each other.
+/// Whether this node and an unknown or newly listed `member` may have run for long enough to forget each
+/// other.
 pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
     let periods = cx
         .config
@@ -216,7 +217,7 @@ pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
         && cx
             .table
             .get(member)
-            .is_some_and(|it| it.version.0 >= periods)
+            .is_none_or(|it| it.version.0 >= periods)
 }
 
 fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
