@@ -9,12 +9,12 @@
 //! varies. A formula such as `fanout^k` captures neither, so the model is evaluated by sampling.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
-use rand::seq::SliceRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use serde::{Deserialize, Serialize};
 
 use super::{NARROW_MAX, ROUNDS_MAX, Spreader, Trial, count_informed};
@@ -36,13 +36,11 @@ pub struct Prediction {
     pub informed: Vec<u64>,
 }
 
-/// Returns `None` for concurrent pushes, which members batch, for pushes by zone, and if no datagram arrives.
+/// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
 pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
     let pushes = match trial.spreader {
         _ if trial.loss >= 1.0 => return None,
-        Spreader::Product if trial.concurrency() > 1 || environment.has_tagged_zones() => {
-            return None;
-        }
+        Spreader::Product if trial.concurrency() > 1 => return None,
         Spreader::Product => pushes(environment, trial),
         Spreader::Infection => Vec::new(),
     };
@@ -52,6 +50,7 @@ pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
         pushes,
         topology: environment.topology(trial.nodes),
         rng: fork(trial.seed, Consumer::Scenario),
+        rings: Vec::new(),
         steps: BinaryHeap::new(),
     };
     let round = trial.spreader.round(environment);
@@ -113,6 +112,8 @@ struct Model<'a> {
     trial: &'a Trial,
     pushes: Vec<Push>,
     topology: Topology,
+    /// The ring of each tagged zone.
+    rings: Vec<Vec<usize>>,
     rng: Xoshiro256PlusPlus,
     /// The pending steps, with their times and members.
     steps: BinaryHeap<Reverse<(Duration, usize, Step)>>,
@@ -123,6 +124,7 @@ impl Model<'_> {
     fn spread(&mut self) -> Vec<Duration> {
         let (config, nodes) = (&self.environment.config, self.trial.nodes);
         self.topology.zones.shuffle(&mut self.rng);
+        self.draw_rings();
         self.steps.clear();
         self.plan(Duration::ZERO, 0, Step::Receive);
         for member in 0..nodes {
@@ -168,9 +170,68 @@ impl Model<'_> {
         }
     }
 
+    fn draw_rings(&mut self) {
+        if self.environment.has_tagged_zones() {
+            self.rings = vec![Vec::new(); self.topology.latencies.len()];
+            for (member, &zone) in self.topology.zones.iter().enumerate() {
+                self.rings[zone].push(member);
+            }
+            self.rings.retain(|it| !it.is_empty());
+            self.rings
+                .iter_mut()
+                .for_each(|it| it.shuffle(&mut self.rng));
+            self.rings.shuffle(&mut self.rng);
+        }
+    }
+
+    /// The receivers of a push, as in `protocol::context::push_peers`.
     fn peers(&mut self, member: usize, push: Push) -> Vec<usize> {
-        let (nodes, others) = (self.trial.nodes, self.trial.nodes - 1);
-        let peer = |distance: usize| (member + 1 + distance % others) % nodes;
+        let mut peers = self.peers_by_zone(member, push).unwrap_or_default();
+        for peer in self.on_ring(member, self.trial.nodes, push) {
+            if peers.len() < push.ring + push.random && !peers.contains(&peer) {
+                peers.push(peer);
+            }
+        }
+        peers
+    }
+
+    fn peers_by_zone(&mut self, member: usize, mut push: Push) -> Option<Vec<usize>> {
+        let count = Some(self.rings.len()).filter(|&it| it > 1)?;
+        let place = |(zone, ring): (usize, &Vec<usize>)| {
+            Some((zone, ring.iter().position(|&it| it == member)?, ring.len()))
+        };
+        let (zone, rank, size) = self.rings.iter().enumerate().find_map(place)?;
+        let copies = self
+            .on_ring(zone, count, push)
+            .into_iter()
+            .cycle()
+            .take(push.ring + push.random);
+        let share = copies
+            .zip(2 * push.offset..)
+            .filter(|it| it.1 % size == rank);
+        let mut zones = BTreeSet::from_iter(share.map(|it| it.0));
+        if member == 0 && push.offset == 0 {
+            zones.extend([1, 2, count - 1, count - 2].map(|it| (zone + it) % count));
+            zones.remove(&zone);
+        } else {
+            let left = (push.ring + push.random - zones.len()).max(1);
+            push.ring = push.ring.min(left);
+            push.random = left - push.ring;
+        }
+        let near = self
+            .on_ring(rank, size, push)
+            .into_iter()
+            .map(|it| self.rings[zone][it]);
+        let far = zones
+            .iter()
+            .filter_map(|&it| self.rings[it].choose(&mut self.rng).copied());
+        Some(near.chain(far).collect())
+    }
+
+    /// The successors and random peers of `position` on a ring of `size`.
+    fn on_ring(&mut self, position: usize, size: usize, push: Push) -> Vec<usize> {
+        let others = size - 1;
+        let peer = |distance: usize| (position + 1 + distance % others) % size;
         let ring = push.offset..push.offset + push.ring.min(others);
         let mut peers: Vec<usize> = ring.map(peer).collect();
         while peers.len() < others.min(push.ring + push.random) {

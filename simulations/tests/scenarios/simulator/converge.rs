@@ -71,6 +71,7 @@ fn the_prediction_follows_the_protocol_and_the_network() {
         "--both --loss 0,0.3",
         "--loss 0 --fanout 2",
         "--loss 0 --zones a,b --zone-latency 5ms",
+        "--loss 0 --zones a,b --zone-latency 5ms --untagged",
     ] {
         space.run(&format!("converge --nodes 48 --runs 8 --out . {options}"));
         for round in space.records("converge-rounds.jsonl") {
