@@ -147,7 +147,7 @@ enum Command {
     /// Turn maintenance mode on or off
     #[command(subcommand, alias = "maint")]
     Maintenance(maintenance::Command),
-    /// Wait until enough members are alive or the cluster has converged
+    /// Wait for alive members, healthy service instances or convergence
     Wait(wait::Arguments),
     /// Broadcast a user event to all members
     Event(event::Arguments),
@@ -414,6 +414,7 @@ mod tests {
         "dev",
         "keygen",
         "top",
+        "service watch",
         "config check",
         "config default",
         "config import",

@@ -59,7 +59,7 @@ mod startup;
 #[cfg(feature = "store")]
 pub mod store;
 #[cfg(feature = "daemon")]
-mod subprocess;
+pub(crate) mod subprocess;
 #[cfg(feature = "metrics")]
 pub mod telemetry;
 #[cfg(feature = "daemon")]

@@ -335,7 +335,7 @@ impl Client {
     /// # Errors
     /// The agent is unreachable or returned an error.
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.get_within(path, &[], READ_TIMEOUT)
+        self.parse(self.get_within(path, &[], READ_TIMEOUT)?)
     }
 
     /// Sends a blocking query, which the agent may hold for up to `wait`.
@@ -348,6 +348,19 @@ impl Client {
         query: &[(&str, String)],
         wait: Duration,
     ) -> Result<T, Failure> {
+        self.parse(self.send_blocking(path, query, wait)?)
+    }
+
+    /// Like [`Client::get_blocking`], but returns the response whatever its status.
+    ///
+    /// # Errors
+    /// The agent is unreachable.
+    pub(super) fn send_blocking(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        wait: Duration,
+    ) -> Result<Answer, Failure> {
         let margin = match self.patience {
             // A busy agent can queue a read at several budgets in turn.
             Patience::Unlimited => RESPONSE_TIMEOUT,
@@ -357,12 +370,12 @@ impl Client {
         self.get_within(path, query, wait + margin)
     }
 
-    fn get_within<T: DeserializeOwned>(
+    fn get_within(
         &self,
         path: &str,
         query: &[(&str, String)],
         timeout: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<Answer, Failure> {
         let mut target = path.to_owned();
         for (name, value) in query {
             target.push(if target.contains('?') { '&' } else { '?' });
@@ -383,7 +396,11 @@ impl Client {
             std::thread::sleep(BUSY_PAUSE);
             response = call();
         }
-        let answer = self.read(response)?.done()?;
+        self.read(response)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, answer: Answer) -> Result<T, Failure> {
+        let answer = answer.done()?;
         serde_json::from_value(answer.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
@@ -494,6 +511,11 @@ impl Answer {
             return Ok(self);
         }
         Err(Failure::new(EXIT_FAILED, self.problem()))
+    }
+
+    /// Whether the same request may succeed later.
+    pub(super) fn is_temporary_failure(&self) -> bool {
+        matches!(self.status, 408 | 429 | 500..)
     }
 
     /// The message of a problem document, on one line.

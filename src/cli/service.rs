@@ -1,11 +1,13 @@
 //! `rumord service`: lists the cluster's service instances and manages those of this node.
 
 mod add;
+pub(super) mod discovery;
 pub(super) mod groups;
 pub(super) mod list;
 mod lookup;
 mod retire;
 mod summary;
+mod watch;
 
 use std::time::Duration;
 
@@ -33,6 +35,8 @@ pub(super) enum Command {
     /// List the cluster's service instances and why any are failing
     #[command(alias = "ls")]
     List(list::Arguments),
+    /// Follow a service's healthy instances, and run a command when they change
+    Watch(watch::Arguments),
     /// Register or replace a service instance
     #[command(alias = "register")]
     Add(Box<add::Arguments>),
@@ -94,6 +98,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Summary(arguments) => summary::run(arguments),
         Command::List(arguments) => list::run(arguments),
+        Command::Watch(arguments) => watch::run(arguments),
         Command::Add(arguments) => add::run(arguments),
         Command::Remove(instance) => instance.change("removed", |client, path| {
             client.send(Request::delete(path, WAIT))

@@ -94,8 +94,15 @@ const FLAGS: &[(&str, &[Advice])] = &[
         ("service", "use `rumord service disable ID` or `rumord service enable ID`"),
     ]),
     ("service add", &[("name", "use `rumord service add NAME --port PORT`")]),
+    ("service watch", &[
+        ("tag", "use --instance-tag"),
+        ("passingonly", "omit it, because only instances that receive traffic are listed"),
+    ]),
+    ("wait", &[("tag", "use --instance-tag with --service")]),
     ("watch", &[
-        ("type service state passingonly", "use --kind, such as user or service-health"),
+        ("type", "use `rumord service watch NAME` for a service, or --kind for events"),
+        ("service passingonly", "use `rumord service watch NAME -- COMMAND`"),
+        ("state", "use --kind service-health"),
     ]),
     #[cfg(feature = "locks")]
     ("lock", &[

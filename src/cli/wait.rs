@@ -1,9 +1,12 @@
-//! `rumord wait`: blocks until enough members are alive, the cluster has converged, or both.
+//! `rumord wait`: blocks until enough members are alive, a service is healthy, or the cluster has
+//! converged. The conditions can be combined.
+
+mod service;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use super::client::{Client, Patience, Target};
@@ -30,19 +33,23 @@ const PROGRESS_WAIT: Duration = Duration::from_secs(2);
 const EXAMPLE: &str = "\
 Also waits for the agent to start. On timeout, prints the unmet condition and exits with code 1.
 
-Example: rumord wait --alive 5 --converged --timeout 2m";
+Examples:
+  rumord wait --alive 5 --converged --timeout 2m
+  rumord wait --service web --healthy 3 --instance-tag v=2";
 
 /// Arguments of `rumord wait`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLE)]
-#[group(id = "condition", required = true, multiple = true, args = ["alive", "converged"])]
+#[command(group = ArgGroup::new("condition").required(true).multiple(true).args(["alive", "service", "converged"]))]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
     /// Wait until at least N members are alive
     #[arg(long, value_name = "N")]
     alive: Option<usize>,
-    /// Wait until all alive members have everything that this agent has now
+    #[command(flatten)]
+    service: service::Condition,
+    /// Wait until all alive members have everything that this agent has once the other conditions hold
     #[arg(long)]
     converged: bool,
     /// Maximum time to wait, such as 30s or 5m
@@ -59,6 +66,7 @@ pub(super) struct Arguments {
 struct State {
     index: u64,
     counts: Option<Counts>,
+    service: service::Tally,
     agreement: Option<Agreement>,
     /// The index at which the wait for convergence began, unless the agent is too old to state it.
     checkpoint: Option<u64>,
@@ -104,10 +112,21 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 impl State {
     /// Blocks for up to `wait` on the first unmet condition.
     fn poll(&mut self, client: &Client, wanted: &Arguments, wait: Duration) -> Result<(), Failure> {
-        let few = |state: &State| state.counts.is_none_or(|counts| !enough(wanted, counts));
-        if wanted.alive.is_some() && few(self) {
-            self.poll_table(client, self.index, wait)?;
-            if wanted.converged && !few(self) {
+        if !self.has_counts(wanted) {
+            // An earlier checkpoint would not cover the change that reaches the counts.
+            self.agreement = None;
+            if self.has_members(wanted) {
+                wanted.service.poll(client, &mut self.service, wait)?;
+                if wanted.alive.is_some() || (wanted.converged && self.has_counts(wanted)) {
+                    self.poll_table(client, 0, Duration::ZERO)?;
+                }
+            } else {
+                self.poll_table(client, self.index, wait)?;
+                wanted
+                    .service
+                    .poll(client, &mut self.service, Duration::ZERO)?;
+            }
+            if wanted.converged && self.has_counts(wanted) {
                 self.begin_convergence(client)?;
             }
         } else if wanted.converged {
@@ -115,8 +134,11 @@ impl State {
                 self.begin_convergence(client)?;
             }
             self.agreement = Some(client.agreement(wait, self.checkpoint)?);
-            // Members may have died during the wait.
+            // Members may have died during the wait, and instances may have failed.
             self.poll_table(client, 0, Duration::ZERO)?;
+            wanted
+                .service
+                .poll(client, &mut self.service, Duration::ZERO)?;
         }
         Ok(())
     }
@@ -136,22 +158,37 @@ impl State {
         Ok(())
     }
 
+    fn has_members(&self, wanted: &Arguments) -> bool {
+        wanted.alive.is_none() || self.counts.is_some_and(|counts| enough(wanted, counts))
+    }
+
+    /// Whether the conditions that precede convergence hold.
+    fn has_counts(&self, wanted: &Arguments) -> bool {
+        self.has_members(wanted) && wanted.service.is_met(&self.service)
+    }
+
     fn satisfies(&self, wanted: &Arguments) -> bool {
-        self.counts.is_some_and(|counts| enough(wanted, counts))
+        self.has_counts(wanted)
             && (!wanted.converged || self.agreement.as_ref().is_some_and(Agreement::is_reached))
     }
 
-    /// `{"alive":5,"agree":5,"fingerprint":".."}`; fields that were not queried are null.
+    /// `{"alive":5,"healthy":3,"agree":5,"fingerprint":".."}`; fields that were not queried are null.
     fn json(&self) -> Value {
         let agreement = self.agreement.as_ref();
         json!({
             "alive": self.counts.map(|counts| counts.alive),
+            "healthy": self.service.healthy,
             "agree": agreement.map(Agreement::confirmed),
             "fingerprint": agreement.map(|it| it.fingerprint.as_str()),
         })
     }
 
     fn done(&self, wanted: &Arguments) -> String {
+        let service = wanted.service.done(&self.service);
+        service.unwrap_or_default() + &self.members_done(wanted)
+    }
+
+    fn members_done(&self, wanted: &Arguments) -> String {
         let alive = self.counts.map_or(0, |counts| counts.alive);
         match &self.agreement {
             Some(agreement) if wanted.converged => {
@@ -164,6 +201,7 @@ impl State {
                     _ => format!("{agree} members agree on table {table}\n"),
                 }
             }
+            _ if wanted.alive.is_none() => String::new(),
             _ if alive == 1 => "1 member is alive\n".to_owned(),
             _ => format!("{alive} members are alive\n"),
         }
@@ -197,6 +235,7 @@ impl State {
                  members`"
             ));
         }
+        reasons.extend(wanted.service.missing(&self.service));
         if let Some(agreement) = self.agreement.as_ref().filter(|state| !state.is_reached()) {
             reasons.push(lagging(agreement));
         }

@@ -1,4 +1,4 @@
-//! Launches handlers and command checks, and reaps orphans when the agent is PID 1.
+//! Launches handlers, checks and the commands of watches, and reaps orphans when the agent is PID 1.
 //!
 //! In a container, the processes that a handler leaves behind become children of the agent and stay
 //! zombies until it waits for them. Waiting for any child can also collect a handler, so the reaper
@@ -12,6 +12,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use rustix::process::{Pid, RawPid, Signal, WaitOptions, getpid, kill_process_group, wait};
 use thiserror::Error;
@@ -43,7 +44,7 @@ pub(super) fn resolves(program: &OsStr, is_executable: impl Fn(&Path) -> bool) -
 
 /// The reason why a program did not start.
 #[derive(Debug, Error)]
-pub(super) enum SpawnError {
+pub(crate) enum SpawnError {
     #[error("the command is empty")]
     Empty,
     #[error("cannot run {0:?} ({1})")]
@@ -52,7 +53,7 @@ pub(super) enum SpawnError {
 
 /// A child process that leads its own process group. Dropping it kills the group, unless it was
 /// [detached](Self::detach). Its exit status cannot be lost to [`reap_orphans`].
-pub(super) struct Child {
+pub(crate) struct Child {
     process: tokio::process::Child,
     pid: Pid,
     kill_on_drop: bool,
@@ -61,7 +62,7 @@ pub(super) struct Child {
 impl Child {
     /// Starts the program and arguments in `words`, without a shell. `configure` sets its variables
     /// and standard streams, and returns the caller's ends of any pipes.
-    pub(super) fn spawn<T>(
+    pub(crate) fn spawn<T>(
         words: &[String],
         configure: impl FnOnce(&mut Command) -> io::Result<T>,
     ) -> Result<(Self, T), SpawnError> {
@@ -89,19 +90,26 @@ impl Child {
         })
     }
 
-    pub(super) fn take_stdin(&mut self) -> Option<ChildStdin> {
+    pub(crate) fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.process.stdin.take()
     }
 
-    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
+    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.process.wait().await.or_else(|error| {
             let saved = statuses().get(&self.pid.as_raw_pid()).copied();
             saved.flatten().ok_or(error)
         })
     }
 
+    /// Sends the group SIGTERM, and kills it when its leader has exited or `grace` has passed.
+    pub(crate) async fn terminate(mut self, grace: Duration) {
+        // The group may already be empty.
+        let _ = kill_process_group(self.pid, Signal::TERM);
+        let _ = tokio::time::timeout(grace, self.wait()).await;
+    }
+
     /// Lets the rest of the process group keep running.
-    pub(super) fn detach(mut self) {
+    pub(crate) fn detach(mut self) {
         self.kill_on_drop = false;
     }
 }

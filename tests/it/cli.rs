@@ -12,6 +12,8 @@ mod output;
 mod query;
 mod ring;
 mod rtt;
+mod service_wait;
+mod service_watch;
 mod services;
 mod tag_filters;
 mod top;

@@ -19,6 +19,7 @@ mod queries;
 mod restart;
 mod rollback;
 mod scopes;
+mod service_commands;
 mod services;
 mod stored_data;
 mod zones;

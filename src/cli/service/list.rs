@@ -30,33 +30,46 @@ pub(in crate::cli) struct Arguments {
     /// Show only instances that are not passing
     #[arg(long)]
     failing: bool,
-    /// Show only the healthy instances in the agent's zone, or else its region, or else all; a zone or
-    /// region must have COUNT of them [default: 1]
-    #[arg(long, value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-    nearby: Option<u32>,
+    #[command(flatten)]
+    nearby: Nearby,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
+}
+
+/// The flag `--nearby`.
+#[derive(Args, Debug)]
+pub(super) struct Nearby {
+    /// Select only the healthy instances in the agent's zone, or else its region, or else all; a zone or
+    /// region must have COUNT of them [default: 1]
+    #[arg(long = "nearby", value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    count: Option<u32>,
+}
+
+impl Nearby {
+    pub(super) fn parameter(&self) -> Option<(&'static str, String)> {
+        self.count.map(|count| ("nearby", count.to_string()))
+    }
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut query = vec![("failing", arguments.failing.to_string())];
     query.extend(arguments.name.clone().map(|name| ("service", name)));
     query.extend(arguments.member.clone().map(|name| ("name", name)));
-    query.extend(arguments.nearby.map(|count| ("nearby", count.to_string())));
+    query.extend(arguments.nearby.parameter());
     let (body, list) = fetch(&arguments.target.client()?, &query).map_err(advise_upgrade)?;
     show(arguments.format, &body, |_| table(&list.instances))?;
     // A filter may hide the healthy instances of a service.
     if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
-        let down = match arguments.nearby {
+        let down = match arguments.nearby.count {
             Some(_) if list.instances.is_empty() => Vec::from_iter(arguments.name.clone()),
             _ => groups::names(&Group::all(list.instances), Status::Down),
         };
         if !down.is_empty() {
             let down = names::list(&down, NAMES_MAX);
             print_stderr(&format!("warning: no healthy instance of {down}"));
-            if arguments.nearby.is_some() && down.parse::<u32>().is_ok() {
+            if arguments.nearby.count.is_some() && down.parse::<u32>().is_ok() {
                 print_stderr(&format!(
                     "if {down} is a number of instances, write --nearby={down}"
                 ));
@@ -67,7 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Explains an older agent's refusal of `nearby`.
-fn advise_upgrade(failure: Failure) -> Failure {
+pub(super) fn advise_upgrade(failure: Failure) -> Failure {
     if !failure.message.contains(r#""nearby": unknown parameter"#) {
         return failure;
     }

@@ -66,7 +66,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("audit", "`rumord history` lists the changes"),
     (
         "watches",
-        "run `consul watch` against the agent, or add a handler",
+        "run `rumord service watch` or `consul watch` against the agent; for events, add a handler",
     ),
     (
         "advertise_addr_* advertise_addrs advertise_reconnect_timeout alt_domain atlas_* \

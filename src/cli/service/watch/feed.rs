@@ -1,0 +1,108 @@
+//! Follows a service on a thread of its own, and keeps only the latest list.
+
+use std::convert::Infallible;
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::sync::watch;
+
+use crate::api::ServiceInstances;
+use crate::cli::api::Instance;
+use crate::cli::client::Client;
+use crate::cli::output::print_stderr;
+use crate::cli::reconnect::Reconnect;
+use crate::cli::service::discovery::{Cursor, Lookup, Selection};
+use crate::cli::{EXIT_FAILED, Failure};
+
+/// Wait time of each blocking query.
+const READ_WAIT: Duration = Duration::from_secs(30);
+/// The wait time while the agent's view is incomplete, because a query does not return when that ends.
+const INCOMPLETE_WAIT: Duration = Duration::from_secs(1);
+
+/// A line of JSON, or the failure that has ended the feed.
+type Update = Result<String, Failure>;
+
+/// The receiving end of the thread.
+pub(super) struct Feed(watch::Receiver<Update>);
+
+impl Feed {
+    pub(super) fn start(client: Client, selection: Selection) -> io::Result<Self> {
+        let (sender, receiver) = watch::channel(Err(stopped()));
+        thread::Builder::new().name("feed".into()).spawn(move || {
+            let Err(failure) = follow(&client, &selection, &sender);
+            sender.send_modify(|update| *update = Err(failure));
+        })?;
+        Ok(Feed(receiver))
+    }
+
+    /// Waits for an update that [`latest`](Self::latest) has not returned yet.
+    pub(super) async fn changed(&mut self) {
+        // If the thread has ended, `latest` returns the reason.
+        let _ = self.0.changed().await;
+    }
+
+    pub(super) fn latest(&mut self) -> Update {
+        let has_ended = self.0.has_changed().is_err();
+        let line = self.0.borrow_and_update().clone()?;
+        if has_ended { Err(stopped()) } else { Ok(line) }
+    }
+}
+
+fn stopped() -> Failure {
+    Failure::new(
+        EXIT_FAILED,
+        "the watch has stopped unexpectedly; start it again",
+    )
+}
+
+fn follow(
+    client: &Client,
+    selection: &Selection,
+    updates: &watch::Sender<Update>,
+) -> Result<Infallible, Failure> {
+    let (mut cursor, mut reconnect) = (Cursor::default(), Reconnect::default());
+    let mut sent: Option<ServiceInstances<'static>> = None;
+    let mut was_refused = false;
+    loop {
+        let wait = match &sent {
+            Some(list) if !list.complete => INCOMPLETE_WAIT,
+            _ => READ_WAIT,
+        };
+        match reconnect.take(cursor.next(client, selection, wait))? {
+            Some(Lookup::Found(body, list)) => {
+                if std::mem::take(&mut was_refused) {
+                    print_stderr("the agent answers lookups again");
+                }
+                if sent.as_ref().is_none_or(|sent| is_change(sent, &list)) {
+                    updates.send_modify(|update| *update = Ok(format!("{body}\n")));
+                    sent = Some(list);
+                }
+            }
+            Some(Lookup::Refused(reason)) if !was_refused => {
+                print_stderr(&format!("{reason}; retrying"));
+                was_refused = true;
+            }
+            Some(Lookup::Refused(_)) | None => {}
+        }
+    }
+}
+
+/// A list that becomes complete is a change too, so that a command may skip incomplete ones.
+fn is_change(old: &ServiceInstances<'static>, new: &ServiceInstances<'static>) -> bool {
+    let before = old.instances.iter().map(routing);
+    (new.complete && !old.complete) || before.ne(new.instances.iter().map(routing))
+}
+
+/// The fields by which a client may route. The others only explain the health.
+fn routing(it: &Instance) -> impl PartialEq {
+    let identity = (&it.service, &it.member, &it.id);
+    (
+        identity,
+        &it.address,
+        it.port,
+        it.weight,
+        &it.tags,
+        &it.meta,
+        &it.health,
+    )
+}

@@ -1,0 +1,192 @@
+//! The condition `--service`: enough healthy instances on alive members.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, RangedU64ValueParser};
+
+use crate::api::ServiceInstances;
+use crate::cli::Failure;
+use crate::cli::api::{Instance, Table};
+use crate::cli::client::Client;
+use crate::cli::output::{count, escape};
+use crate::cli::service::discovery::{self, Cursor, Lookup, Selection};
+use crate::cli::service::list::PATH;
+use crate::member::{Health, NodeName};
+
+/// The wait time while discovery offers an instance whose member is not alive. With
+/// `keep_suspects`, that member's recovery does not end a blocking query.
+const SUSPECT_WAIT: Duration = Duration::from_millis(500);
+/// Maximum number of failing instances described in a message.
+const FAILURES_NAMED: usize = 5;
+/// The kind of the check that a drained instance has.
+const DRAIN_KIND: &str = "maintenance";
+
+/// The flags of the condition.
+#[derive(Args, Debug)]
+pub(super) struct Condition {
+    /// Wait until this service has enough healthy instances on alive members
+    #[arg(long, value_name = "NAME")]
+    service: Option<NodeName>,
+    /// Number of healthy instances to wait for
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "service")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
+    healthy: usize,
+    /// Count only instances with this tag of their own. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]", requires = "service")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    instance_tag: Vec<String>,
+    /// Count only instances with this ID, which several members may use
+    #[arg(long, requires = "service", value_parser = NonEmptyStringValueParser::new())]
+    id: Option<String>,
+    /// Count only instances on this member
+    #[arg(long, value_name = "NAME", requires = "service")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    member: Option<String>,
+}
+
+/// What the agent last reported about the service.
+#[derive(Default)]
+pub(super) struct Tally {
+    cursor: Cursor,
+    /// The number of instances that count, if it is known.
+    pub(super) healthy: Option<usize>,
+    offers_suspects: bool,
+    /// The reason why too few instances count.
+    cause: String,
+}
+
+/// The status of each member that is not alive, by name.
+type Absent = BTreeMap<String, String>;
+
+impl Condition {
+    /// Whether the count is reached, or no service was named.
+    pub(super) fn is_met(&self, tally: &Tally) -> bool {
+        self.service.is_none() || tally.healthy >= Some(self.healthy)
+    }
+
+    /// Waits up to `wait` for the instances to change, and counts them.
+    pub(super) fn poll(
+        &self,
+        client: &Client,
+        tally: &mut Tally,
+        wait: Duration,
+    ) -> Result<(), Failure> {
+        let Some(service) = &self.service else {
+            return Ok(());
+        };
+        let mut selection = discovery::select(service, &self.instance_tag);
+        selection.extend(self.member.clone().map(|name| ("name", name)));
+        let wait = match tally.offers_suspects {
+            true => wait.min(SUSPECT_WAIT),
+            false => wait,
+        };
+        let offered = match tally.cursor.next(client, &selection, wait)? {
+            Lookup::Found(_, list) => self.with_id(list),
+            Lookup::Refused(reason) => {
+                (tally.healthy, tally.cause) = (None, reason);
+                return Ok(());
+            }
+        };
+        let absent = absent_members(client)?;
+        let healthy = offered
+            .iter()
+            .filter(|it| !absent.contains_key(&*it.member))
+            .count();
+        tally.healthy = Some(healthy);
+        tally.offers_suspects = healthy < offered.len();
+        if !self.is_met(tally) {
+            tally.cause = self.find_cause(client, &selection, &absent)?;
+        }
+        Ok(())
+    }
+
+    /// The line that reports success.
+    pub(super) fn done(&self, tally: &Tally) -> Option<String> {
+        let instances = count(tally.healthy?, "healthy instance");
+        Some(format!("{} has {instances}\n", self.service.as_ref()?))
+    }
+
+    /// Describes the condition if it is unmet.
+    pub(super) fn missing(&self, tally: &Tally) -> Option<String> {
+        let service = self.service.as_ref().filter(|_| !self.is_met(tally))?;
+        let (wanted, cause) = (self.healthy, &tally.cause);
+        Some(match tally.healthy {
+            Some(healthy) => {
+                format!(
+                    "{healthy} of {wanted} required instances of {service} are healthy; {cause}"
+                )
+            }
+            None => format!("the agent cannot look up {service}: {cause}"),
+        })
+    }
+
+    fn with_id(&self, mut list: ServiceInstances<'static>) -> Vec<Instance> {
+        if let Some(id) = &self.id {
+            list.instances.retain(|it| it.id.eq_ignore_ascii_case(id));
+        }
+        list.instances
+    }
+
+    fn find_cause(
+        &self,
+        client: &Client,
+        selection: &Selection,
+        absent: &Absent,
+    ) -> Result<String, Failure> {
+        let mut all = self.with_id(client.get_blocking(PATH, selection, Duration::ZERO)?);
+        // Failures come before drains, because the list may be cut.
+        all.sort_by_key(|it| it.checks.iter().any(|check| check.kind == DRAIN_KIND));
+        let mut failures = Vec::from_iter(all.iter().filter_map(|it| failure(it, absent)));
+        if failures.is_empty() {
+            let other = if all.is_empty() { "" } else { " other" };
+            return Ok(format!(
+                "no{other} instance matches; see `rumord service list`"
+            ));
+        }
+        if let more @ 1.. = failures.len().saturating_sub(FAILURES_NAMED) {
+            failures.truncate(FAILURES_NAMED);
+            failures.push(format!("`rumord service list --failing` shows {more} more"));
+        }
+        Ok(escape(&failures.join("; ")))
+    }
+}
+
+/// Discovery may offer instances on suspect members, so only the member table tells which count.
+fn absent_members(client: &Client) -> Result<Absent, Failure> {
+    let query = [("status", "suspect,dead,left".to_owned())];
+    let table: Table = client.get_blocking("/v1/members", &query, Duration::ZERO)?;
+    let members = table.members.iter();
+    Ok(members
+        .map(|it| (it.name.to_string(), it.status.to_string()))
+        .collect())
+}
+
+/// Says why `instance` does not count, unless it does.
+fn failure(instance: &Instance, absent: &Absent) -> Option<String> {
+    let reason = match absent.get(&*instance.member) {
+        Some(status) => format!("the member is {status}"),
+        None if instance.severity() != Health::Critical => return None,
+        None => failing_checks(instance).unwrap_or_else(|| instance.reason.clone()),
+    };
+    Some(format!("{} on {}: {reason}", instance.id, instance.member))
+}
+
+fn failing_checks(instance: &Instance) -> Option<String> {
+    let critical = instance
+        .checks
+        .iter()
+        .filter(|it| it.status == Health::Critical.as_str());
+    let described = Vec::from_iter(critical.map(|check| {
+        let (state, detail) = match &*check.kind {
+            DRAIN_KIND => ("drained".to_owned(), &check.notes),
+            _ => (format!("check {} is critical", check.id), &check.output),
+        };
+        match detail.trim().lines().next() {
+            Some(line) => format!("{state} ({line})"),
+            None => state,
+        }
+    }));
+    (!described.is_empty()).then(|| described.join(", "))
+}
