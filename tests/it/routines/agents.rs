@@ -2,6 +2,7 @@
 
 mod fleet;
 mod host;
+mod recipes;
 mod sampler;
 mod sites;
 

@@ -119,6 +119,10 @@ impl Fleet {
         self.host(name).dns_address()
     }
 
+    pub fn http_address(&mut self, name: &str) -> String {
+        self.host(name).agent().http.clone()
+    }
+
     /// Discards a machine. The next host of this name has a new address and an empty disk.
     pub fn discard(&mut self, name: &str) {
         self.hosts.remove(name);
@@ -213,6 +217,21 @@ impl Fleet {
     pub fn undrain(&mut self, name: &str, service: &str, port: u16) {
         self.observer.record(name, Step::Register(service, port));
         self.command(name, &format!("service enable {service}-{port}"));
+    }
+
+    /// Starts a maintenance window on a host whose services are all in its settings.
+    pub fn begin_maintenance(&mut self, name: &str) {
+        for (service, port) in self.host(name).services.clone() {
+            self.observer.record(name, Step::Withdraw(service, port));
+        }
+        self.command(name, "maintenance on --for 1h");
+    }
+
+    pub fn end_maintenance(&mut self, name: &str) {
+        for (service, port) in self.host(name).services.clone() {
+            self.observer.record(name, Step::Register(service, port));
+        }
+        self.command(name, "maintenance off");
     }
 
     /// Registers an instance with a TTL check, and reports it as passing.

@@ -1,0 +1,58 @@
+//! The recipes of docs/nginx.md and docs/rolling-deployment.md, taken from those pages.
+
+mod backend;
+mod deployment;
+mod nginx;
+mod upstreams;
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
+
+use support::{Dir, binary, tools};
+
+/// Each code block in `language` on a page of the manual.
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    let text = fs::read_to_string(tools::repository(&format!("docs/{page}.md"))).expect(page);
+    let opening = format!("{language}\n");
+    text.split("```")
+        .filter_map(|it| it.strip_prefix(&opening))
+        .map(String::from)
+        .collect()
+}
+
+/// Replaces a path or an address, which must occur, so that no recipe touches the real one.
+fn relocate(recipe: &str, from: &str, to: &str) -> String {
+    assert!(recipe.contains(from), "{from} is not in {recipe}");
+    recipe.replace(from, to)
+}
+
+/// Writes a script. A child does that, because a file that this process has open for writing can
+/// leak into another test's fork, and then cannot be executed.
+fn install(dir: &Dir, name: &str, script: &str) -> String {
+    let path = dir.path(name);
+    tools::clean(&tools::run(
+        "sh",
+        &["-c", r#"cat >"$0" && chmod +x "$0""#, &path],
+        script,
+    ));
+    path
+}
+
+/// A shell that finds the programs in `dir` first, and then the `rumord` under test.
+fn shell(dir: &Dir, script: &str) -> Command {
+    let programs = Path::new(binary::path()).parent().expect("a directory");
+    let path = format!(
+        "{}:{}:{}",
+        dir.path(""),
+        programs.display(),
+        env::var("PATH").expect("PATH")
+    );
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", script])
+        .current_dir(dir)
+        .env_clear()
+        .env("PATH", path);
+    command
+}
