@@ -233,3 +233,19 @@ fn a_missing_program_is_an_error() {
     let error = failed(&binary::run(&line, &[("RUMORD_HTTP", &agent.http)]), 1);
     assert!(error.contains("cannot run \"/no/such/program\""), "{error}");
 }
+
+#[test]
+fn a_seed_that_restarts_without_its_peers_yields_no_empty_list() {
+    let cluster = Cluster::new(&[]);
+    let [mut n1, n2, _n3] = cluster.start();
+    run(&n2, "service add web --port 1");
+    run(&n1, "wait --service web");
+    let mut watch = Watch::start(&n1, &[]);
+    assert_eq!(watch.ports(), [1]);
+    n1.kill();
+    let n1 = Agent::start("n1", &["--bind", &n1.gossip, "--http", &n1.http]);
+    watch.expect_message("reconnected");
+    run(&n1, &format!("join {}", n2.gossip));
+    run(&n2, "service add web --port 2");
+    assert_eq!(watch.ports(), [2]);
+}

@@ -1,7 +1,8 @@
 //! Follows a service on a thread of its own, and keeps only the latest list.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use tokio::sync::watch;
@@ -18,6 +19,8 @@ use crate::cli::{EXIT_FAILED, Failure};
 const READ_WAIT: Duration = Duration::from_secs(30);
 /// The wait time while the agent's view is incomplete, because a query does not return when that ends.
 const INCOMPLETE_WAIT: Duration = Duration::from_secs(1);
+/// The time for which a list that may lack running instances is held back.
+const HOLD: Duration = Duration::from_secs(5);
 
 /// A line of JSON, or the failure that has ended the feed.
 type Update = Result<String, Failure>;
@@ -62,13 +65,17 @@ fn follow(
 ) -> Result<Infallible, Failure> {
     let (mut cursor, mut reconnect) = (Cursor::default(), Reconnect::default());
     let mut sent: Option<ServiceInstances<'static>> = None;
-    let mut was_refused = false;
+    let (mut was_refused, mut hold) = (false, Hold::default());
     loop {
         let wait = match &sent {
-            Some(list) if !list.complete => INCOMPLETE_WAIT,
+            Some(list) if !list.complete || hold.since.is_some() => INCOMPLETE_WAIT,
             _ => READ_WAIT,
         };
-        match reconnect.take(cursor.next(client, selection, wait))? {
+        let lookup = reconnect.take(cursor.next(client, selection, wait))?;
+        if hold.applies(sent.as_ref(), lookup.as_ref(), Instant::now()) {
+            continue;
+        }
+        match lookup {
             Some(Lookup::Found(body, list)) => {
                 if std::mem::take(&mut was_refused) {
                     print_stderr("the agent answers lookups again");
@@ -84,6 +91,38 @@ fn follow(
             }
             Some(Lookup::Refused(_)) | None => {}
         }
+    }
+}
+
+/// Holds back removals by an agent that may only have lost sight of the instances. An agent that is
+/// becoming isolated drops them one by one, and a restarted seed may not know its peers yet.
+#[derive(Default)]
+struct Hold {
+    /// Whether no list has been accepted since a lookup failed.
+    follows_failure: bool,
+    since: Option<Instant>,
+}
+
+impl Hold {
+    fn applies(
+        &mut self,
+        sent: Option<&ServiceInstances<'_>>,
+        lookup: Option<&Lookup>,
+        now: Instant,
+    ) -> bool {
+        let Some(Lookup::Found(_, list)) = lookup else {
+            (self.follows_failure, self.since) = (true, None);
+            return false;
+        };
+        let kept = BTreeSet::from_iter(list.instances.iter().map(|it| (&*it.member, &*it.id)));
+        let mut earlier = sent.iter().flat_map(|it| &it.instances);
+        let is_held = (self.follows_failure || !list.complete)
+            && earlier.any(|it| !kept.contains(&(&*it.member, &*it.id)))
+            && now < *self.since.get_or_insert(now) + HOLD;
+        if !is_held {
+            *self = Hold::default();
+        }
+        is_held
     }
 }
 
@@ -105,4 +144,45 @@ fn routing(it: &Instance) -> impl PartialEq {
         &it.meta,
         &it.health,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::service::groups::tests::instance;
+
+    fn list(ids: &str, complete: bool) -> ServiceInstances<'static> {
+        let instances = ids
+            .split_whitespace()
+            .map(|id| instance("web", id, "passing", ""));
+        ServiceInstances {
+            index: 1,
+            complete,
+            instances: instances.collect(),
+        }
+    }
+
+    #[test]
+    fn only_doubtful_removals_are_held_and_only_briefly() {
+        let (sent, start, mut hold) = (list("a b", true), Instant::now(), Hold::default());
+        for (second, answer, expected) in [
+            (0, Some(("a", true)), false),
+            (1, Some(("a b c", false)), false),
+            (2, Some(("a", false)), true),
+            (7, Some(("a", false)), false),
+            (8, None, false),
+            (20, Some(("", true)), true),
+            (21, Some(("a b", true)), false),
+            (22, Some(("", true)), false),
+        ] {
+            let lookup =
+                answer.map(|(ids, complete)| Lookup::Found(().into(), list(ids, complete)));
+            let now = start + Duration::from_secs(second);
+            assert_eq!(
+                hold.applies(Some(&sent), lookup.as_ref(), now),
+                expected,
+                "{second}"
+            );
+        }
+    }
 }

@@ -128,6 +128,8 @@ fn the_text_of_instances_reaches_neither_nginx_nor_a_shell() {
             "unix:socket",
             "999.0.0.1",
             "a..b",
+            "0",
+            "::ffff:255.255.255.255",
             "gone.invalid",
         ] {
             register(&agent, &format!("0 {text:?}"), text, 80, 1);
