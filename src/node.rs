@@ -48,6 +48,8 @@ pub use error::{AddressError, Fault, StartError, StopCause, Stopped};
 pub use events::health::HealthEvent;
 pub use events::log::{EventLog, KeyConflict, LogEntry, Logged, RejectedEvent};
 pub use events::store::{AcceptError, Accepted, Draft};
+#[cfg(feature = "daemon")]
+pub(crate) use events::unlogged::Unlogged;
 pub use events::update::MemberUpdate;
 #[cfg(feature = "serde")]
 pub(crate) use events::update::{Change, InstanceChange};

@@ -26,7 +26,33 @@ groups:
       # Prometheus Operator gives every series its own label `service`, and renames ours to
       # `exported_service`. This restores our label, including the empty one.
       - record: rumord:service_down
-        expr: max by (job, instance, service) (label_replace(rumord_service_down{exported_service!=""}, "service", "$1", "exported_service", "(.*)") or label_replace(rumord_service_down{exported_service=""} and on (job, instance, service) rumord_build_info, "service", "", "job", ".*") or (rumord_service_down{exported_service=""} unless on (job, instance, service) rumord_build_info))
+        expr: |
+          max by (job, instance, service) (
+            label_replace(rumord_service_down{exported_service!=""}, "service", "$1", "exported_service", "(.*)")
+            or label_replace(
+              rumord_service_down{exported_service=""} and on (job, instance, service) rumord_build_info,
+              "service", "", "job", ".*"
+            )
+            or (rumord_service_down{exported_service=""} unless on (job, instance, service) rumord_build_info)
+          )
+
+      # At least half of the agents must agree, because the others may be cut off from the service.
+      # Every agent has the series with the empty name.
+      - record: rumord:service_down_agreed
+        expr: |
+          max by (job, service) (rumord:service_down) > 0
+          unless 2 * count by (job, service) (rumord:service_down > 0)
+            < on (job) group_left count by (job) (rumord:service_down{service=""})
+
+      # One agent is enough for a service that has disappeared, because newer ones never saw it.
+      - record: rumord:service_lost
+        expr: max by (job, service) (label_replace(rumord_service_lost > 0, "service", "$1", "name", "(.*)"))
+
+      # RumordPartitioned covers a service that is healthy on one side of a partition.
+      - record: rumord:service_cut_off
+        expr: |
+          max by (job, service) (label_replace(rumord_service_healthy_instances > 0, "service", "$1", "name", "(.*)"))
+          and on (job) rumord:partitioned
 
       - alert: RumordViewsDiffer
         expr: max by (job) (rumord_members{status="alive"}) - min by (job) (rumord_members{status="alive"}) > 0 unless on (job) (rumord:verdicts_explained or rumord:alone or rumord:agents_excluded)
@@ -302,11 +328,8 @@ groups:
           description: "They are partitioned, evicted or refused, or have not joined."
           runbook: "Run `rumord doctor` on a host that `rumord members --status alive` omits."
 
-      # At least half of the agents must agree, because the others may be cut off from the service.
-      # One agent is enough for a service that has disappeared, because newer ones never saw it.
-      # RumordPartitioned covers a service that is healthy on the other side of a partition.
       - alert: RumordServiceDown
-        expr: (max by (job, service) (rumord:service_down) > 0 unless 2 * count by (job, service) (rumord:service_down > 0) < on (job) group_left count by (job) (rumord:service_down{service=""}) or max by (job, service) (label_replace(rumord_service_lost > 0, "service", "$1", "name", "(.*)"))) unless on (job, service) (label_replace(rumord_service_healthy_instances > 0, "service", "$1", "name", "(.*)") and on (job) rumord:partitioned)
+        expr: (rumord:service_down_agreed or rumord:service_lost) unless rumord:service_cut_off
         for: 1m
         labels:
           severity: critical
@@ -343,6 +366,16 @@ groups:
           summary: "A member of {{ $labels.job }} has not returned from a restart"
           description: "A rollout has failed, or the cluster was scaled down. The alert ends ten minutes after the restart."
           runbook: "`rumord doctor` names the member. Check its log, unless it was removed on purpose."
+
+      - alert: RumordMemberUnhealthy
+        expr: max by (job) (rumord_problems{kind="member-unhealthy"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} has a failing node check"
+          description: "Its instances, if it has any, receive no traffic."
+          runbook: "`rumord doctor` names the member and the check."
 
       - alert: RumordMemberUnstable
         expr: max by (job, kind) (rumord_problems{kind=~"member-flapping|member-crashing"}) > 0 unless on (job, kind) (rumord_problems{kind="member-flapping"} and on (job) rumord:verdicts_explained)

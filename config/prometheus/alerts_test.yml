@@ -354,6 +354,21 @@ tests:
 
   - interval: 30s
     input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="member-unhealthy"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordMemberUnhealthy
+      - eval_time: 14m
+        alertname: RumordMemberUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "A member of rumord has a failing node check"
+              description: "Its instances, if it has any, receive no traffic."
+              runbook: "`rumord doctor` names the member and the check."
+
+  - interval: 30s
+    input_series:
       - {series: 'rumord_problems{job="rumord", instance="a", kind="member-crashing"}', values: 0 1 0 0 1x30}
     alert_rule_test:
       - eval_time: 90s

@@ -74,6 +74,7 @@ kinds! {
         AgentStalling = "agent-stalling",
         UdpSendsFailing = "udp-sends-failing",
         AddressUnreachable = "address-unreachable",
+        MemberUnhealthy = "member-unhealthy",
         ServiceFlapping = "service-flapping",
         ServiceDegraded = "service-degraded",
         LockGroupChanging = "lock-group-changing",

@@ -12,13 +12,19 @@ pub(crate) const PATH_REPAIRED: &str = "path-repaired";
 pub(crate) const AGENT_STALLED: &str = "agent-stalled";
 pub(crate) const AGENT_CRASHED: &str = "agent-crashed";
 pub(crate) const INSTANCE_LOST: &str = "instance-lost";
-pub(crate) const NOTE_KINDS: [&str; 6] = [
+pub(crate) const INSTANCE_CHANGE: &str = "instance-change";
+pub(crate) const MAINTENANCE: &str = "maintenance";
+pub(crate) const NODE_CHECK: &str = "node-check";
+pub(crate) const NOTE_KINDS: [&str; 9] = [
     API_CHANGE,
     PATH_BROKEN,
     PATH_REPAIRED,
     AGENT_STALLED,
     AGENT_CRASHED,
     INSTANCE_LOST,
+    INSTANCE_CHANGE,
+    MAINTENANCE,
+    NODE_CHECK,
 ];
 
 /// One page of the history.
@@ -47,7 +53,7 @@ pub(crate) struct Note {
     pub(crate) time: String,
     #[schema(value_type = NoteKind)]
     pub(crate) kind: String,
-    /// This node, the member that observed a path, or the host of a lost instance.
+    /// This node, the member that observed a path, or the host that has changed.
     pub(crate) member: String,
     /// The other end of a path, or the member that a change is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,6 +62,9 @@ pub(crate) struct Note {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) service: Option<String>,
+    /// The services that a maintenance window affects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) services: Vec<String>,
     /// The name of the token or certificate that made a change. Absent without authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

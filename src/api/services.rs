@@ -41,6 +41,14 @@ pub(crate) struct ServiceInstance<'a> {
     pub(crate) reason: String,
     /// Whether discovery sends traffic to the instance.
     pub(crate) routable: bool,
+    /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
+    /// then critical.
+    #[serde(default)]
+    pub(crate) drained: bool,
+    /// Higher for instances that need more attention: passing, drained, warning, failing. Only the order
+    /// is stable.
+    #[serde(default)]
+    pub(crate) rank: u8,
     /// The instance's checks, then its member's node checks.
     pub(crate) checks: Vec<CheckState<'a>>,
 }

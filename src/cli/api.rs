@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::client::Client;
 use super::{EXIT_FAILED, Failure};
 use crate::api::{self, Agreement, Counts};
+use crate::daemon::problems::reason;
 use crate::member::{Attribute, Health};
 
 // Responses that were read own their text.
@@ -28,6 +29,20 @@ impl Instance {
     /// The health. A state that only a newer agent knows counts as a warning.
     pub(super) fn severity(&self) -> Health {
         self.health.parse().unwrap_or(Health::Warning)
+    }
+
+    /// The health as people read it.
+    pub(super) fn state(&self) -> &str {
+        if self.drained {
+            "drained"
+        } else {
+            &self.health
+        }
+    }
+
+    /// The reason as people read it.
+    pub(super) fn brief_reason(&self) -> String {
+        reason::brief(&self.reason, &self.id)
     }
 }
 

@@ -8,10 +8,12 @@ use serde_json::Value;
 use super::client::Target;
 use super::names::FullNames;
 use super::output::{Format, escape, print_stderr};
+use super::service::short_reason;
 use super::watch::{self, Page};
 use super::{EXIT_USAGE, Failure, print};
 use crate::api::NOTE_KINDS;
 use crate::daemon::moment;
+use crate::daemon::problems::reason::{brief, drain_note};
 
 const EXAMPLES: &str = "\
 Stalls, crashes and API changes are recorded only by the agent at which they happen.
@@ -36,7 +38,7 @@ pub(super) struct Arguments {
     /// Show only entries about this member
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
-    /// Show only entries about this service and the status of its hosts
+    /// Show only what has affected this service: its instances, and their hosts' status and maintenance
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     /// Filter by kind; separate several with commas
@@ -149,7 +151,10 @@ fn line(entry: &Value) -> String {
     let text = |field: &str| escape(entry[field].as_str().unwrap_or_default());
     let subject = text("member")
         + &match (&*text("client"), &*text("detail")) {
-            (_, "") => watch::details(entry) + &changes(entry),
+            (_, "") => match health_change(entry) {
+                Some(change) => format!(" {}{change}", text("instance")),
+                None => watch::details(entry) + &changes(entry),
+            },
             ("", detail) => format!(" {detail}"),
             (client, detail) => format!(" by {client}: {detail}"),
         };
@@ -161,8 +166,23 @@ fn line(entry: &Value) -> String {
     )
 }
 
+/// The change in a `service-health` entry, such as ` passing -> critical disk full`.
+pub(super) fn health_change(entry: &Value) -> Option<String> {
+    let text = |field: &str| entry[field].as_str();
+    let (id, previous, reason) = (text("instance")?, text("previous")?, text("reason")?);
+    let state = match drain_note(reason, id) {
+        Some(_) => brief(reason, id),
+        None => format!(
+            "{} {}",
+            text("health")?,
+            short_reason(&brief(reason, id), id)
+        ),
+    };
+    Some(escape(format!(" {previous} -> {state}").trim_end()))
+}
+
 /// The changed keys of a `member-updated` entry, such as ` tag:zone added instance:db-1`.
-fn changes(entry: &Value) -> String {
+pub(super) fn changes(entry: &Value) -> String {
     let list = |field: &str| entry[field].as_array().into_iter().flatten();
     let describe = |key: &str| {
         let id = key.strip_prefix("instance:");

@@ -68,7 +68,7 @@ fn add_services(body: &mut Value, groups: &[Group], format: Format) {
             let (status, healthy, total) = (group.status.as_str(), group.healthy, group.total);
             let text = format!("{status}, {healthy} of {total} healthy");
             match group.instances.first().filter(|it| !it.reason.is_empty()) {
-                Some(worst) => format!("{text} ({})", worst.reason).into(),
+                Some(worst) => format!("{text} ({})", worst.brief_reason()).into(),
                 None => text.into(),
             }
         }

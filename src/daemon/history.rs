@@ -1,11 +1,14 @@
 //! Records what operators need after an incident, as log lines and as notes beside the event log.
 
+mod hosts;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::watch;
 
+use self::hosts::Hosts;
 use super::credentials::Credentials;
 use super::json::timestamp;
 use super::mutex::locked;
@@ -24,8 +27,6 @@ const REVIEW_PERIOD: Duration = Duration::from_secs(2);
 /// Clients poll the removal of a member by repeating it. Within this time, that is recorded once.
 const REPEAT_TIME: Duration = Duration::from_secs(10);
 const DETAIL_CHARS_MAX: usize = 300;
-/// Maximum lost instances recorded per review, which bounds the work after a mass failure.
-const LOST_MAX: usize = 2000;
 
 /// The default only writes log lines, because the store belongs to another program.
 #[derive(Clone, Default)]
@@ -99,11 +100,12 @@ impl History {
         );
         let (metrics, mut snapshot) = (Arc::clone(metrics), node.snapshot());
         let task = async move {
+            let mut hosts = Hosts::new(Arc::clone(&recorder)).await;
             let (mut broken, mut warned) = (BTreeMap::new(), None);
             let mut address = AddressWatch::default();
             loop {
                 let before = std::mem::replace(&mut snapshot, recorder.node.snapshot());
-                recorder.review_hosts(before, &snapshot);
+                hosts.review(before, &snapshot);
                 recorder.review_paths(&snapshot, &mut broken);
                 recorder.on_address(address.review(&snapshot));
                 metrics.incidents().excuse(|name| {
@@ -122,6 +124,7 @@ impl History {
                         let length = *stalls.borrow_and_update();
                         recorder.on_stall(length);
                     }
+                    () = hosts.follow() => {}
                     () = tokio::time::sleep(REVIEW_PERIOD) => {}
                 }
             }
@@ -149,6 +152,7 @@ impl Recorder {
             member: self.node.snapshot().local.to_string(),
             peer: None,
             service: None,
+            services: Vec::new(),
             client: None,
             detail: detail.into(),
         }
@@ -199,30 +203,6 @@ impl Recorder {
              the host for CPU limits, swapping and VM pauses"
         );
         self.append(self.note(api::AGENT_STALLED, detail));
-    }
-
-    /// Records the instances of the members that have died or left. The log does not name them, and
-    /// their member may return without them.
-    fn review_hosts(&self, before: Arc<Snapshot>, snapshot: &Snapshot) {
-        let ended = snapshot.members.iter().filter(|member| {
-            !member.status.is_active()
-                && !member.isolated_verdict
-                && before
-                    .member(member.name.as_str())
-                    .is_some_and(|it| it.status.is_active())
-        });
-        let hosts = ended.filter_map(|it| Some((&it.name, it.metadata.as_ref()?.service_set())));
-        let notes = hosts.flat_map(|(member, services)| {
-            Vec::from_iter(services.instances().iter().map(|instance| Note {
-                member: member.to_string(),
-                service: Some(instance.name.clone()),
-                ..self.note(
-                    api::INSTANCE_LOST,
-                    format!("was the host of {}", instance.id),
-                )
-            }))
-        });
-        notes.take(LOST_MAX).for_each(|note| self.append(note));
     }
 
     /// Records the differences between the paths that were `broken` and those that are now.

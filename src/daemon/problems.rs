@@ -13,6 +13,7 @@ pub(crate) mod locks;
 pub(crate) mod members;
 pub(crate) mod node;
 pub(crate) mod planned;
+pub(crate) mod reason;
 pub(super) mod services;
 
 use crate::api::Finding;

@@ -440,6 +440,13 @@ impl Node {
         super::membership::decision(&self.cx, name)
     }
 
+    /// The members whose [decision](Self::decision) says that their process has exited.
+    pub fn exited_members(&self) -> impl Iterator<Item = NodeName> {
+        self.cx
+            .exited_members()
+            .filter_map(|it| self.cx.name_of(it))
+    }
+
     /// The members whose exit this node would notice at once.
     pub fn watched(&self) -> impl Iterator<Item = NodeName> + '_ {
         let members = self.subsystems.watches.outgoing.established();

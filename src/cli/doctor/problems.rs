@@ -55,7 +55,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         Kind::CertificateExpired | Kind::CertificateExpiring => ("tls", kind.as_str()),
         Kind::AgentStalling | Kind::UdpSendsFailing => ("host", kind.as_str()),
         Kind::ServiceDown | Kind::ServiceFlapping => ("service", kind.as_str()),
-        Kind::RestartOverdue => return ("member", None),
+        Kind::RestartOverdue | Kind::MemberUnhealthy => return ("member", None),
         Kind::ServiceDegraded => return ("service", None),
         Kind::LockGroupChanging => return ("locks", None),
         Kind::PathBroken => return ("reachability", None),

@@ -64,7 +64,8 @@ impl Group {
 
     fn new(mut instances: Vec<Instance>) -> Option<Self> {
         let name = instances.first()?.service.to_string();
-        instances.sort_by_cached_key(|instance| Reverse(instance.severity()));
+        // Agents before 0.6.0 rank nothing.
+        instances.sort_by_cached_key(|it| Reverse((it.rank, it.severity())));
         let healthy = instances.iter().filter(|it| it.routable).count();
         let worst = instances.first()?;
         let status = match (healthy, worst.severity()) {
@@ -91,9 +92,9 @@ impl Group {
             self.status.as_str().into(),
             self.healthy.to_string(),
             self.total.to_string(),
-            match self.reason.is_empty() {
-                true => "-".into(),
-                false => escape(&self.reason),
+            match self.instances.first().filter(|_| !self.reason.is_empty()) {
+                Some(worst) => escape(&format!("{}: {}", worst.member, worst.brief_reason())),
+                None => "-".into(),
             },
         ]
     }

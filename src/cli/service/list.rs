@@ -12,6 +12,7 @@ use crate::cli::client::{Client, Target};
 use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::table::align;
 use crate::cli::{Failure, names};
+use crate::daemon::problems::reason;
 
 pub(in crate::cli) const PATH: &str = "/v1/services";
 /// Maximum number of services named in a warning.
@@ -119,18 +120,15 @@ impl Instance {
             }
             (host, port) => format!("{host}:{port}"),
         };
-        let reason = if self.reason.is_empty() {
-            "-"
-        } else {
-            &self.reason
-        };
+        let note = reason::drain_note(&self.reason, &self.id).filter(|_| self.drained);
+        let reason = note.map_or_else(|| self.brief_reason(), String::from);
         [
             &*self.service,
             &self.id,
             &self.member,
             &address,
-            &self.health,
-            reason,
+            self.state(),
+            if reason.is_empty() { "-" } else { &reason },
         ]
         .map(escape)
     }

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
+use crate::cli::history::{changes, health_change};
 use crate::cli::names::abbreviate;
 use crate::cli::output::escape;
-use crate::cli::service::short_reason;
 use crate::cli::watch;
 
 /// An entry of the events panel. Unlike `rumord watch`, it has no date, ID or address.
@@ -23,16 +23,14 @@ pub(super) enum Event {
 
 impl Event {
     pub(super) fn new(event: &Value) -> Option<Self> {
+        if repeats_health(event) {
+            return None;
+        }
         let (_, time) = event["time"].as_str()?.split_once('T')?;
         let (time, kind) = (time.get(.."00:00:00".len())?, event["kind"].as_str()?);
         let text = |field: &str| event[field].as_str();
-        let details = match ["instance", "previous", "health", "reason"].map(text) {
-            [Some(id), Some(previous), Some(health), Some(reason)] => {
-                let reason = short_reason(reason, id);
-                escape(format!(" {previous} -> {health} {reason}").trim_end())
-            }
-            _ => watch::details(event),
-        };
+        let details =
+            health_change(event).unwrap_or_else(|| watch::details(event) + &changes(event));
         let names = ["member", "instance"].into_iter().filter_map(text);
         Some(Event::Logged {
             head: escape(&format!("{time} {kind:<16}")),
@@ -47,6 +45,15 @@ impl Event {
             Event::Missed => &[],
         }
     }
+}
+
+/// Whether `event` is an update of nothing but health, which `service-health` events describe.
+fn repeats_health(event: &Value) -> bool {
+    let is_health = |key: &Value| key.as_str().is_some_and(|it| it.starts_with("health:"));
+    event["from"] == event["to"]
+        && event["keys"]
+            .as_array()
+            .is_some_and(|keys| keys.iter().all(is_health))
 }
 
 /// One line for each event. A name takes at most a fifth of `width`.
@@ -72,4 +79,36 @@ pub(super) fn lines<'a>(
         }
     };
     events.map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_health_change_takes_one_line_and_other_updates_name_their_keys() {
+        let time = "2026-01-01T10:00:00.000Z";
+        let update = |from, key| json!({"time": time, "kind": "member-updated", "member": "n1", "from": from, "to": "alive", "keys": [key]});
+        let drain = json!({
+            "time": time, "kind": "service-health", "member": "n1", "instance": "web",
+            "previous": "passing", "health": "critical", "reason": "_service_maintenance:web: deploy",
+        });
+        let events = [
+            update("alive", "health:web"),
+            drain,
+            update("alive", "tag:a"),
+            update("suspect", "health:web"),
+        ];
+        let events = Vec::from_iter(events.iter().filter_map(Event::new));
+        assert_eq!(
+            lines(events.iter(), 100),
+            [
+                "10:00:00 service-health   n1 web passing -> drained: deploy",
+                "10:00:00 member-updated   n1 alive tag:a",
+                "10:00:00 member-updated   n1 suspect -> alive health:web",
+            ]
+        );
+    }
 }

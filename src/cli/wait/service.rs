@@ -13,6 +13,7 @@ use crate::cli::client::Client;
 use crate::cli::output::{count, escape};
 use crate::cli::service::discovery::{self, Cursor, Lookup, Selection};
 use crate::cli::service::list::PATH;
+use crate::daemon::problems::reason::without_markup;
 use crate::member::{Health, NodeName};
 
 /// The wait time while discovery offers an instance whose member is not alive. With
@@ -137,7 +138,7 @@ impl Condition {
     ) -> Result<String, Failure> {
         let mut all = self.with_id(client.get_blocking(PATH, selection, Duration::ZERO)?);
         // Failures come before drains, because the list may be cut.
-        all.sort_by_key(|it| it.checks.iter().any(|check| check.kind == DRAIN_KIND));
+        all.sort_by_key(|it| std::cmp::Reverse(it.rank));
         let mut failures = Vec::from_iter(all.iter().filter_map(|it| failure(it, absent)));
         if failures.is_empty() {
             let other = if all.is_empty() { "" } else { " other" };
@@ -183,7 +184,7 @@ fn failing_checks(instance: &Instance) -> Option<String> {
             DRAIN_KIND => ("drained".to_owned(), &check.notes),
             _ => (format!("check {} is critical", check.id), &check.output),
         };
-        match detail.trim().lines().next() {
+        match without_markup(detail).trim().lines().next() {
             Some(line) => format!("{state} ({line})"),
             None => state,
         }

@@ -8,7 +8,7 @@ use std::ops::Deref;
 use super::directory::versions::Versions;
 use super::directory::{Directory, Topic};
 use super::table::{Host, Instance, ServiceTable};
-use crate::member::{IndexedInstance, NodeName, Tags};
+use crate::member::{NodeName, Tags};
 use crate::node::MemberView;
 
 /// A view of the members in a snapshot that have not left.
@@ -73,11 +73,6 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// All hosts, in table order.
-    pub(crate) fn hosts(self) -> impl Iterator<Item = Host<'a>> {
-        (0..self.members.len()).filter_map(move |position| self.host_at(position))
-    }
-
     /// Finds a host by its name or full name, ignoring case.
     pub(crate) fn host(self, name: &str) -> Option<Host<'a>> {
         let name = NodeName::shorten(name).ok()?;
@@ -107,20 +102,6 @@ impl<'a> Host<'a> {
     /// The member's tags, without attributes.
     pub(crate) fn tags(self) -> &'a Tags {
         &self.row.tags
-    }
-
-    /// Its instances, sorted by ID.
-    pub(crate) fn instances(self) -> impl Iterator<Item = Instance<'a>> {
-        self.instances_where(|_| true)
-    }
-
-    /// The instances that `keeps` selects.
-    pub(crate) fn instances_where(
-        self,
-        keeps: impl Fn(&IndexedInstance<'a>) -> bool,
-    ) -> impl Iterator<Item = Instance<'a>> {
-        let kept = self.row.services.instances().filter(keeps);
-        kept.map(move |indexed| self.instance(indexed))
     }
 
     pub(crate) fn versions(self) -> &'a Versions {

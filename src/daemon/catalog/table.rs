@@ -35,6 +35,16 @@ pub(crate) struct Instance<'a> {
     pub(crate) indexed: IndexedInstance<'a>,
 }
 
+/// How much attention an instance needs. Every list and summary puts the highest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    Passing,
+    /// An operator has taken the instance or its member out of service.
+    Drained,
+    Warning,
+    Failing,
+}
+
 impl<'a> ServiceTable<'a> {
     pub(crate) fn of(view: &'a View) -> Self {
         ServiceTable {
@@ -58,6 +68,11 @@ impl<'a> ServiceTable<'a> {
         })
     }
 
+    /// All hosts, in table order.
+    pub(crate) fn hosts(self) -> impl Iterator<Item = Host<'a>> {
+        (0..self.members.len()).filter_map(move |position| self.host_at(position))
+    }
+
     /// The instances of the service `name`, ignoring case, in table order.
     pub(crate) fn instances(self, name: &str) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let (name, positions) = self.directory.providers(name);
@@ -70,6 +85,11 @@ impl<'a> ServiceTable<'a> {
                 .named(name)
                 .map(move |indexed| host.instance(indexed))
         })
+    }
+
+    /// All instances, in table order. This is much faster than a lookup of each service.
+    pub(crate) fn all_instances(self) -> impl Iterator<Item = Instance<'a>> {
+        self.hosts().flat_map(Host::instances)
     }
 
     /// The lower-case names of all services, sorted.
@@ -106,7 +126,21 @@ impl<'a> Host<'a> {
         self.row.services.node_checks()
     }
 
-    pub(super) fn instance(self, indexed: IndexedInstance<'a>) -> Instance<'a> {
+    /// Its instances, sorted by ID.
+    pub(crate) fn instances(self) -> impl Iterator<Item = Instance<'a>> {
+        self.instances_where(|_| true)
+    }
+
+    /// The instances that `keeps` selects.
+    pub(crate) fn instances_where(
+        self,
+        keeps: impl Fn(&IndexedInstance<'a>) -> bool,
+    ) -> impl Iterator<Item = Instance<'a>> {
+        let kept = self.row.services.instances().filter(keeps);
+        kept.map(move |indexed| self.instance(indexed))
+    }
+
+    fn instance(self, indexed: IndexedInstance<'a>) -> Instance<'a> {
         Instance {
             host: self,
             indexed,
@@ -130,9 +164,16 @@ impl<'a> Instance<'a> {
         self.check_health().max(self.host.health())
     }
 
-    /// Whether an operator has taken the instance, or all of its node, out of service.
-    pub(crate) fn is_drained(&self) -> bool {
-        self.host.row.services.is_drained(self.indexed)
+    pub(crate) fn rank(&self) -> Rank {
+        let services = &self.host.row.services;
+        match self.health() {
+            Health::Passing => Rank::Passing,
+            Health::Warning => Rank::Warning,
+            _ if self.host.is_in_maintenance() || services.is_drained(self.indexed) => {
+                Rank::Drained
+            }
+            Health::Critical => Rank::Failing,
+        }
     }
 
     /// The cause of a state other than passing.

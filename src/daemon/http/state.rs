@@ -74,6 +74,10 @@ pub trait Membership: Send + Sync + 'static {
     fn decision(&self, _name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
         Box::pin(async { Ok(None) })
     }
+    /// The suspect and dead members whose process was seen to exit. The default has none.
+    fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
     /// Joins through `addresses` and returns the result for each.
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>>;
     /// Removes a member from the whole cluster and returns the progress.
@@ -194,6 +198,11 @@ impl Membership for Node {
     fn decision(&self, name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.decision(name).await })
+    }
+
+    fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.exited_members().await })
     }
 
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>> {

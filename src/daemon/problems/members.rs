@@ -1,15 +1,24 @@
 //! Members that have failed, and broken paths between the others.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::named;
 use super::planned::{Plans, Symptom};
+use super::reason::without_markup;
 use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
-use crate::member::{Site, Status};
+use crate::daemon::catalog::View;
+use crate::daemon::telemetry::incidents::Incidents;
+use crate::member::{NodeName, Site, Status};
 use crate::node::Snapshot;
 
 /// Deaths with at most this time between them are taken to have one cause.
-const TOGETHER: Duration = Duration::from_secs(30);
+const TOGETHER: Duration = Duration::from_secs(10);
+/// A trickle is a series of deaths that lasts longer than this, without a pause of `TRICKLE_PAUSE`.
+const TRICKLE_MIN: Duration = Duration::from_secs(60);
+const TRICKLE_PAUSE: Duration = Duration::from_secs(30);
+/// Replaces `TOGETHER` where deaths are often close by chance: in a trickle, and beside exits.
+const AT_ONCE: Duration = Duration::from_secs(3);
 const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of a partition, so check \
                                    its network and run `rumord doctor` on one of the others. \
                                    Remove no member or voter unless you know that its host is gone \
@@ -19,13 +28,16 @@ const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of 
 #[cfg(feature = "daemon")]
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
     let alive = || members.iter().filter(|it| it.status == "alive");
-    find_among(members, |site| alive().any(|it| Site::of(&it.tags) == site))
+    find_among(members, &[], |site| {
+        alive().any(|it| Site::of(&it.tags) == site)
+    })
 }
 
 /// The problems of `members`, which need not include the alive ones. `is_reachable` tells whether a site
-/// has an alive member.
+/// has an alive member. The members that have `exited` are known not to be cut off.
 pub(crate) fn find_among(
     members: &[Member<'_>],
+    exited: &[NodeName],
     is_reachable: impl Fn(Site<'_>) -> bool,
 ) -> Vec<Finding> {
     // The verdicts of an isolated node say nothing about their members.
@@ -38,7 +50,21 @@ pub(crate) fn find_among(
     };
     let mut deaths = Vec::from_iter(with_status("dead"));
     deaths.sort_by_key(|it| &it.since);
-    let groups = deaths.chunk_by(|a, b| time_between(a, b).is_some_and(|it| it <= TOGETHER));
+    let exited = BTreeSet::from_iter(exited.iter().map(NodeName::as_str));
+    let (exits, silent): (Vec<_>, Vec<_>) = deaths
+        .into_iter()
+        .partition(|it| exited.contains(&*it.name));
+    // Nobody sees a process exit together with its watchers, so as many exits at that time vouch for it.
+    let groups = simultaneous(&silent).flat_map(|group| {
+        let first = exits.partition_point(|it| !are_within(AT_ONCE, it, group[0]));
+        let end = exits.partition_point(|it| are_within(AT_ONCE, group[0], it));
+        group.chunks(if end >= first + group.len() {
+            1
+        } else {
+            group.len()
+        })
+    });
+    let groups = groups.chain(exits.chunks(1));
     let dead = groups.map(|group| match group {
         [member] => failure(Kind::MemberDead, member),
         _ => partition(group, lost_zone(group, &is_reachable)),
@@ -47,9 +73,23 @@ pub(crate) fn find_among(
         .collect()
 }
 
-fn time_between(earlier: &Member<'_>, later: &Member<'_>) -> Option<Duration> {
+/// Splits the sorted `deaths` into groups that probably have one cause.
+fn simultaneous<'a>(deaths: &'a [&'a Member<'a>]) -> impl Iterator<Item = &'a [&'a Member<'a>]> {
+    let series = deaths.chunk_by(|a, b| are_within(TRICKLE_PAUSE, a, b));
+    series.flat_map(|series| {
+        let gap = match series {
+            [first, .., last] if !are_within(TRICKLE_MIN, first, last) => AT_ONCE,
+            _ => TOGETHER,
+        };
+        series.chunk_by(move |a, b| are_within(gap, a, b))
+    })
+}
+
+fn are_within(limit: Duration, earlier: &Member<'_>, later: &Member<'_>) -> bool {
     let time = |it: &Member<'_>| humantime::parse_rfc3339(&it.since).ok();
-    time(later)?.duration_since(time(earlier)?).ok()
+    time(earlier)
+        .zip(time(later))
+        .is_some_and(|(earlier, later)| later <= earlier + limit)
 }
 
 fn display_name<'a>(member: &'a Member<'_>) -> &'a str {
@@ -140,6 +180,24 @@ pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot:
     }
 }
 
+/// The alive members that have a critical node check.
+pub(in crate::daemon) fn unhealthy(
+    view: &View,
+    incidents: &Incidents,
+) -> impl Iterator<Item = Finding> {
+    view.members().filter_map(|(member, _, services)| {
+        let (name, check) = (&member.name, services.failed_node_checks().next()?);
+        let is_planned = services.node_drain().is_some() || Plans::of(member, incidents).explain(Symptom::FailingChecks);
+        let finding = Finding::new(
+            Kind::MemberUnhealthy,
+            format!("{name} has a failing node check"),
+            without_markup(&check.reason()),
+            format!("repair the host, whose instances receive no traffic; `rumord history --member {name}` shows when it began"),
+        );
+        (member.status == Status::Alive && !is_planned).then(|| finding.about(name))
+    })
+}
+
 pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {
     let title = format!("{} cannot fully reach {}", pair.observer, pair.subject);
     Finding::from_message(Kind::PathBroken, title, &pair.detail)
@@ -147,7 +205,7 @@ pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {
         .about(&pair.observer)
 }
 
-pub(in crate::daemon) fn missing_metadata(member: &crate::member::NodeName) -> Finding {
+pub(in crate::daemon) fn missing_metadata(member: &NodeName) -> Finding {
     Finding::new(
         Kind::PathBroken,
         format!("The tags and services of {member} have not arrived"),
@@ -155,4 +213,65 @@ pub(in crate::daemon) fn missing_metadata(member: &crate::member::NodeName) -> F
         format!("allow TCP to the gossip port of {member}, or stop its agent"),
     )
     .about(member)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::daemon::json::timestamp;
+
+    /// The sizes of the partitions among members that have died at these `seconds`. The first `exits` of
+    /// them were seen to exit.
+    fn partitions(seconds: impl IntoIterator<Item = u64>, exits: usize) -> Vec<usize> {
+        let dead = |(number, second)| {
+            let since = timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(second));
+            let member = json!({
+                "name": format!("n{number}"), "status": "dead", "since": since, "generation": 1,
+                "tags": {}, "services": [],
+            });
+            serde_json::from_value::<Member<'_>>(member).expect("a member")
+        };
+        let members = Vec::from_iter((0..).zip(seconds).map(dead));
+        let exited = Vec::from_iter(
+            members[..exits]
+                .iter()
+                .map(|it| it.name.parse().expect("a name")),
+        );
+        let found = find_among(&members, &exited, |_| true);
+        assert_eq!(
+            found.iter().flat_map(|it| &it.members).count(),
+            members.len()
+        );
+        let partitions = found.iter().filter(|it| it.kind() == Some(Kind::Partition));
+        partitions.map(|it| it.members.len()).collect()
+    }
+
+    #[test]
+    fn a_trickle_is_no_partition_and_hides_none() {
+        assert!(partitions([0, 20], 0).is_empty());
+        for step in [5, 20, 40] {
+            assert!(partitions((0..3600).step_by(step), 0).is_empty(), "{step}");
+        }
+        assert_eq!(
+            partitions((0..3600).step_by(20).chain([608, 609, 611]), 0),
+            [3]
+        );
+    }
+
+    #[test]
+    fn a_partition_stays_whole_if_its_detection_takes_long() {
+        assert_eq!(partitions([0, 8, 17, 25], 0), [4]);
+        assert_eq!(partitions((0..300).step_by(2), 0), [150]);
+    }
+
+    #[test]
+    fn exits_are_no_part_of_a_partition() {
+        assert!(partitions([0; 5], 3).is_empty());
+        assert_eq!(partitions([0, 0, 10, 10, 5, 5], 4), [2]);
+        assert_eq!(partitions([0; 5], 2), [3]);
+    }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use super::named;
 use super::planned::{Plans, Symptom};
+use super::reason::{brief, without_markup};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::catalog::table::{ServiceTable, routable};
+use crate::daemon::catalog::table::{Rank, ServiceTable, routable};
 use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
 use crate::member::{Health, NodeName};
@@ -16,8 +17,12 @@ pub(in crate::daemon) fn find(
     incidents: &Incidents,
     losses: &[Loss],
 ) -> Vec<Finding> {
-    let listed = table
-        .names()
+    let troubled = table
+        .all_instances()
+        .filter(|it| it.health() != Health::Passing);
+    let names = BTreeSet::from_iter(troubled.map(|it| it.indexed.name().to_ascii_lowercase()));
+    let listed = names
+        .iter()
         .filter_map(|name| of_service(table, name, incidents));
     let unlisted = losses
         .iter()
@@ -38,8 +43,9 @@ fn lost(loss: &Loss) -> Finding {
         Kind::ServiceDown,
         format!("{service} has no healthy instance"),
         format!(
-            "the last one, {instance} on {member}, was failing when it disappeared at {} ({reason})",
-            timestamp(*time)
+            "the last one, {instance} on {member}, was failing when it disappeared at {} ({})",
+            timestamp(*time),
+            without_markup(reason)
         ),
         format!(
             "start an instance, or run `rumord service retire {service}` if it is gone for good"
@@ -91,7 +97,7 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         )
     } else {
         failing.retain(|it| {
-            !it.is_drained()
+            it.rank() != Rank::Drained
                 && !Plans::of(it.host.member, incidents).explain(Symptom::FailingChecks)
         });
         let plural = if failing.len() == 1 { "" } else { "s" };
@@ -100,12 +106,12 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
             format!("{service} has {} failing instance{plural}", failing.len()),
         )
     };
-    let worst = failing.iter().rev().max_by_key(|it| it.health())?;
+    let worst = failing.iter().rev().max_by_key(|it| it.rank())?;
     let (id, member) = (worst.indexed.id(), &worst.host.member.name);
     let detail = format!(
         "{healthy} of {} healthy; {id} on {member}: {}",
         all.len(),
-        worst.reason()
+        brief(&worst.reason(), id)
     );
     Some(Finding {
         service: Some(service.into()),

@@ -13,12 +13,16 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::encoding::{self, CheckRef, InstanceRef, Reader, Texts, letter, read_states};
+use super::encoding::{self, InstanceRef, Reader, Texts, letter, read_states};
 use super::{compare_folded, compression};
 use crate::member::{
-    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, Metadata, ServiceInstance, Tags,
+    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, Lease, Metadata, ServiceInstance,
+    Tags,
 };
 use crate::sorted::outer_join;
+
+/// The kind of the check that drains an instance or a node.
+const DRAIN_KIND: &str = "maintenance";
 
 /// The content of [`Metadata::service_set`].
 #[derive(Default)]
@@ -303,9 +307,25 @@ impl ServiceIndex {
 
     /// Whether an operator has taken `instance`, or all of its node, out of service.
     pub(crate) fn is_drained(&self, instance: IndexedInstance<'_>) -> bool {
-        let of_node = self.node_checks.iter().map(CheckRef::from);
-        let mut checks = instance.get().checks.iter().chain(of_node);
-        checks.any(|check| check.kind == "maintenance")
+        let mut checks = instance.get().checks.iter();
+        self.node_drain().is_some() || checks.any(|check| check.kind == DRAIN_KIND)
+    }
+
+    /// The operator's reason, if a check drains the whole node.
+    pub(crate) fn node_drain(&self) -> Option<&str> {
+        let check = self.node_checks.iter().find(|it| it.kind == DRAIN_KIND);
+        check.map(|it| &*it.notes)
+    }
+
+    /// The critical node checks, other than a drain.
+    pub(crate) fn failed_node_checks(&self) -> impl Iterator<Item = &Check> {
+        let checks = self.node_checks.iter();
+        checks.filter(|it| it.status == Health::Critical && it.kind != DRAIN_KIND)
+    }
+
+    /// The maintenance window that the source announces, even if it has expired.
+    pub(crate) fn lease(&self) -> Option<&Lease> {
+        self.source.as_ref()?.maintenance.as_ref()
     }
 }
 

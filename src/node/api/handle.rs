@@ -222,6 +222,12 @@ impl Node {
         self.call(move |driver| driver.core().decision(&name)).await
     }
 
+    #[cfg(feature = "status")]
+    pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
+        self.call(|driver| driver.core().exited_members().collect())
+            .await
+    }
+
     /// Joins through `addresses` and waits until each has responded or failed. Each is
     /// `host[:port]` or an SRV name, which starts with `_`. Failed addresses are retried in the
     /// background. All stay join addresses until the next [`set_join`](Self::set_join).

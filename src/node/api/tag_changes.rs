@@ -43,6 +43,15 @@ impl Node {
         let _ = self.call(Driver::log_changed_keys).await;
     }
 
+    /// From now on, sends the changes that the log omits to `queue`, unless that is full.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn report_unlogged(
+        &self,
+        queue: tokio::sync::mpsc::Sender<crate::node::Unlogged>,
+    ) {
+        let _ = self.call(|driver| driver.report_unlogged(queue)).await;
+    }
+
     /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.
     #[must_use]
     pub fn follow_tags(&self, prefix: impl Into<String>) -> TagChanges {

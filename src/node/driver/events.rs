@@ -17,6 +17,8 @@ use crate::node::events::health::health_events;
 use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
+#[cfg(feature = "daemon")]
+use crate::node::events::unlogged::Unlogged;
 use crate::node::events::update::MemberUpdate;
 use crate::node::options::NodeConfig;
 use crate::node::snapshot::Snapshot;
@@ -54,6 +56,9 @@ pub(in crate::node) struct EventPipeline {
     log_grown: bool,
     /// Whether `member-updated` entries name their keys.
     logs_keys: bool,
+    /// Receives the changes that the log omits.
+    #[cfg(feature = "daemon")]
+    unlogged: Option<mpsc::Sender<Unlogged>>,
     services: ServiceCache,
     /// The index of the snapshot against which `services` was last pruned.
     pruned_at: u64,
@@ -109,6 +114,8 @@ impl EventPipeline {
             introductions: Introductions::default(),
             log_grown: false,
             logs_keys: false,
+            #[cfg(feature = "daemon")]
+            unlogged: None,
             services,
             pruned_at: 0,
             backlog: publisher.backlog().clone(),
@@ -210,6 +217,11 @@ impl EventPipeline {
         self.logs_keys = true;
     }
 
+    #[cfg(feature = "daemon")]
+    pub(super) fn report_unlogged(&mut self, queue: mpsc::Sender<Unlogged>) {
+        self.unlogged = Some(queue);
+    }
+
     /// Handles an event of `core` whose effects are in the snapshot.
     pub(super) fn on_event(&mut self, event: &Event, core: &Node) {
         match event {
@@ -235,18 +247,21 @@ impl EventPipeline {
         }
         let (services, keys) = self.reindex(&event.member).unwrap_or_default();
         let services = services.each_ref().map(|it| &**it);
-        #[cfg(feature = "status")]
-        if let Some(member) = self.snapshot.load().member(&event.member) {
-            self.services.outages().on_change(member, services, &keys);
-        }
         let health = health_events(&event.member, services, &keys);
         let entry =
             match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
                 true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),
                 false => Logged::Member(event),
             };
+        #[cfg(feature = "daemon")]
+        let unlogged = Unlogged::of(&entry, services, &keys);
         for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
             self.log.append_now(entry);
+        }
+        #[cfg(feature = "daemon")]
+        if let Some((queue, change)) = self.unlogged.as_ref().zip(unlogged) {
+            // The queue holds as many changes as the history keeps.
+            let _ = queue.try_send(change);
         }
         self.log_grown = true;
     }
@@ -261,7 +276,12 @@ impl EventPipeline {
         let new = self.services.read(name, member.metadata.as_ref()?, None);
         let old = self.services.replace(name, Arc::clone(&new));
         let keys = old.as_ref().map(|old| new.changes_since(old));
-        Some(([old.unwrap_or_default(), new], keys.unwrap_or_default()))
+        let (old, keys) = (old.unwrap_or_default(), keys.unwrap_or_default());
+        #[cfg(feature = "status")]
+        self.services
+            .outages()
+            .on_change(member, [&old, &new], &keys, self.log.time().wall());
+        Some(([old, new], keys))
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.

@@ -9,6 +9,8 @@ use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChang
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::StopCause;
 use crate::node::error::Stopped;
+#[cfg(feature = "daemon")]
+use crate::node::events::unlogged::Unlogged;
 use crate::node::queries::query::Query;
 use crate::protocol::{
     Command, Event, Forgetting, Input, KeyringReport, MetadataChange, MetadataOutcome, Node,
@@ -75,6 +77,11 @@ impl Driver {
 
     pub(in crate::node) fn log_changed_keys(&mut self) {
         self.events.log_changed_keys();
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn report_unlogged(&mut self, queue: tokio::sync::mpsc::Sender<Unlogged>) {
+        self.events.report_unlogged(queue);
     }
 
     /// `index` is that of an earlier snapshot. A higher one stands for the latest.

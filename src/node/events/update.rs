@@ -37,6 +37,15 @@ pub(crate) enum Change {
 }
 
 impl InstanceChange {
+    /// The changes of the instances whose definitions are among `keys`.
+    pub(super) fn all(keys: &[ChangedKey], services: [&ServiceIndex; 2]) -> Vec<Self> {
+        let defined = keys
+            .iter()
+            .filter(|key| matches!(key, ChangedKey::Instance(_)));
+        let ids = defined.filter_map(ChangedKey::instance);
+        ids.flat_map(|id| Self::of(id, services)).collect()
+    }
+
     /// An ID that moves to another service is removed from one and added to the other.
     fn of(id: &str, services: [&ServiceIndex; 2]) -> impl Iterator<Item = Self> {
         let changes = match services.map(|it| Some(it.instance(id)?.name())) {
@@ -66,14 +75,8 @@ impl MemberUpdate {
             bytes <= KEY_BYTES_MAX
         });
         let (keys, more) = changed.split_at(fitting.count());
-        let defined = keys
-            .iter()
-            .filter(|key| matches!(key, ChangedKey::Instance(_)));
-        let ids = defined.filter_map(ChangedKey::instance);
         MemberUpdate {
-            instances: ids
-                .flat_map(|id| InstanceChange::of(id, services))
-                .collect(),
+            instances: InstanceChange::all(keys, services),
             event,
             keys: keys.into(),
             more_keys: more.len(),

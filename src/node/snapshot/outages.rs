@@ -1,9 +1,10 @@
 //! Remembers the failures of services that the member table no longer shows.
 //!
-//! A service without instances is down if the last one was failing when it disappeared. An instance
-//! that was healthy or drained has been removed on purpose.
+//! A service without instances is down if the last one had been failing for a minute when it
+//! disappeared, or if its member had failed. Anything else looks the same as an orderly stop.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
@@ -13,12 +14,15 @@ use crate::member::{ChangedKey, Health, IndexedInstance, NodeName, ServiceIndex,
 
 /// The time for which a service without instances stays down.
 const LOSS_RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The time for which checks must have failed. It is just under a minute, so that every member counts a
+/// deregistration after exactly one minute.
+const OUTAGE_MIN: Duration = Duration::from_secs(58);
 /// An instance flaps from this many failures within the window.
 const FAILURES_MIN: usize = 3;
 const FAILURE_WINDOW: Duration = Duration::from_secs(30 * 60);
 /// The time after its last failure for which it counts as flapping.
 const FLAP_RETENTION: Duration = Duration::from_secs(10 * 60);
-/// Maximum losses, and maximum instances whose failures are counted. The oldest are dropped.
+/// Maximum entries in each of the maps of services and instances. The oldest are dropped.
 const ENTRIES_MAX: usize = 4096;
 
 /// The last instance of a service, which was failing when it disappeared.
@@ -38,6 +42,25 @@ struct Failures {
     times: VecDeque<Instant>,
 }
 
+/// The start of an instance's current failure.
+struct Onset {
+    /// During a maintenance window, this is the end of the window.
+    at: Instant,
+    /// Whether the instance has been critical since it was registered.
+    is_initial: bool,
+}
+
+/// What a disappearing instance shows about its service. Among those that disappear together, the
+/// last variant decides, because its instance received traffic last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    /// A short attempt to start it has neither begun nor ended an outage.
+    NeverStarted,
+    Drained,
+    Lost,
+    Stopped,
+}
+
 /// The way in which a member's process has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
@@ -53,6 +76,11 @@ pub(crate) struct Outages {
     /// By the service's lower-case name. A service that is listed again makes its entry meaningless.
     losses: BTreeMap<String, Loss>,
     failures: BTreeMap<(NodeName, String), Failures>,
+    /// A failing instance without an entry has been failing for long.
+    onsets: BTreeMap<(NodeName, String), Onset>,
+    /// By the service's lower-case name, the failure that its last removed instance was in. A replacement
+    /// that never passes continues it.
+    interrupted: BTreeMap<String, Range<Instant>>,
     flaps: u64,
     /// The members whose indexed services are those of a process that has ended.
     ended: BTreeMap<NodeName, End>,
@@ -65,6 +93,7 @@ impl Outages {
         member: &MemberView,
         [old, new]: [&ServiceIndex; 2],
         keys: &[ChangedKey],
+        now: SystemTime,
     ) {
         let (name, is_planned) = (&member.name, member.maintenance_until.is_some());
         let standing = |end: Option<End>| match end {
@@ -87,8 +116,28 @@ impl Outages {
             successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(it.name()))
         };
         self.remove(name, standing(end), old, old.select(keys).filter(is_gone));
-        if is_same_process && !is_planned {
-            self.count_failures(name, [old, new], keys);
+        let window = member
+            .maintenance_until
+            .map(|it| it.duration_since(now).unwrap_or_default());
+        // A new member has no keys.
+        let affects_all =
+            keys.is_empty() || keys.contains(&ChangedKey::NodeChecks) || old.lease() != new.lease();
+        let affected: Vec<_> = match affects_all {
+            true => new.instances().collect(),
+            false => new.select(keys).collect(),
+        };
+        for instance in affected {
+            let before = old.instance(instance.id()).map(IndexedInstance::health);
+            let key = || (name.clone(), instance.id().to_owned());
+            if instance.health() == Health::Critical && !new.is_drained(instance) {
+                self.note_onset(key(), before.is_none(), window);
+                if is_same_process && !is_planned && before.is_some_and(|it| it != Health::Critical)
+                {
+                    self.count_failure(key(), instance.name());
+                }
+            } else if before == Some(Health::Critical) {
+                self.onsets.remove(&key());
+            }
         }
         // A crashed agent may restart before it is dead. One that announces a restart stays alive.
         if member.status != Status::Alive && !member.isolated_verdict {
@@ -122,69 +171,94 @@ impl Outages {
         instances: impl Iterator<Item = IndexedInstance<'a>>,
     ) {
         let instances = instances.filter(|_| end != Some(End::Left));
-        let (drained, others): (Vec<_>, Vec<_>) =
-            instances.partition(|&it| services.is_drained(it));
-        for instance in drained.iter().chain(&others) {
-            self.failures
-                .remove(&(member.clone(), instance.id().into()));
-        }
-        let is_failing = |it: &IndexedInstance<'_>| {
-            end.map_or(it.health() == Health::Critical, |end| end == End::Failed)
-        };
-        let (failing, healthy): (Vec<_>, Vec<_>) = others.into_iter().partition(is_failing);
-        // Among instances that disappear together, the one that received traffic last decides.
-        for instance in drained {
-            self.retire(instance.name());
-        }
-        for instance in failing {
-            let loss = Loss {
-                service: instance.name().into(),
-                instance: instance.id().into(),
-                member: member.clone(),
-                reason: match instance.health() {
-                    Health::Critical => instance.reason(),
-                    _ => "its member had failed".into(),
-                },
-                time: SystemTime::now(),
-                at: Instant::now(),
-            };
-            self.losses.insert(loss.service.to_ascii_lowercase(), loss);
-            trim(&mut self.losses, |it| Some(it.at));
-        }
-        for instance in healthy {
-            self.retire(instance.name());
+        let judge = |it| (self.judge(member, end, services, it), it);
+        let mut outcomes = Vec::from_iter(instances.map(judge));
+        outcomes.sort_by_key(|&(outcome, _)| outcome);
+        for (outcome, instance) in outcomes {
+            match outcome {
+                Outcome::NeverStarted => {}
+                Outcome::Lost => self.note_loss(member, instance),
+                Outcome::Drained | Outcome::Stopped => _ = self.retire(instance.name()),
+            }
         }
     }
 
-    fn count_failures(
+    /// Drops the records of a disappearing instance, and returns what they show.
+    fn judge(
         &mut self,
         member: &NodeName,
-        [old, new]: [&ServiceIndex; 2],
-        keys: &[ChangedKey],
-    ) {
-        let affected: Vec<_> = match keys.contains(&ChangedKey::NodeChecks) {
-            true => new.instances().collect(),
-            false => new.select(keys).collect(),
+        end: Option<End>,
+        services: &ServiceIndex,
+        instance: IndexedInstance<'_>,
+    ) -> Outcome {
+        let (key, service) = (
+            (member.clone(), instance.id().to_owned()),
+            instance.name().to_ascii_lowercase(),
+        );
+        self.failures.remove(&key);
+        let earlier = self.interrupted.remove(&service);
+        let onset = match (end, self.onsets.remove(&key)) {
+            _ if services.is_drained(instance) => return Outcome::Drained,
+            (Some(End::Failed), _) => return Outcome::Lost,
+            (None, None) if instance.health() == Health::Critical => return Outcome::Lost,
+            (None, Some(onset)) => onset,
+            _ => return Outcome::Stopped,
         };
-        for instance in affected
-            .into_iter()
-            .filter(|it| it.health() == Health::Critical)
-        {
-            let before = old.instance(instance.id());
-            if before.is_none_or(|it| it.health() == Health::Critical) || new.is_drained(instance) {
-                continue;
-            }
-            let entry = self.failures.entry((member.clone(), instance.id().into()));
-            let Failures { times, .. } = entry.or_insert_with(|| Failures {
-                service: instance.name().into(),
-                times: VecDeque::new(),
-            });
-            times.retain(|it| it.elapsed() < FAILURE_WINDOW);
-            times.drain(..times.len().saturating_sub(FAILURES_MIN - 1));
-            times.push_back(Instant::now());
-            self.flaps += u64::from(times.len() == FAILURES_MIN);
-            trim(&mut self.failures, |it| it.times.back().copied());
+        let continued = earlier.filter(|it| onset.is_initial && onset.at < it.end + OUTAGE_MIN);
+        let start = continued.map_or(onset.at, |it| it.start.min(onset.at));
+        self.interrupted.insert(service, start..Instant::now());
+        trim(&mut self.interrupted, |it| Some(it.end));
+        if start.elapsed() >= OUTAGE_MIN {
+            Outcome::Lost
+        } else if onset.is_initial {
+            Outcome::NeverStarted
+        } else {
+            Outcome::Stopped
         }
+    }
+
+    fn note_loss(&mut self, member: &NodeName, instance: IndexedInstance<'_>) {
+        let loss = Loss {
+            service: instance.name().into(),
+            instance: instance.id().into(),
+            member: member.clone(),
+            reason: match instance.health() {
+                Health::Critical => instance.reason(),
+                _ => "its member had failed".into(),
+            },
+            time: SystemTime::now(),
+            at: Instant::now(),
+        };
+        self.losses.insert(loss.service.to_ascii_lowercase(), loss);
+        trim(&mut self.losses, |it| Some(it.at));
+    }
+
+    /// `window` is the remaining time of the member's maintenance, whose expiry has no event.
+    fn note_onset(
+        &mut self,
+        instance: (NodeName, String),
+        is_initial: bool,
+        window: Option<Duration>,
+    ) {
+        let at = Instant::now();
+        let onset = self
+            .onsets
+            .entry(instance)
+            .or_insert(Onset { at, is_initial });
+        onset.at = window.map_or(onset.at.min(at), |remaining| at + remaining);
+        trim(&mut self.onsets, |it| Some(it.at));
+    }
+
+    fn count_failure(&mut self, instance: (NodeName, String), service: &str) {
+        let Failures { times, .. } = self.failures.entry(instance).or_insert_with(|| Failures {
+            service: service.into(),
+            times: VecDeque::new(),
+        });
+        times.retain(|it| it.elapsed() < FAILURE_WINDOW);
+        times.drain(..times.len().saturating_sub(FAILURES_MIN - 1));
+        times.push_back(Instant::now());
+        self.flaps += u64::from(times.len() == FAILURES_MIN);
+        trim(&mut self.failures, |it| it.times.back().copied());
     }
 
     /// Forgets the loss of `service`, and returns whether there was one.

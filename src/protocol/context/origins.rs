@@ -20,6 +20,13 @@ impl Context {
             .is_some_and(VerdictOrigin::exited)
     }
 
+    pub fn exited_members(&self) -> impl Iterator<Item = NameHash> {
+        self.origins
+            .keys()
+            .copied()
+            .filter(|&it| self.has_exited(it))
+    }
+
     /// Stores the origin of `standing` and returns whether it is new. The first origin stays,
     /// unless only the later one reports an exit.
     pub(crate) fn store_origin(

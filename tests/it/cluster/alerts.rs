@@ -1,6 +1,7 @@
 //! Incidents and routine work, as the shipped alert rules see them. The namespace tests have partitions.
 
-use std::fs;
+use std::time::Duration;
+use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -10,6 +11,8 @@ use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, key_file, keygen, member, poll};
 
 const DB_DOWN: &str = r#"alertname="RumordServiceDown",service="db""#;
+/// The time for which checks must fail before a removal counts as an outage.
+const OUTAGE: Duration = Duration::from_secs(60);
 
 fn run(agent: &Agent, line: &str) -> String {
     clean(&agent.command_line(line))
@@ -41,12 +44,13 @@ fn stop(agent: &mut Agent, signal: Signal) {
 }
 
 #[test]
-fn a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back() {
+#[ignore = "slow"]
+fn slow_a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back() {
     let Some(recording) = Recording::new() else {
         return;
     };
     let (mut recording, agents) = (recording.under_operator(), Cluster::new(&[]).start::<3>());
-    let check = json!({"ttl": "1h", "status": "passing", "deregister_after": "1s"});
+    let check = json!({"ttl": "1h", "status": "passing", "deregister_after": "1m"});
     let register = || {
         let body = json!({"port": 1, "checks": [check]}).to_string();
         assert_eq!(
@@ -62,6 +66,7 @@ fn a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back() {
         1.0
     );
     run(&agents[2], "service report db critical");
+    thread::sleep(OUTAGE);
     await_loss(&agents);
     recording.outage(&scrape(&agents), DB_DOWN, 1);
     let metrics = agents[0].get("/metrics").unwrap().body;
@@ -75,7 +80,8 @@ fn a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back() {
 }
 
 #[test]
-fn a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
+#[ignore = "slow"]
+fn slow_a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
     let Some(mut recording) = Recording::new() else {
         return;
     };
@@ -89,6 +95,7 @@ fn a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
     assert!(
         String::from_utf8_lossy(&refusal.stderr).contains("still has the instance primary on n3")
     );
+    thread::sleep(2 * OUTAGE);
     stop(&mut agents[2], Signal::TERM);
     await_loss(&agents[..2]);
     recording.outage(&scrape(&agents), DB_DOWN, 0);
@@ -107,6 +114,62 @@ fn a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
     );
     recording.quiet(&scrape(&agents), 20);
     recording.verify();
+}
+
+#[test]
+fn a_job_that_stops_listening_just_before_its_removal_raises_nothing() {
+    let Some(mut recording) = Recording::new() else {
+        return;
+    };
+    let mut agents = Cluster::new(&[]).start::<3>();
+    for (agent, job) in agents[1..].iter().zip(["export", "backup"]) {
+        run(agent, &format!("service add {job} --port 1 --check-ttl 1h"));
+        change(agent, &format!("service report {job} passing"));
+        change(agent, &format!("service report {job} critical"));
+        await_problem(&agents[0], "service-down", job);
+    }
+    change(&agents[1], "service remove export");
+    stop(&mut agents[2], Signal::TERM);
+    await_absence(&agents[..2], "service-down");
+    assert!(!failed_checks(&agents[0]).contains("service"));
+    recording.quiet(&scrape(&agents), 20);
+    recording.verify();
+}
+
+#[test]
+fn the_example_rule_fires_for_too_few_instances_and_for_none_among_many_services() {
+    let Some(recording) = Recording::new() else {
+        return;
+    };
+    let mut recording = recording
+        .with_rules("config/prometheus/required-services.yml")
+        .under_operator();
+    let others = Vec::from_iter((0..120).map(|number| format!("job{number}=1"))).join(",");
+    let agent = Agent::start("n1", &["--service", &others]);
+    let metrics = |query| agent.get(&format!("/metrics{query}")).unwrap().body;
+    let named = || {
+        [Some(metrics(
+            "?service=web&service=job0&service=web&from=scraper",
+        ))]
+    };
+    let too_few = r#"alertname="RumordTooFewInstances",name="web""#;
+    assert!(metrics("?service=web").contains("rumord_service_healthy_instances{name=\"web\"} 0\n"));
+    recording.outage(&named(), too_few, 2);
+    for id in ["a", "b", "c"] {
+        run(&agent, &format!("service add Web --id {id} --port 1"));
+    }
+    recording.quiet(&named(), 5);
+    run(&agent, "service remove c");
+    recording.outage(&named(), too_few, 2);
+    recording.outage(&scrape([&agent]), too_few, 2);
+    recording.verify();
+
+    let series = |text: &str| text.matches("rumord_service_healthy_instances{").count();
+    assert_eq!(series(&metrics("")), 100);
+    assert_eq!(named()[0].as_deref().map(series), Some(101));
+    for query in ["?service=", "?service=web,db"] {
+        assert!(metrics(query).contains("name of a service"));
+    }
 }
 
 #[test]
@@ -319,7 +382,8 @@ fn slow_a_rolling_restart_a_deployment_and_a_scale_down_raise_nothing() {
 }
 
 #[test]
-fn neither_a_drained_neighbour_nor_a_quick_restart_hides_a_loss() {
+#[ignore = "slow"]
+fn slow_neither_a_drained_neighbour_nor_a_quick_restart_hides_a_loss() {
     let cluster = Cluster::new(&[]).persistent();
     let mut agents = cluster.start::<3>();
     change(&agents[1], "service add api --port 1");
@@ -330,6 +394,7 @@ fn neither_a_drained_neighbour_nor_a_quick_restart_hides_a_loss() {
     ] {
         change(&agents[2], &format!("service {line}"));
     }
+    thread::sleep(OUTAGE);
     stop(&mut agents[2], Signal::TERM);
     await_loss(&agents[..2]);
     agents[1].kill();

@@ -197,3 +197,79 @@ fn an_outage_stays_in_the_history_after_its_host_returns_without_the_service() {
     assert!(shows(&agents[0], "--service db", "member-dead").is_some());
     assert!(shows(&agents[0], "", "instance-lost").is_none());
 }
+
+/// Waits until the history that `flags` select has `text` this many `times`.
+#[track_caller]
+fn await_history(agent: &Agent, flags: &str, text: &str, times: usize) {
+    poll(text, || {
+        (history(agent, flags).matches(text).count() == times).then_some(())
+    });
+}
+
+#[test]
+fn maintenance_shows_for_the_services_that_its_host_had_at_the_time() {
+    let [n1, n2] = Cluster::new(&[]).start();
+    let run = |line| clean(&n2.command_line(line));
+    run("service add db --port 1");
+    run("maintenance on --for 1h --reason kernel");
+    await_history(
+        &n1,
+        "--service DB",
+        "n2 is drained for maintenance: kernel",
+        1,
+    );
+    run("maintenance off");
+    await_history(&n1, "--service db", "n2 is no longer in maintenance", 1);
+    run("maintenance on --for 1h");
+    await_history(&n1, "--service db", "n2 is drained", 2);
+    run("maintenance on --for 1s");
+    await_history(&n1, "--service db", "n2 is no longer in maintenance", 2);
+
+    run("service remove db");
+    run("service add web --port 1");
+    await_history(&n1, "--service web", "added instance:web", 1);
+    assert!(!history(&n1, "--service web").contains("maintenance"));
+    assert_eq!(
+        history(&n1, "--service db --kind maintenance")
+            .lines()
+            .count(),
+        4
+    );
+}
+
+#[test]
+fn instances_that_a_large_reload_or_a_restart_changes_are_in_the_history() {
+    let (dir, cluster) = (Dir::new(), Cluster::new(&[]).persistent());
+    let (n1, config) = (cluster.launch(0, &[]), dir.write("rumord.toml", ""));
+    let flags = ["--config", &config, "--join", &n1.gossip];
+    let mut n2 = cluster.launch(1, &flags);
+    all_alive([&n1, &n2]);
+    let services = (10..40).map(|it| format!("[[service]]\nname = 's{it}'\nport = 1\n"));
+    dir.write("rumord.toml", &String::from_iter(services));
+    clean(&n2.command(&["reload"]));
+    await_history(&n1, "--service s39", "added instance:s39", 1);
+    await_history(&n1, "--service s10", "added instance:s10", 1);
+
+    n2.signal(Signal::USR2);
+    n2.wait_for_end();
+    dir.write("rumord.toml", "");
+    let _n2 = cluster.launch(1, &flags);
+    await_history(&n1, "--service s10", "removed instance:s10", 1);
+    await_history(&n1, "--service s39", "member-restarted", 1);
+}
+
+#[test]
+fn a_former_host_keeps_its_arrival_and_its_leave_on_any_page() {
+    let cluster = Cluster::new(&[]);
+    let n1 = cluster.launch(0, &[]);
+    let n2 = cluster.launch(1, &["--service", "db=1", "--join", &n1.gossip]);
+    await_history(&n1, "--service db", "member-up", 1);
+    clean(&n2.command_line("service remove db"));
+    await_history(&n1, "--service db", "removed instance:db", 1);
+    let cursor = &n1.json("/v1/history")["head"];
+    clean(&n2.command(&["leave"]));
+    await_history(&n1, "--service db", "member-left", 1);
+    assert_eq!(history(&n1, "--service db --kind up").lines().count(), 1);
+    let page = n1.json(&format!("/v1/history?service=db&after={cursor}"));
+    assert_eq!(page["events"][0]["kind"], "member-left");
+}

@@ -5,7 +5,7 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
-use support::problems::{await_problem, failed_checks, history, lasting};
+use support::problems::{await_problem, failed_checks, has_problem, history, lasting};
 use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, member, poll};
 
@@ -42,6 +42,90 @@ fn a_service_is_down_or_degraded_but_a_drained_instance_is_no_problem() {
     poll("no problem", || lasting(&n2).is_empty().then_some(()));
     run(&n2, "maintenance on --for 1h");
     await_problem(&n1, "service-down", "db");
+}
+
+#[test]
+fn a_failure_ranks_before_a_drain_and_is_described_without_its_error_page() {
+    let [n1, n2] = Cluster::new(&[]).start();
+    run(&n1, "service add web --id a --port 1");
+    run(&n1, "service disable a --reason deploy");
+    run(&n2, "service add web --id b --port 2 --check-ttl 1h");
+    let output = "HTTP GET /: 502 Bad Gateway Output: <html><body>Oops";
+    clean(&n2.command(&["service", "report", "b", "critical", "--reason", output]));
+    run(&n1, "wait --converged");
+    let text = |line| String::from_utf8(n2.command_line(line).stdout).unwrap();
+    let failure = "n2: service:b: HTTP GET /: 502 Bad Gateway";
+    let problem = await_problem(&n2, "service-down", "web");
+    assert_eq!(problem["detail"], format!("0 of 2 healthy; b on {failure}"));
+    assert!(text("service summary").trim_end().ends_with(failure));
+    assert!(text("service list").contains("drained   deploy"));
+    let drained = &n2.json("/v1/services")["instances"][0];
+    assert_eq!(drained["health"], "critical");
+    assert_eq!(drained["reason"], "_service_maintenance:a: deploy");
+
+    run(&n2, "service report b warning --reason slow");
+    assert!(text("service summary").contains("n2: service:b: slow"));
+    run(&n2, "service report b passing");
+    assert!(text("service summary").contains("n1: drained: deploy"));
+    assert!(text("service summary --json").contains("n1: _service_maintenance:a: deploy"));
+}
+
+#[test]
+fn a_critical_node_check_is_a_problem_of_its_member_unless_that_is_drained() {
+    let [n1, n2] = Cluster::new(&[]).start();
+    let put = |path, body| {
+        assert_eq!(
+            n2.put(&format!("/v1/agent/{path}"), body).unwrap().status,
+            200
+        )
+    };
+    put(
+        "check/register",
+        r#"{"Name": "disk", "TTL": "1h", "Status": "passing"}"#,
+    );
+    for (failure, end) in [
+        ("check/fail/disk?note=full", "maintenance?enable=true"),
+        ("maintenance?enable=false", "check/pass/disk"),
+    ] {
+        put(failure, "");
+        let problem = await_problem(&n1, "member-unhealthy", "n2");
+        assert_eq!(problem["detail"], "disk: full");
+        assert_eq!(problem["members"], json!(["n2"]));
+        put(end, "");
+        poll("no problem", || lasting(&n1).is_empty().then_some(()));
+    }
+    assert!(history(&n1, "").contains("n2 is drained for maintenance"));
+    let notes = poll("the recovery", || {
+        Some(history(&n1, "--member n2 --kind node-check")).filter(|it| it.contains("no longer"))
+    });
+    let notes = notes
+        .lines()
+        .filter_map(|it| Some(it.split_once(" n2 ")?.1));
+    assert_eq!(
+        Vec::from_iter(notes),
+        [
+            "fails the check disk: full",
+            "no longer fails the check disk"
+        ]
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_processes_that_exit_together_are_no_partition_but_silent_ones_are() {
+    let mut agents: [_; 6] = Cluster::new(&[]).start();
+    run(&agents[0], "wait --converged");
+    agents[4..].iter_mut().for_each(Agent::kill);
+    for name in ["n5", "n6"] {
+        await_problem(&agents[0], "member-dead", name);
+    }
+    assert!(!has_problem(&agents[0], "partition"));
+    agents[2..4].iter().for_each(|it| it.signal(Signal::STOP));
+    let members = await_problem(&agents[0], "partition", "2 members")["members"].to_string();
+    assert!(
+        members.contains("n3") && members.contains("n4"),
+        "{members}"
+    );
 }
 
 #[test]

@@ -16,6 +16,8 @@ const OF_LOAD: &str = r#"alertname!="RumordHostStarved",kind!="agent-stalling""#
 
 /// A timeline of scrapes, one for each minute, and the alerts that it must raise.
 pub struct Recording {
+    files: Vec<String>,
+    /// The content of the files.
     rules: String,
     /// Adds the target label `service`, as Prometheus Operator does.
     has_service_label: bool,
@@ -27,12 +29,22 @@ impl Recording {
     /// Returns `None` without `promtool`.
     pub fn new() -> Option<Self> {
         tools::find("promtool", "prometheus")?;
-        Some(Recording {
-            rules: fs::read_to_string(repository(RULES)).expect("read the rules"),
+        let empty = Recording {
+            files: Vec::new(),
+            rules: String::new(),
             has_service_label: false,
             minutes: Vec::new(),
             expectations: Vec::new(),
-        })
+        };
+        Some(empty.with_rules(RULES))
+    }
+
+    /// Adds the rules in a `file` of the repository.
+    #[must_use]
+    pub fn with_rules(mut self, file: &str) -> Self {
+        self.rules += &fs::read_to_string(repository(file)).expect("read the rules");
+        self.files.push(repository(file));
+        self
     }
 
     /// Labels the series as Prometheus Operator does.
@@ -146,7 +158,7 @@ impl Recording {
             .iter()
             .map(|(series, values)| json!({"series": series, "values": values.join(" ")}));
         let test = json!({
-            "rule_files": [repository(RULES)],
+            "rule_files": self.files,
             "evaluation_interval": "1m",
             "tests": [{
                 "interval": "1m",

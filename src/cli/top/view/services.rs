@@ -105,7 +105,10 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
         text,
         styles: shown
             .iter()
-            .map(|it| palette.health(it.severity()))
+            .map(|it| match it.drained {
+                true => palette.status("left"),
+                false => palette.health(it.severity()),
+            })
             .collect(),
         selected: selected - range.start,
     }

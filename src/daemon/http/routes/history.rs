@@ -1,6 +1,7 @@
 //! `GET /v1/history`: searches the event log, and puts the agent's notes between its entries.
 
 mod filter;
+mod service;
 
 use axum::extract::State;
 use axum::http::header;
@@ -61,6 +62,22 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
 }
 
 async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Problem> {
+    if let Some(service) = filter.service.as_mut().filter(|_| after > 0) {
+        // The end of the previous page may name a host whose status changes on this one.
+        let (log, from) = (app.node.events(), after.saturating_sub(CHUNK as u64));
+        let earlier = app.store.read_across_gaps(&log, from, CHUNK).await?;
+        for entry in earlier.entries.iter().filter(|it| it.id <= after) {
+            service.examine(entry);
+        }
+    }
+    let mut page = scan(app, filter, after).await?;
+    if let Some(service) = &filter.service {
+        page.entries.retain(|it| service.concerns(it));
+    }
+    Ok(page)
+}
+
+async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Problem> {
     let (log, mut bytes) = (app.node.events(), 0);
     let mut found = Page {
         entries: Vec::new(),
@@ -93,7 +110,7 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Prob
 pub(crate) fn list_doc() -> Operation {
     Filter::document(Operation::new("listHistory", "Read what has happened, oldest first"))
         .description(
-            "The event log, with notes on broken and repaired paths, the agent's stalls and \
+            "The event log, with notes on paths, maintenance and node checks, the agent's stalls and \
              crashes, and changes made through its API. Repeat the request while `next` is below \
              `head`, even after an empty page. A read from `head` repeats the notes that follow it.",
         )

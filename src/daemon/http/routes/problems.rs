@@ -98,7 +98,9 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     for source in &app.process.reported {
         all.extend(source.problem().await);
     }
-    all.extend(of_members(app, snapshot));
+    all.extend(of_members(app, snapshot).await);
+    let view = app.view();
+    all.extend(members::unhealthy(&view, &recent));
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));
     all.extend(incidents::find(&recent, snapshot));
@@ -106,25 +108,22 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
         let outages = app.views.cache.outages();
         (outages.losses(), outages.flapping())
     };
-    all.extend(services::find(
-        ServiceTable::of(&app.view()),
-        &recent,
-        &losses,
-    ));
+    all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
     all
 }
 
-pub(super) fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
+pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
+    let exited = app.node.exited_members().await.unwrap_or_default();
     let failed = snapshot
         .members
         .iter()
         .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
         .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
     let failed = Vec::from_iter(failed.map(|it| api::Member::cached(it, Some(&app.views.cache))));
-    members::find_among(&failed, |site| {
+    members::find_among(&failed, &exited, |site| {
         let mut members = snapshot.members.iter();
         members.any(|it| it.status == Status::Alive && it.site() == site)
     })

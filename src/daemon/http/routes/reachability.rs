@@ -17,7 +17,7 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let failures = problems::of_members(&app, &snapshot).into_iter();
+    let failures = problems::of_members(&app, &snapshot).await.into_iter();
     let partitions = failures.filter(|it| it.kind() == Some(FindingKind::Partition));
     let body = api::Reachability {
         pairs: snapshot

@@ -1,6 +1,6 @@
 //! `GET /metrics`: the metrics in the Prometheus text format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
@@ -9,18 +9,31 @@ use axum::response::{IntoResponse, Response};
 use super::problems;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::catalog::View;
-use crate::daemon::catalog::table::{ServiceTable, routable};
-use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::catalog::table::ServiceTable;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string, strings};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::member::Health;
+use crate::member::{Availability, Health};
 
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Maximum services whose names become labels.
 const NAMED_SERVICES_MAX: usize = 20;
-/// Maximum services whose healthy instances are counted.
+/// Maximum services whose healthy instances are counted, apart from those that a scrape names.
 const COUNTED_SERVICES_MAX: usize = 100;
 
-pub(crate) async fn metrics(State(app): State<App>) -> Response {
+/// Ignores unknown parameters, because some scrapers add their own.
+pub(crate) async fn metrics(
+    State(app): State<App>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    let requested = Vec::from_iter(query.all("service"));
+    if requested.iter().any(|it| it.is_empty() || it.contains(',')) {
+        return Err(Problem::parameter(
+            "service",
+            "expected the name of a service, such as web; repeat the parameter for several",
+        ));
+    }
     let kind = HeaderValue::from_static(METRICS_TYPE);
     let snapshot = app.sampled().await;
     let problems = problems::known(&app, &snapshot).await;
@@ -29,7 +42,7 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
         app.metrics.render(&snapshot),
         problem_gauges(&problems),
         service_gauges(&view),
-        healthy_gauge(&view, &problems),
+        healthy_gauge(&view, &problems, &requested),
         lost_gauge(&view, &problems),
         flap_counter(&app),
         voters_gauge(&app).await,
@@ -37,12 +50,13 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
         expiry_gauge(&app),
     ]
     .concat();
-    ([(header::CONTENT_TYPE, kind)], body).into_response()
+    Ok(([(header::CONTENT_TYPE, kind)], body).into_response())
 }
 
 pub(crate) fn metrics_doc() -> Operation {
     Operation::new("metrics", "Get metrics")
-        .without_input()
+        .query("service", strings(), "A service that always gets a series in `rumord_service_healthy_instances`, which is 0 if \
+             the service is absent. Repeat for several.")
         .response(200, "Metrics in the Prometheus text format.")
         .content(200, METRICS_TYPE, string())
 }
@@ -85,7 +99,7 @@ fn lost_gauge(view: &View, problems: &[Finding]) -> String {
     let is_lost = |name: &&str| ServiceTable::of(view).instances(name).next().is_none();
     gauge(
         "rumord_service_lost",
-        "1 for up to 20 services whose last instance was failing when it disappeared; the empty name counts the rest.",
+        "1 for up to 20 services that have lost their last instance to a failure; the empty name counts the rest.",
         named("name", down_services(problems).filter(is_lost)),
     )
 }
@@ -118,7 +132,7 @@ fn problem_gauges(problems: &[Finding]) -> String {
 
 fn service_gauges(view: &View) -> String {
     let table = ServiceTable::of(view);
-    let instances = table.names().flat_map(|name| table.instances(name));
+    let instances = table.all_instances();
     let own = view.members().filter(|(member, ..)| member.local);
     let checks = own.flat_map(|(.., services)| {
         let of_instances = services.instances().flat_map(|it| it.get().checks.iter());
@@ -147,20 +161,36 @@ fn service_gauges(view: &View) -> String {
 }
 
 /// The services with the fewest healthy instances are the ones that alerts look for.
-fn healthy_gauge(view: &View, problems: &[Finding]) -> String {
-    let table = ServiceTable::of(view);
-    let listed = table.names().filter_map(|name| {
-        let name = table.instances(name).next()?.indexed.name();
-        Some((routable(table.instances(name)).len(), name))
-    });
-    let down = down_services(problems).map(|name| (0, name));
-    let fewest = BTreeSet::from_iter(listed.chain(down))
+fn healthy_gauge(view: &View, problems: &[Finding], requested: &[&str]) -> String {
+    // By lower-case name, with the first spelling.
+    let mut services = HashMap::<_, (_, Vec<_>)>::new();
+    for instance in ServiceTable::of(view).all_instances() {
+        let name = instance.indexed.name();
+        let (_, states) = services
+            .entry(name.to_ascii_lowercase())
+            .or_insert((name, Vec::new()));
+        states.push(instance.availability());
+    }
+    let healthy =
+        |states: &[Availability]| Availability::select(states.iter().map(|&it| (it, ()))).len();
+    let listed = services
+        .values()
+        .map(|(name, states)| (healthy(states), *name));
+    // The problems may come from an earlier view.
+    let lost =
+        down_services(problems).filter(|name| !services.contains_key(&name.to_ascii_lowercase()));
+    let fewest = BTreeSet::from_iter(listed.chain(lost.map(|name| (0, name))))
         .into_iter()
         .take(COUNTED_SERVICES_MAX);
+    let requested = requested.iter().map(|&name| {
+        let service = services.get(&name.to_ascii_lowercase());
+        (service.map_or(0, |(_, states)| healthy(states)), name)
+    });
+    let samples = BTreeSet::from_iter(fewest.chain(requested)).into_iter();
     gauge(
         "rumord_service_healthy_instances",
-        "Instances that receive traffic, for the 100 services with the fewest.",
-        fewest.map(|(count, name)| (label("name", name), count)),
+        "Instances that receive traffic, for the 100 services with the fewest and those that the scrape names.",
+        samples.map(|(count, name)| (label("name", name), count)),
     )
 }
 

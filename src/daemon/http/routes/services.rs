@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
-use crate::daemon::catalog::table::{Instance, ServiceTable, routable};
+use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
 use crate::daemon::catalog::{Topic, View};
 use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::caller::Caller;
@@ -273,7 +273,7 @@ impl Selection {
 
 impl<'a> api::ServiceInstance<'a> {
     fn new(instance: Instance<'a>, routable: bool) -> Self {
-        let (host, service) = (instance.host, instance.service());
+        let (host, service, rank) = (instance.host, instance.service(), instance.rank());
         let own = service
             .checks
             .iter()
@@ -300,6 +300,8 @@ impl<'a> api::ServiceInstance<'a> {
             health: instance.health().as_str().into(),
             reason: instance.reason(),
             routable,
+            drained: rank == Rank::Drained,
+            rank: rank as u8,
             checks: own.chain(of_node).collect(),
         }
     }

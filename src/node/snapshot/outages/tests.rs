@@ -22,6 +22,11 @@ async fn set_health(host: &Node, health: Health) {
     sleep(SETTLE).await;
 }
 
+async fn fail_for_a_minute(host: &Node) {
+    set_health(host, Health::Critical).await;
+    sleep(SETTLE).await;
+}
+
 async fn is_lost(observer: &Node) -> bool {
     sleep(SETTLE).await;
     let losses = observer.services.outages().losses();
@@ -29,12 +34,20 @@ async fn is_lost(observer: &Node) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_state_of_an_instance_decides_however_it_disappears() {
-    for health in [Health::Passing, Health::Warning, Health::Critical] {
+async fn only_a_minute_of_failure_loses_a_service_however_its_instance_disappears() {
+    for (health, seconds, expected) in [
+        (Health::Passing, 120, false),
+        (Health::Warning, 120, false),
+        (Health::Critical, 2, false),
+        (Health::Critical, 50, false),
+        (Health::Critical, 60, true),
+        (Health::Critical, 120, true),
+    ] {
         for way in ["deregister", "leave", "restart", "replace"] {
             let network = TestNetwork::new(1);
             let [observer, _bystander, host] = cluster(&network).await;
-            set_health(&host, health).await;
+            host.set_health("db", health, "").await.unwrap();
+            sleep(Duration::from_secs(seconds)).await;
             let mut _successor = None;
             match way {
                 "deregister" => drop(host.deregister_instance("db").await.unwrap()),
@@ -48,8 +61,11 @@ async fn the_last_state_of_an_instance_decides_however_it_disappears() {
                     host.register_instance(other).await.unwrap();
                 }
             }
-            let expected = health == Health::Critical;
-            assert_eq!(is_lost(&observer).await, expected, "{health} {way}");
+            assert_eq!(
+                is_lost(&observer).await,
+                expected,
+                "{health} {seconds} {way}"
+            );
         }
     }
 }
@@ -87,7 +103,7 @@ async fn a_dead_host_loses_its_service_unless_it_was_in_maintenance() {
 async fn a_planned_removal_ends_an_earlier_loss_and_an_earlier_death_does_not_count() {
     let network = TestNetwork::new(3);
     let [observer, _bystander, host] = cluster(&network).await;
-    set_health(&host, Health::Critical).await;
+    fail_for_a_minute(&host).await;
     host.deregister_instance("db").await.unwrap();
     assert!(is_lost(&observer).await);
     host.register_instance(ServiceInstance::new("db", 1))
@@ -105,7 +121,7 @@ async fn a_planned_removal_ends_an_earlier_loss_and_an_earlier_death_does_not_co
 #[tokio::test(start_paused = true)]
 async fn a_loss_expires() {
     let [observer, bystander, host] = cluster(&TestNetwork::new(4)).await;
-    set_health(&host, Health::Critical).await;
+    fail_for_a_minute(&host).await;
     host.leave().await.unwrap();
     assert!(is_lost(&observer).await);
     bystander.stop().await;
@@ -152,4 +168,95 @@ async fn a_leave_behind_a_partition_is_planned() {
     sleep(SETTLE * 3).await;
     assert_eq!(observer.snapshot().count(Status::Left), 1);
     assert!(!is_lost(&observer).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_or_maintenance_restarts_the_minute_but_new_output_does_not() {
+    for interruption in ["recovery", "maintenance", "expiry", "output"] {
+        let [observer, _bystander, host] = cluster(&TestNetwork::new(7)).await;
+        fail_for_a_minute(&host).await;
+        if interruption == "recovery" {
+            set_health(&host, Health::Passing).await;
+        } else if interruption == "maintenance" {
+            host.begin_maintenance(SETTLE * 10, "").await.unwrap();
+            sleep(SETTLE * 3).await;
+            host.end_maintenance().await.unwrap();
+        } else if interruption == "expiry" {
+            host.begin_maintenance(SETTLE * 3, "").await.unwrap();
+            sleep(SETTLE * 3 - Duration::from_secs(5)).await;
+        }
+        host.set_health("db", Health::Critical, "refused")
+            .await
+            .unwrap();
+        sleep(SETTLE).await;
+        host.deregister_instance("db").await.unwrap();
+        assert_eq!(
+            is_lost(&observer).await,
+            interruption == "output",
+            "{interruption}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_ends_a_loss_only_if_it_has_passed() {
+    let [observer, _bystander, host] = cluster(&TestNetwork::new(8)).await;
+    fail_for_a_minute(&host).await;
+    host.deregister_instance("db").await.unwrap();
+    assert!(is_lost(&observer).await);
+    for has_passed in [false, true] {
+        let starting = ServiceInstance::new("db", 1).with_health(Health::Critical, "");
+        host.register_instance(starting).await.unwrap();
+        sleep(SETTLE).await;
+        if has_passed {
+            set_health(&host, Health::Passing).await;
+            set_health(&host, Health::Critical).await;
+        }
+        host.deregister_instance("db").await.unwrap();
+        assert_eq!(is_lost(&observer).await, !has_passed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_minute_of_an_instance_that_starts_critical_begins_with_its_node() {
+    for (time, expected) in [(SETTLE, false), (SETTLE * 2, true)] {
+        let starting = ServiceInstance::new("db", 1).with_health(Health::Critical, "");
+        let host = TestNetwork::new(9)
+            .node("n1")
+            .instance(starting)
+            .spawn()
+            .await
+            .unwrap();
+        sleep(time).await;
+        host.deregister_instance("db").await.unwrap();
+        assert_eq!(is_lost(&host).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_failures_add_up_in_a_crash_loop_but_not_between_runs_of_a_job() {
+    for (passes, pause, expected) in [(false, 5, true), (true, 5, false), (false, 90, false)] {
+        let [observer, _bystander, host] = cluster(&TestNetwork::new(10)).await;
+        host.deregister_instance("db").await.unwrap();
+        for id in ["a", "b", "c"] {
+            let starting = ServiceInstance::new("db", 1)
+                .with_id(id)
+                .with_health(Health::Critical, "");
+            host.register_instance(starting).await.unwrap();
+            for health in [
+                if passes {
+                    Health::Passing
+                } else {
+                    Health::Critical
+                },
+                Health::Critical,
+            ] {
+                host.set_health(id, health, "").await.unwrap();
+                sleep(SETTLE / 2).await;
+            }
+            host.deregister_instance(id).await.unwrap();
+            sleep(Duration::from_secs(pause)).await;
+        }
+        assert_eq!(is_lost(&observer).await, expected, "{passes} {pause}");
+    }
 }

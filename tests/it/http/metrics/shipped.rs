@@ -34,10 +34,11 @@ fn queries(dashboard: &Value) -> Vec<(&str, &str)> {
     queries
 }
 
-/// Returns the alert expressions, each of which is on one line.
+/// Returns the rules' expressions, with their more deeply indented lines.
 fn alerts() -> Vec<String> {
     let text = fs::read_to_string(repository(ALERTS)).unwrap();
-    let queries = text
+    let unfolded = text.replace("\n          ", " ");
+    let queries = unfolded
         .lines()
         .filter_map(|line| line.trim().strip_prefix("expr: "));
     queries.map(str::to_owned).collect()

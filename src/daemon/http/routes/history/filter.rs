@@ -1,8 +1,8 @@
 //! The filters by kind, time, member and service.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use super::service::Service;
 use crate::api::{self, Note};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
@@ -13,7 +13,6 @@ use crate::daemon::json::kind;
 use crate::daemon::moment;
 use crate::member::{ChangedKey, NodeName};
 use crate::node::{LogEntry, Logged};
-use crate::protocol::EventKind;
 
 /// The precision with which times are shown, and so given back.
 const RESOLUTION: Duration = Duration::from_millis(1);
@@ -23,16 +22,7 @@ pub(super) struct Filter {
     since: Option<SystemTime>,
     until: Option<SystemTime>,
     member: Option<NodeName>,
-    service: Option<Service>,
-}
-
-struct Service {
-    name: String,
-    /// Its present and former hosts, with the IDs of their listed instances.
-    hosts: BTreeMap<String, BTreeSet<String>>,
-    /// The members whose instances have changed in the entries so far. A leaver may have withdrawn its
-    /// instances, and is then no host any more.
-    earlier_hosts: BTreeSet<NodeName>,
+    pub(super) service: Option<Service>,
 }
 
 impl Filter {
@@ -67,18 +57,18 @@ impl Filter {
             .query(
                 "service",
                 string(),
-                "Only entries about this service and the status of its hosts.",
+                "Only entries about this service, and the status and maintenance of its hosts.",
             )
     }
 
-    /// Must be called with the entries in the order of the log.
-    pub(super) fn takes_entry(&mut self, LogEntry { time, what, .. }: &LogEntry) -> bool {
-        let is_about_service = self.service.as_mut().is_none_or(|it| it.matches(what));
-        // A `service-health` entry says the same as an update of nothing but health.
-        let is_health = |key: &ChangedKey| matches!(key, ChangedKey::Health(_));
-        !matches!(what, Logged::Update(update) if update.keys.iter().all(is_health))
+    /// Must be called with the entries in the order of the log. [`Service::concerns`] has the last word,
+    /// because later entries can reveal a former host.
+    pub(super) fn takes_entry(&mut self, entry: &LogEntry) -> bool {
+        let LogEntry { time, what, .. } = entry;
+        let may_concern = self.service.as_mut().is_none_or(|it| it.examine(entry));
+        may_concern
+            && !repeats_health(what)
             && self.takes(kind(what), *time, what.member().as_str())
-            && is_about_service
     }
 
     pub(super) fn takes_note(&self, note: &Note) -> bool {
@@ -89,11 +79,7 @@ impl Filter {
             note.kind == api::INSTANCE_LOST && self.service.is_none() && self.kinds.is_empty();
         !is_redundant
             && members.any(|member| self.takes(&note.kind, time, member))
-            && self.service.as_ref().is_none_or(|it| match &note.service {
-                Some(name) => name.eq_ignore_ascii_case(&it.name),
-                // A note about a whole host concerns all of its services.
-                None => note.peer.is_none() && it.hosts.contains_key(&note.member),
-            })
+            && self.service.as_ref().is_none_or(|it| it.takes_note(note))
     }
 
     fn takes(&self, kind: &str, time: SystemTime, member: &str) -> bool {
@@ -109,6 +95,15 @@ impl Filter {
     }
 }
 
+/// Whether `what` is an update of nothing but health, which other entries describe.
+fn repeats_health(what: &Logged) -> bool {
+    let Logged::Update(update) = what else {
+        return false;
+    };
+    let is_health = |key: &ChangedKey| matches!(key, ChangedKey::Health(_));
+    update.event.from == Some(update.event.to) && update.keys.iter().all(is_health)
+}
+
 fn parse<T, E: ToString>(
     query: &Parameters,
     name: &'static str,
@@ -116,65 +111,4 @@ fn parse<T, E: ToString>(
 ) -> Result<Option<T>, Problem> {
     let parsed = query.one(name)?.map(parser).transpose();
     parsed.map_err(|error| Problem::parameter(name, &error.to_string()))
-}
-
-impl Service {
-    fn find(name: &str, app: &App) -> Self {
-        let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
-        // Unlike the catalog, the table has the members that have left.
-        for member in &app.node.snapshot().members {
-            let services = member
-                .metadata
-                .as_ref()
-                .map(|it| app.views.cache.read(&member.name, it, None));
-            for instance in services.iter().flat_map(|it| it.named(name)) {
-                hosts
-                    .entry(member.name.to_string())
-                    .or_default()
-                    .insert(instance.id().to_owned());
-            }
-        }
-        for note in app.store.notes().filter(|it| it.kind == api::INSTANCE_LOST) {
-            if note
-                .service
-                .as_ref()
-                .is_some_and(|it| it.eq_ignore_ascii_case(name))
-            {
-                hosts.entry(note.member.clone()).or_default();
-            }
-        }
-        Service {
-            name: name.into(),
-            hosts,
-            earlier_hosts: BTreeSet::new(),
-        }
-    }
-
-    fn matches(&mut self, what: &Logged) -> bool {
-        let is_named = |name: &str| name.eq_ignore_ascii_case(&self.name);
-        let ids = self.hosts.get(what.member().as_str());
-        match what {
-            Logged::Health(event) => is_named(&event.service),
-            Logged::Update(update) if !update.instances.is_empty() => {
-                let is_changed = update.instances.iter().any(|it| is_named(&it.service));
-                if is_changed {
-                    self.earlier_hosts.insert(what.member().clone());
-                }
-                is_changed
-            }
-            // Earlier releases logged only the IDs.
-            Logged::Update(update) => {
-                let mut changed = update.keys.iter().filter_map(ChangedKey::instance);
-                changed.any(|id| is_named(id) || ids.is_some_and(|ids| ids.contains(id)))
-            }
-            Logged::Member(event) if event.kind == EventKind::MemberLeft => {
-                self.earlier_hosts.remove(what.member()) || ids.is_some()
-            }
-            Logged::Member(event) => {
-                ids.is_some()
-                    && (event.kind != EventKind::MemberUpdated || event.from != Some(event.to))
-            }
-            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) | Logged::Rejected(_) => false,
-        }
-    }
 }
