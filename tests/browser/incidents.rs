@@ -40,7 +40,7 @@ fn slow_a_partition_and_an_outage_show_on_a_phone_and_in_the_history() {
 
     browser.resize(390, 844);
     browser.visit("#/members");
-    browser.wait_for_text("tr[data-name=n1] .chip[data-health=critical]", "db:80");
+    browser.wait_for_text("tr[data-name=n1] .chip[data-health=drained]", "db:80");
     let shown = "[...document.querySelectorAll('#table th')]
         .filter((head) => head.offsetWidth).map((head) => head.textContent).join()";
     browser.wait_for(&format!("{shown} === 'Status,Name,Services'"));

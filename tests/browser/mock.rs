@@ -130,6 +130,9 @@ pub fn instance(service: &str, member: &str, health: &str) -> Value {
         "passing" => "",
         _ => "HTTP GET http://10.0.0.7:8080/health: 503 Service Unavailable",
     };
+    let rank = ["passing", "drained", "warning", "critical"]
+        .iter()
+        .position(|&it| it == health);
     let check = json!({
         "id": "service:web", "name": "health", "instance": service, "kind": "http",
         "status": health, "output": reason, "notes": "",
@@ -137,7 +140,7 @@ pub fn instance(service: &str, member: &str, health: &str) -> Value {
     json!({
         "service": service, "id": service, "member": member, "address": "10.0.0.7", "port": 8080,
         "weight": 1, "tags": ["v=2"], "meta": {"v": "2"}, "health": health, "reason": reason,
-        "routable": health != "critical", "checks": [check],
+        "routable": health != "critical", "checks": [check], "drained": false, "rank": rank,
     })
 }
 

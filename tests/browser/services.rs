@@ -1,6 +1,7 @@
 //! The services view, against a real agent.
 
 use support::Agent;
+use support::tools::clean;
 
 use crate::browser::Browser;
 
@@ -37,5 +38,55 @@ fn slow_a_failing_instance_is_listed_first_with_its_reason_as_text() {
     );
     browser.resize(390, 844);
     browser.wait_for("document.documentElement.scrollWidth <= 390");
+    browser.assert_clean(false);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
+    let agent = Agent::start("n1", &["--service", "web=5001"]);
+    let Some(browser) = Browser::open_at(&agent.http, "#/services") else {
+        return;
+    };
+    let service = r#"{"name": "web", "port": 80, "meta": {"commit": "<b>4f2a"}, "checks": [
+        {"id": "ready", "name": "Readiness", "notes": "<i>See the runbook", "ttl": "1h", "status": "passing"}
+    ]}"#;
+    agent.put("/v1/self/services/web-2", service);
+    clean(&agent.command_line("service disable web --reason deploy"));
+    let reason = "HTTP GET /ready: 502 Bad Gateway";
+    let output = format!("{reason} Output: <html><h1>Oops</h1></html>");
+    agent.put(
+        "/v1/self/checks/ready",
+        &format!(r#"{{"status": "critical", "output": "{output}"}}"#),
+    );
+    browser.wait_for_texts("#instances .badge", &["critical", "drained"]);
+    let failure = format!("ready: {reason} (no traffic)");
+    browser.wait_for_texts("#instances .reason", &[&failure, "deploy (no traffic)"]);
+
+    browser.click("#instances button");
+    for text in ["Readiness", "<i>See the runbook", &output, "commit<b>4f2a"] {
+        browser.wait_for_text("#instances .opened", text);
+    }
+    browser.screenshot("instance");
+    agent.put("/v1/self/checks/ready", r#"{"status": "passing"}"#);
+    browser.wait_for_texts("#instances .opened .badge", &["passing"]);
+    browser.resize(390, 844);
+    browser.wait_for("document.documentElement.scrollWidth <= 390");
+    browser.screenshot("instance-phone");
+    browser.click("#instances [aria-expanded=true]");
+    browser.wait_for_texts("#instances .opened", &[]);
+
+    browser.visit("#/events?q=-kind:member-up");
+    browser.wait_for_texts(
+        "#tail p",
+        &[
+            "web-2 on n1 is passing",
+            &format!("web-2 on n1 is critical ready: {reason}"),
+            "web on n1 is drained deploy",
+            "n1 was updated changed instance:web",
+            "n1 was updated added instance:web-2",
+        ],
+    );
+    browser.screenshot("instance-events");
     browser.assert_clean(false);
 }

@@ -1,7 +1,5 @@
 // Service instances, grouped by service.
 
-/** Health states, worst first. */
-const HEALTH = ["critical", "warning", "passing"];
 /** The states of a service, worst first. */
 const STATES = ["down", "degraded", "passing"];
 
@@ -10,27 +8,27 @@ const STATES = ["down", "degraded", "passing"];
  * discovery routes to it. Services and instances are ordered worst first, then by name.
  */
 export function catalog({ instances, complete }) {
-  const ordered = worstFirst(instances, HEALTH, (instance) => instance.health);
+  const ordered = instances.toSorted((a, b) => b.rank - a.rank);
   const groups = new Map(instances.map(({ service }) => [service.toLowerCase(), []]));
   ordered.forEach((instance) => groups.get(instance.service.toLowerCase()).push(instance));
   const services = [...groups].map(([key, own]) => service(key, own));
-  return { complete, instances: ordered, services: worstFirst(services, STATES, (it) => it.state) };
+  services.sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
+  return { complete, instances: ordered, services };
 }
 
 function service(key, instances) {
   const count = (holds) => instances.reduce((sum, instance) => sum + Number(holds(instance)), 0);
   const healthy = count((instance) => instance.routable);
   const passing = count((instance) => instance.health === "passing");
+  const drained = count((instance) => instance.drained);
   const whole = passing === instances.length ? "passing" : "degraded";
   const state = healthy === 0 ? "down" : whole;
-  return { key, name: instances[0].service, instances, healthy, passing, state };
+  return { key, name: instances[0].service, instances, healthy, passing, drained, state };
 }
 
-/** A stable sort by the position of `value(item)` in `order`. Unknown values come first. */
-function worstFirst(items, order, value) {
-  const buckets = [[], ...order.map(() => [])];
-  items.forEach((item) => buckets[order.indexOf(value(item)) + 1].push(item));
-  return buckets.flat();
+/** The health of an instance as people read it. */
+export function stateOf({ health, drained }) {
+  return drained ? "drained" : health;
 }
 
 /**
@@ -39,8 +37,8 @@ function worstFirst(items, order, value) {
  */
 export function withInstances(members, { instances }) {
   const own = new Map(members.map(({ name }) => [name, []]));
-  instances.forEach(({ member, service, port, health }) =>
-    own.get(member)?.push({ name: service, port, health }));
+  instances.forEach((it) =>
+    own.get(it.member)?.push({ name: it.service, port: it.port, health: stateOf(it) }));
   return members.map((member) =>
     (own.get(member.name).length ? { ...member, services: own.get(member.name) } : member));
 }

@@ -3,6 +3,7 @@
 import { el } from "./dom.js";
 import { clock, counted, phi, seconds, shortened, visible } from "./format.js";
 import { memberLink } from "./list.js";
+import { brief, drainNote } from "./reasons.js";
 import { link } from "./route.js";
 
 /** Maximum events kept in memory. */
@@ -36,7 +37,7 @@ export class EventLog {
 
   /** Adds events, given oldest first. */
   add(events) {
-    for (const event of events.slice(-KEPT_MAX)) {
+    for (const event of events.filter((it) => !repeatsHealth(it)).slice(-KEPT_MAX)) {
       this.#added += 1;
       this.#entries.push({ key: this.#added, event });
     }
@@ -66,6 +67,16 @@ export class EventLog {
   }
 }
 
+/** Whether the event is an update of nothing but health, which `service-health` events describe. */
+function repeatsHealth({ from, to, keys }) {
+  return from === to && keys?.every((key) => key.startsWith("health:"));
+}
+
+/** The new state in a `service-health` event. */
+function stateAfter({ health, reason, instance }) {
+  return drainNote(reason ?? "", instance) === undefined ? health : "drained";
+}
+
 /** The list item for an entry of the log. */
 export function eventRow({ key, event }) {
   if (event.kind === MISSED) {
@@ -84,8 +95,9 @@ function dated(time) {
 }
 
 /** A dot in the colour of the event. */
-export function sign({ kind, health }) {
-  return el("span", { class: "sign", "data-kind": health ?? kind, "aria-hidden": "true" });
+export function sign(event) {
+  const kind = stateAfter(event) ?? event.kind;
+  return el("span", { class: "sign", "data-kind": kind, "aria-hidden": "true" });
 }
 
 /** The texts in which a filter searches. */
@@ -113,7 +125,7 @@ function sentence(event) {
   if (event.kind === "service-health") {
     const target = link("services", event.service);
     return [el("a", { class: "name", href: target }, visible(event.instance)), " on ",
-      memberLink(event.member), ` is ${visible(event.health)}`, detail(why(event))];
+      memberLink(event.member), ` is ${visible(stateAfter(event))}`, detail(why(event))];
   }
   return [memberLink(event.member), " ", said(event), detail(why(event))];
 }
@@ -130,7 +142,7 @@ export function isRoutine(event) {
 /** Describes a member event. */
 export function said(event) {
   if (event.kind === "service-health") {
-    return `reports ${visible(event.instance)} as ${event.health}`;
+    return `reports ${visible(event.instance)} as ${stateAfter(event)}`;
   }
   if (isRefutation(event)) {
     return "refuted the suspicion";
@@ -141,7 +153,11 @@ export function said(event) {
 /** Summarises an event's evidence. */
 export function why(event) {
   if (event.kind === "service-health") {
-    return visible(event.reason ?? "");
+    return visible(brief(event.reason ?? "", event.instance));
+  }
+  if (event.keys && isRoutine(event)) {
+    const change = (key) => event.instances?.find(({ id }) => key === `instance:${id}`)?.change;
+    return visible(event.keys.map((key) => `${change(key) ?? "changed"} ${key}`).join(", "));
   }
   if (event.client) {
     return `by ${visible(event.client)}`;

@@ -27,7 +27,7 @@ export class PagedList {
     this.#items = items;
     setText(this.empty, none);
     this.empty.hidden = items.length > 0 || none === "";
-    this.#render();
+    this.render();
   }
 
   /** Makes the next `show` begin on the page of the item at `index`. */
@@ -37,11 +37,11 @@ export class PagedList {
 
   #turn(step) {
     this.#page += step;
-    this.#render();
+    this.render();
     this.list.parentElement.scrollIntoView({ block: "start" });
   }
 
-  #render() {
+  render() {
     const count = this.#items.length;
     const last = Math.max(0, Math.ceil(count / this.size) - 1);
     this.#page = Math.max(0, Math.min(last, this.#page));

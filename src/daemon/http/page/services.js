@@ -1,42 +1,43 @@
 // The services view: each service with its healthy count, and the instances of the selected one.
 
-import { endpoint } from "./catalog.js";
+import { endpoint, stateOf } from "./catalog.js";
 import { byId, el, setText, svg } from "./dom.js";
 import { matcher } from "./filter.js";
-import { counted, number, visible } from "./format.js";
-import { PagedList, badge, chips, memberLink } from "./list.js";
+import { number, visible } from "./format.js";
+import { LOOKS, instanceKey, instanceRow } from "./instance.js";
+import { PagedList, badge } from "./list.js";
 import { link } from "./route.js";
 import { showZones, sitesByMember } from "./zones.js";
 
 const SERVICES_PER_PAGE = 25;
 const INSTANCES_PER_PAGE = 50;
 
-/** The member status whose colour and shape each state borrows. */
-const LOOKS = {
-  passing: "alive", degraded: "suspect", warning: "suspect", down: "dead", critical: "dead",
-};
-
 const FIELDS = {
   service: (instance) => [instance.service],
   member: (instance) => [instance.member],
-  health: (instance) => [instance.health],
+  health: (instance) => [instance.health, stateOf(instance)],
   tag: (instance) => instance.tags,
 };
 
 const words = (it) =>
-  [it.service, it.id, it.member, endpoint(it), it.health, it.reason, ...it.tags];
+  [it.service, it.id, it.member, endpoint(it), stateOf(it), it.reason, ...it.tags];
 
 export class Services {
   #catalog;
   #tableIndex;
   #sites = new Map();
   #route = {};
+  /** The keys of the instances whose details are shown. */
+  #opened = new Set();
   #services = new PagedList(byId("service-list"), SERVICES_PER_PAGE, (service) => {
     const { name, query } = this.#route;
     return serviceRow(service, query, service.key === name?.toLowerCase());
   });
-  #instances = new PagedList(byId("instances"), INSTANCES_PER_PAGE, (instance) =>
-    instanceRow(instance, this.#sites.get(instance.member)));
+  #instances = new PagedList(byId("instances"), INSTANCES_PER_PAGE, (instance) => {
+    const key = instanceKey(instance);
+    const site = this.#sites.get(instance.member);
+    return instanceRow(instance, site, this.#opened.has(key), () => this.#toggle(key));
+  });
 
   render({ table, catalog }, route) {
     const same = catalog === this.#catalog && table?.index === this.#tableIndex;
@@ -61,6 +62,13 @@ export class Services {
     this.#head(catalog, selected, all);
     const items = all.map((instance) => ({ site: site(instance), good: instance.routable }));
     showZones(byId("instance-zones"), items, "healthy", route);
+  }
+
+  #toggle(key) {
+    if (!this.#opened.delete(key)) {
+      this.#opened.add(key);
+    }
+    this.#instances.render();
   }
 
   #head({ services, complete }, selected, instances) {
@@ -99,24 +107,11 @@ export function serviceRow(service, query = "", selected = false) {
       shares(service), el("span", { class: "quiet" }, healthyOf(healthy, instances.length))));
 }
 
-/** A bar of the passing, otherwise healthy, and unhealthy instances. */
-function shares({ passing, healthy, instances: { length: total } }) {
+/** A bar of the passing, otherwise healthy, drained and failing instances. */
+function shares({ passing, healthy, drained, instances: { length: total } }) {
   const part = (status, count) => svg("rect", { "data-status": status, width: count, height: 1 });
   return svg("svg", {
     class: "shares", viewBox: `0 0 ${total} 1`, preserveAspectRatio: "none", "aria-hidden": "true",
-  }, part("dead", total), part("suspect", healthy), part("alive", Math.min(passing, healthy)));
-}
-
-function instanceRow(instance, site) {
-  const { service, id, member, health, reason, tags, routable, checks } = instance;
-  const traffic = routable ? "receives traffic" : "no traffic";
-  return el("li", { "data-key": `${member} ${id}`, "data-health": health },
-    badge(LOOKS[health] ?? "suspect", health),
-    el("p", {}, el("b", {}, visible(id)),
-      id === service ? "" : el("span", { class: "quiet" }, ` ${visible(service)}`),
-      " on ", memberLink(member),
-      site ? el("span", { class: "quiet" }, ` in ${visible(site)}`) : "", " ", chips(tags)),
-    el("code", {}, visible(endpoint(instance))),
-    el("span", { class: "quiet" }, checks.length ? counted(checks.length, "check") : "no checks"),
-    health === "passing" ? null : el("p", { class: "reason" }, `${visible(reason)} (${traffic})`));
+  }, part("dead", total), part("left", healthy + drained), part("suspect", healthy),
+  part("alive", Math.min(passing, healthy)));
 }

@@ -1,0 +1,60 @@
+// The row of a service instance, which opens to show its checks and meta.
+
+import { endpoint, stateOf } from "./catalog.js";
+import { el } from "./dom.js";
+import { counted, visible } from "./format.js";
+import { badge, chips, memberLink } from "./list.js";
+import { brief } from "./reasons.js";
+
+/** The member status whose colour and shape each state borrows. */
+export const LOOKS = {
+  passing: "alive", drained: "left", degraded: "suspect", warning: "suspect", down: "dead",
+  critical: "dead",
+};
+
+export const instanceKey = ({ member, id }) => `${member} ${id}`;
+
+const stateBadge = (state) => badge(LOOKS[state] ?? "suspect", state);
+
+/** Calls `toggle()` to open or close the row. */
+export function instanceRow(instance, site, isOpen, toggle) {
+  const { service, id, member, health, reason, tags, routable, checks } = instance;
+  const traffic = routable ? "receives traffic" : "no traffic";
+  const cause = visible(brief(reason, id));
+  // A click on the row opens it too, unless it follows a link or selects text.
+  const onclick = ({ target }) => {
+    if (target.closest("button") || (!target.closest("a, .opened") && getSelection().isCollapsed)) {
+      toggle();
+    }
+  };
+  return el("li", { "data-key": instanceKey(instance), "data-health": stateOf(instance), onclick },
+    stateBadge(stateOf(instance)),
+    el("p", {}, el("b", {}, visible(id)),
+      id === service ? "" : el("span", { class: "quiet" }, ` ${visible(service)}`),
+      " on ", memberLink(member),
+      site ? el("span", { class: "quiet" }, ` in ${visible(site)}`) : "", " ", chips(tags)),
+    el("code", {}, visible(endpoint(instance))),
+    el("button", { type: "button", class: "quiet", "aria-expanded": String(isOpen) },
+      checks.length ? counted(checks.length, "check") : "no checks"),
+    health === "passing" ? null
+      : el("p", { class: "reason" }, cause ? `${cause} (${traffic})` : traffic),
+    isOpen ? el("div", { class: "opened", "data-key": "opened" },
+      checks.map(checkPart), metaPart(instance)) : null);
+}
+
+function checkPart({ id, name, instance, kind, status, notes, output }) {
+  const facts = [kind, instance === null && "node check", id !== name && id].filter(Boolean);
+  return el("div", { "data-key": id },
+    el("p", {}, stateBadge(kind === "maintenance" ? "drained" : status), " ",
+      el("b", {}, visible(name)), " ", el("span", { class: "quiet" }, visible(facts.join(", ")))),
+    notes ? el("p", {}, visible(notes)) : null,
+    output ? el("pre", {}, output.split(/\r?\n/).map((line) => visible(line)).join("\n")) : null);
+}
+
+function metaPart({ meta }) {
+  const pairs = Object.entries(meta)
+    .flatMap(([key, value]) => [el("dt", {}, visible(key)), el("dd", {}, visible(value))]);
+  return pairs.length
+    ? el("div", {}, el("b", {}, "Meta"), el("dl", { class: "facts" }, pairs))
+    : el("p", { class: "quiet" }, "No meta.");
+}
