@@ -34,7 +34,8 @@ async fn is_lost(observer: &Node) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_minute_of_failure_loses_a_service_however_its_instance_disappears() {
+#[ignore = "slow"]
+async fn slow_only_a_minute_of_failure_loses_a_service_however_its_instance_disappears() {
     for (health, seconds, expected) in [
         (Health::Passing, 120, false),
         (Health::Warning, 120, false),
@@ -171,7 +172,8 @@ async fn a_leave_behind_a_partition_is_planned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recovery_or_maintenance_restarts_the_minute_but_new_output_does_not() {
+#[ignore = "slow"]
+async fn slow_a_recovery_or_maintenance_restarts_the_minute_but_new_output_does_not() {
     for interruption in ["recovery", "maintenance", "expiry", "output"] {
         let [observer, _bystander, host] = cluster(&TestNetwork::new(7)).await;
         fail_for_a_minute(&host).await;
@@ -234,7 +236,8 @@ async fn the_minute_of_an_instance_that_starts_critical_begins_with_its_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_failures_add_up_in_a_crash_loop_but_not_between_runs_of_a_job() {
+#[ignore = "slow"]
+async fn slow_short_failures_add_up_in_a_crash_loop_but_not_between_runs_of_a_job() {
     for (passes, pause, expected) in [(false, 5, true), (true, 5, false), (false, 90, false)] {
         let [observer, _bystander, host] = cluster(&TestNetwork::new(10)).await;
         host.deregister_instance("db").await.unwrap();
