@@ -77,5 +77,13 @@ fn over_http(target: &Target) -> Result<Value, Failure> {
         let message = "this agent is too old for this command; send it SIGHUP and check its log";
         return Err(Failure::new(EXIT_FAILED, message));
     }
+    if matches!(answer.status, 401 | 403) {
+        let message = format!(
+            "{}. To reload without HTTP, pass --socket with the agent's {}, or send the agent SIGHUP",
+            answer.problem(),
+            socket::VARIABLE
+        );
+        return Err(Failure::new(EXIT_FAILED, message));
+    }
     Ok(answer.done()?.body)
 }
