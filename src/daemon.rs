@@ -38,6 +38,8 @@ pub mod http;
 mod json;
 #[cfg(feature = "store")]
 pub mod keyring;
+#[cfg(feature = "daemon")]
+mod listen;
 #[cfg(feature = "locks")]
 pub(crate) mod locks;
 #[cfg(feature = "status")]

@@ -68,6 +68,8 @@ kinds! {
         StartBlocked = "start-blocked",
         DefinitionSkipped = "definition-skipped",
         JoinCommandFailing = "join-command-failing",
+        ListenerMissing = "listener-missing",
+        RecursorsFailing = "recursors-failing",
         CertificateExpiring = "certificate-expiring",
         KeyMismatch = "key-mismatch",
         ClockSkew = "clock-skew",

@@ -54,12 +54,13 @@ impl LocalAgent {
             None => {
                 let config = described(paths, &unit)?;
                 (
-                    config.http,
+                    config.http.current().collect(),
                     Login::read(&unit.with_sources(config.http_security)),
                 )
             }
         };
-        let message = "these settings turn the HTTP API off; set http in them, or omit --config";
+        let message = "these settings turn the HTTP API off, or its address does not exist yet; set \
+                       http in them, or omit --config";
         // Writes without a token usually need loopback.
         let rank = |it: &SocketAddr| (!it.ip().is_loopback(), !it.ip().is_unspecified());
         Ok(LocalAgent {

@@ -8,7 +8,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::restart::Restarter;
@@ -34,6 +35,7 @@ use super::startup::next::NextStart;
 use super::startup::{self, Addresses, Listeners, RunError};
 use super::store::SqliteStore;
 use super::telemetry::{self, Metrics, Telemetry};
+use crate::api::Finding;
 use crate::member::{Attribute, Keyring, Lease, Metadata};
 use crate::node::{Node, NodeConfig, StartError, Store};
 
@@ -70,7 +72,7 @@ pub(crate) async fn run_configured(
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
     let keyring = startup::load_keys(&settings)?;
-    let listeners = Listeners::bind(&settings).await?;
+    let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
@@ -85,7 +87,7 @@ pub(crate) async fn run_configured(
         metrics: Arc::clone(&metrics),
         writes,
         credentials: Arc::clone(&credentials),
-        dns: bound.dns.first().copied(),
+        dns: bound.dns.borrow().first().copied(),
     };
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
@@ -95,8 +97,10 @@ pub(crate) async fn run_configured(
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_sockets(&requests, &settings, &bound, (&reloads, &credentials));
     let (history, _background) = start_background(&node, &views, &state);
+    let (names, unresolved) = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
+    let next = NextStart::new(&running, &settings, &node);
     let subsystems = http::Subsystems {
-        reported: problem_sources(&seeds, &history, NextStart::new(&running, &settings, &node)),
+        reported: problem_sources(&seeds, &history, next, listeners.problems, unresolved),
         history,
         registry: registry.clone(),
         views: Arc::clone(&views),
@@ -107,8 +111,8 @@ pub(crate) async fn run_configured(
         connections: settings.http_connections,
         access: http::Rules::of(&settings),
     };
-    let names = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
-    let server = (!bound.http.is_empty()).then(|| Server::start(listeners.http, state, subsystems));
+    let server =
+        (!settings.http.is_off()).then(|| Server::start(listeners.http, state, subsystems));
     let _supervised = announce(&node, &bound, &supervisor);
     let reloader = Reloader {
         running,
@@ -149,12 +153,23 @@ fn problem_sources(
     seeds: &seeds::Follower,
     history: &History,
     next: NextStart,
+    [http, dns]: [watch::Receiver<Option<Finding>>; 2],
+    unresolved: dns::Unresolved,
 ) -> Vec<Box<dyn http::ProblemSource>> {
     vec![
         Box::new(seeds.problem()),
         Box::new(history.address_problem()),
         Box::new(next),
+        Box::new(http),
+        Box::new(dns),
+        Box::new(unresolved),
     ]
+}
+
+impl http::ProblemSource for dns::Unresolved {
+    fn problem(&self) -> http::Pending<Option<Finding>> {
+        Box::pin(std::future::ready(self.finding()))
+    }
 }
 
 /// Serves local commands until the set is dropped, if the process is nothing but an agent.
@@ -201,7 +216,11 @@ struct Server {
 }
 
 impl Server {
-    fn start(listeners: Vec<TcpListener>, state: State, subsystems: http::Subsystems) -> Self {
+    fn start(
+        listeners: UnboundedReceiver<TcpListener>,
+        state: State,
+        subsystems: http::Subsystems,
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
@@ -229,7 +248,7 @@ fn log_warnings(settings: &AgentConfig) {
     let security = &settings.http_security;
     if let Some(address) = settings
         .http
-        .iter()
+        .possible()
         .find(|address| !address.ip().is_loopback())
         && security.tokens.is_some()
         && security.certificate.is_none()
@@ -243,14 +262,15 @@ fn log_warnings(settings: &AgentConfig) {
 
 /// Serves DNS until the set is dropped, unless it is off.
 fn serve_dns(
-    sockets: Vec<dns::Sockets>,
+    sockets: UnboundedReceiver<dns::Sockets>,
     bound: &Addresses,
     state: &State,
     views: Arc<Views>,
     settings: &AgentConfig,
-) -> Option<JoinSet<()>> {
-    if sockets.is_empty() {
-        return None;
+) -> (Option<JoinSet<()>>, dns::Unresolved) {
+    let unresolved = dns::Unresolved::default();
+    if settings.dns.is_off() {
+        return (None, unresolved);
     }
     let node = Arc::clone(&state.node);
     let served = dns::Served {
@@ -263,11 +283,12 @@ fn serve_dns(
     let networks = settings.dns_forward_from.clone();
     let options = dns::Options {
         recursors: settings.recursors.clone(),
+        unresolved: unresolved.clone(),
         may_forward: Box::new(move |ip| networks.iter().any(|it| it.contains(ip))),
         http: bound.http.clone(),
     };
     server.spawn(dns::serve(sockets, served, options));
-    Some(server)
+    (Some(server), unresolved)
 }
 
 /// Starts the node's observer, and makes `store` report to the same metrics.
@@ -330,13 +351,14 @@ fn registry(restored: Restored, node: Node) -> Registry {
 /// stdout is not fatal.
 fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> JoinSet<()> {
     let snapshot = node.snapshot();
+    let [http, dns] = [&bound.http, &bound.dns].map(|it| it.borrow().clone());
     let ready = Ready {
         name: snapshot.local.clone(),
         gossip: snapshot.node.bound,
-        http: bound.http.first().copied(),
-        dns: bound.dns.first().copied(),
+        http: http.first().copied(),
+        dns: dns.first().copied(),
     };
-    let further = [("http", &bound.http), ("dns", &bound.dns)]
+    let further = [("http", &http), ("dns", &dns)]
         .map(|(name, addresses)| ready::further_addresses(name, addresses))
         .concat();
     let mut stdout = io::stdout().lock();
@@ -346,8 +368,8 @@ fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> Joi
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"), commit = super::build::commit(),
         name = %ready.name, cluster = %snapshot.cluster,
-        gossip = %ready.gossip, http = ready::list(&bound.http),
-        dns = ready::list(&bound.dns), "agent started"
+        gossip = %ready.gossip, http = ready::list(&http),
+        dns = ready::list(&dns), "agent started"
     );
     supervisor.ready();
     let mut tasks = JoinSet::new();

@@ -17,7 +17,8 @@
 //! PTR queries are answered for the addresses of members and instances.
 //!
 //! With recursors, host names outside the zone are resolved too, and queries for other zones are
-//! forwarded for loopback and permitted clients.
+//! forwarded for loopback and permitted clients. If no recursor responds, a recursive query for
+//! addresses gets SERVFAIL.
 //!
 //! A service with no healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response
 //! comes from one snapshot. The server returns SERVFAIL while the node is not
@@ -45,6 +46,7 @@ mod resolver;
 mod responder;
 mod reverse;
 mod server;
+mod unresolved;
 mod upstream;
 mod zone;
 
@@ -55,4 +57,5 @@ pub use self::fuzz::{answer_untrusted, relay_untrusted};
 pub(crate) use self::policy::Policy;
 pub(super) use self::responder::{Options, Served};
 pub(super) use self::server::{Sockets, serve};
+pub(super) use self::unresolved::Unresolved;
 pub use self::zone::{Zone, ZoneError};

@@ -8,6 +8,7 @@
 mod addresses;
 mod bulk;
 mod choices;
+mod clients;
 mod compat;
 mod consul;
 mod diff;
@@ -17,6 +18,7 @@ mod file;
 mod flags;
 mod import;
 mod keys;
+mod listen_addresses;
 mod metadata;
 mod optional;
 mod render;
@@ -39,7 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::member::{Attribute, NodeName, Service, Tags};
-use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses, Network};
+use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
 
 use super::dns::{Policy, Zone};
@@ -57,6 +59,7 @@ pub(crate) use error::without_value;
 pub use flags::Flags;
 pub(crate) use import::{Import, Product};
 pub use keys::{Key, Kind, all as keys};
+pub(crate) use listen_addresses::ListenAddresses;
 pub(crate) use metadata::{add_tag, tag_list_warning};
 pub(crate) use optional::Skipped;
 pub use render::default_file;
@@ -64,6 +67,7 @@ pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
 pub(crate) use write_networks::WriteNetworks;
 
+use clients::Clients;
 use security::HttpReads;
 use sources::RawSettings;
 
@@ -77,16 +81,14 @@ pub(crate) struct AgentConfig {
     pub(crate) name: NodeName,
     pub(crate) cluster: String,
     pub(crate) join: Vec<String>,
-    /// Empty if HTTP is off.
-    pub(crate) http: Vec<SocketAddr>,
-    /// Empty if DNS is off.
-    pub(crate) dns: Vec<SocketAddr>,
+    pub(crate) http: ListenAddresses,
+    pub(crate) dns: ListenAddresses,
     pub(crate) dns_zone: Zone,
     pub(crate) dns_policy: Policy,
     /// The name servers for other zones, in order of preference.
     pub(crate) recursors: Vec<SocketAddr>,
     /// The networks besides loopback for which other zones are forwarded.
-    pub(crate) dns_forward_from: Vec<Network>,
+    pub(crate) dns_forward_from: Vec<Clients>,
     pub(crate) http_writes: HttpWrites,
     pub(crate) http_write_from: WriteNetworks,
     /// Further host names that those networks may use for the agent, in lower case.
@@ -162,8 +164,8 @@ impl AgentConfig {
                 advertise: None,
             },
             join: Vec::new(),
-            http: vec![SocketAddr::from(([127, 0, 0, 1], DEFAULT_HTTP_PORT))],
-            dns: Vec::new(),
+            http: ListenAddresses::of([([127, 0, 0, 1], DEFAULT_HTTP_PORT).into()]),
+            dns: ListenAddresses::default(),
             dns_zone: "rumord.".parse().expect("a constant that is a zone"),
             dns_policy: Policy::default(),
             recursors: Vec::new(),

@@ -2,20 +2,17 @@
 
 pub(crate) mod check;
 mod error;
+mod listeners;
 pub(super) mod next;
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::io::Errno;
-use tokio::net::TcpListener;
-
 pub use self::error::RunError;
+pub(super) use self::listeners::{Addresses, Listeners};
 use super::credentials::Credentials;
-use super::dns;
 use super::http::Writes;
 use super::keyring::{self, KeyringError, Loaded, RingFile};
 use super::registry::{self, DataDir, Restored};
@@ -24,13 +21,10 @@ use super::store::{SqliteStore, StoreError};
 use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::StartError;
 
-/// The length of the accept queue. All watchers may connect at once after a restart.
-const HTTP_BACKLOG: i32 = 4096;
-
 /// Whether any address accepts writes.
 pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
     let mut writes = Writes::Off;
-    for &address in &settings.http {
+    for address in settings.http.possible() {
         let decided = Writes::on(address, settings.http_writes, settings.identifies_writers());
         if decided.ok_or(RunError::OpenWrites(address))? == Writes::On {
             writes = Writes::On;
@@ -44,66 +38,6 @@ pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials
     Ok(Arc::new(
         credentials.protecting_reads(settings.protects_reads()),
     ))
-}
-
-/// The sockets of the HTTP and DNS servers.
-pub(super) struct Listeners {
-    pub(super) http: Vec<TcpListener>,
-    pub(super) dns: Vec<dns::Sockets>,
-    pub(super) addresses: Addresses,
-}
-
-impl Listeners {
-    pub(super) async fn bind(settings: &AgentConfig) -> Result<Self, RunError> {
-        let (mut http, mut dns, mut addresses) = (Vec::new(), Vec::new(), Addresses::default());
-        for &address in &settings.http {
-            let (listener, bound) = bind_http(address).await?;
-            http.push(listener);
-            addresses.http.push(bound);
-        }
-        for &address in &settings.dns {
-            let sockets = bind_dns(address).await?;
-            addresses.dns.push(sockets.address);
-            dns.push(sockets);
-        }
-        Ok(Listeners {
-            http,
-            dns,
-            addresses,
-        })
-    }
-}
-
-/// The bound addresses of [`Listeners`], in the order of the settings.
-#[derive(Default)]
-pub(super) struct Addresses {
-    pub(super) http: Vec<SocketAddr>,
-    pub(super) dns: Vec<SocketAddr>,
-}
-
-async fn bind_http(address: SocketAddr) -> Result<(TcpListener, SocketAddr), RunError> {
-    let refuse = |source| RunError::HttpBind { address, source };
-    let listener = match TcpListener::bind(address).await {
-        // `[::]` means every address, also on a kernel without IPv6.
-        Err(error)
-            if address.ip().is_unspecified()
-                && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
-        {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
-        }
-        result => result,
-    };
-    let listener = listener.map_err(refuse)?;
-    socket2::SockRef::from(&listener)
-        .listen(HTTP_BACKLOG)
-        .map_err(refuse)?;
-    let bound = listener.local_addr().map_err(refuse)?;
-    Ok((listener, bound))
-}
-
-async fn bind_dns(address: SocketAddr) -> Result<dns::Sockets, RunError> {
-    let bound = dns::Sockets::bind(address).await;
-    bound.map_err(|source| RunError::DnsBind { address, source })
 }
 
 fn valid_definitions(settings: &AgentConfig) -> Result<registry::Definitions, StartError> {

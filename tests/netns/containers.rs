@@ -13,14 +13,14 @@ const SERVICES: &str = r#"{"services": [
 const ADMIN: (&str, &str, &str) = ("POST", "/v1/maintenance", "{}");
 
 /// Starts the upstream name server on the other machine.
-fn upstream(site: &DockerHost) -> NameServer {
+pub fn upstream(site: &DockerHost) -> NameServer {
     let server = NameServer::on(site.neighbour());
     server.set_addresses("db.example.net", &[v4(50)]);
     server.set_addresses("www.example.net", &[v4(60)]);
     server
 }
 
-fn consul_directory(client_addr: &str) -> Dir {
+pub fn consul_directory(client_addr: &str) -> Dir {
     let dir = Dir::new();
     let options = format!("client_addr = {client_addr:?}\nports {{ dns = 53 }}");
     dir.write(
@@ -32,7 +32,7 @@ fn consul_directory(client_addr: &str) -> Dir {
 }
 
 /// The first address that the C library finds for `name`.
-fn resolve(site: &DockerHost, client: &Host, server: &str, name: &str) -> Option<String> {
+pub fn resolve(site: &DockerHost, client: &Host, server: &str, name: &str) -> Option<String> {
     let output = site.shell(
         client,
         server,
@@ -71,7 +71,10 @@ pub fn an_imported_host_serves_its_containers() {
         "http_write_from = [",
         &format!("http_write_from = [{writers}, "),
     );
-    let settings = format!("dns_forward_from = [{clients}]\n{settings}");
+    let settings = settings.replace(
+        "dns_forward_from = [",
+        &format!("dns_forward_from = [{clients}, "),
+    );
     let _agent = site.start(&settings).expect("the edited import starts");
     let register = "curl -fsS -X PUT consul.service.consul:8500/v1/agent/service/register -d";
     clean(&site.shell(container, GATEWAY, &format!("{register} '{}'", REGISTER.2)));

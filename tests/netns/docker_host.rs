@@ -65,6 +65,13 @@ impl DockerHost {
         Lines::of(&mut agent.stdout).next().map(|_| agent)
     }
 
+    /// Runs a client command on the host, with the settings of the last agent.
+    pub fn command(&self, name: &str) -> Output {
+        let file = self.dir.path("rumord.toml");
+        self.host()
+            .inside(|| binary::run(&[name, "--config", &file], &[]))
+    }
+
     pub fn spawn(&self, command: &mut Command) -> Process {
         self.host().inside(|| Process::spawn(command))
     }

@@ -20,6 +20,7 @@ mod docker_host;
 mod doctor;
 mod exits;
 mod fault_injection;
+mod imported_host;
 mod layouts;
 #[cfg(feature = "locks")]
 mod locks;
@@ -110,6 +111,13 @@ fn quick_cases() -> Vec<Case> {
         containers::an_imported_host_serves_its_containers,
         containers::the_network_of_a_named_bridge_is_imported,
         containers::the_recipe_in_the_manual_works,
+        imported_host::only_the_host_is_admitted_on_all_of_its_addresses,
+        imported_host::an_address_counts_only_while_the_host_has_it,
+        imported_host::an_imported_wildcard_covers_the_families_of_the_host,
+        imported_host::a_missing_bridge_is_a_problem_until_it_is_served,
+        imported_host::https_is_served_once_its_only_address_appears,
+        imported_host::failing_recursors_are_a_problem_until_they_respond,
+        imported_host::a_refused_reload_names_the_other_ways,
         layouts::container_bridges,
         layouts::container_bridges_without_a_default_route,
         layouts::mesh_vpn,

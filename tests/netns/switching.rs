@@ -47,11 +47,16 @@ fn abilities(site: &DockerHost, gossip_port: u16) -> Vec<String> {
     let mut found = Vec::new();
     for (name, client, ip) in [
         ("host", site.host(), "127.0.0.1"),
+        ("host by address", site.host(), "10.77.0.1"),
+        ("host over IPv6", site.host(), "[::1]"),
+        ("host by IPv6 address", site.host(), "[fd77::1]"),
+        ("neighbour over IPv6", site.neighbour(), "[fd77::1]"),
         ("container", site.container(), GATEWAY),
         ("neighbour", site.neighbour(), "10.77.0.1"),
     ] {
         let may = |request| status(client, &format!("{ip}:8500"), request, &[]) == Some(200);
-        let reaches = |port| client.inside(|| TcpStream::connect((ip, port)).is_ok());
+        let reaches =
+            |port: u16| client.inside(|| TcpStream::connect(format!("{ip}:{port}")).is_ok());
         let all = [
             ("reads", may(READ)),
             ("registers", may(REGISTER)),
@@ -73,13 +78,21 @@ pub fn an_import_allows_nothing_that_consul_refuses() {
     let writers =
         r#"client_addr = "0.0.0.0" http_config { allow_write_http_from = ["10.77.0.0/24"] }"#;
     // With each original, what its import loses. `None` if that refuses to start.
-    let cases: [(&str, Option<&[&str]>); 8] = [
+    let cases: [(&str, Option<&[&str]>); 9] = [
         (
             r#"client_addr = "0.0.0.0""#,
-            Some(&["container registers", "neighbour registers"]),
+            Some(&[
+                "container registers",
+                "neighbour registers",
+                "neighbour over IPv6 registers",
+            ]),
         ),
         (r#"client_addr = "127.0.0.1 172.17.0.1""#, Some(&[])),
         (r#"client_addr = """#, Some(&[])),
+        (
+            r#"client_addr = "127.0.0.1 {{ GetInterfaceIP \"br0\" }}""#,
+            Some(&[]),
+        ),
         (writers, Some(&[])),
         (
             r#"addresses { dns = "10.77.0.1" } serf_lan = "{{ GetInterfaceIP \"docker0\" }}""#,

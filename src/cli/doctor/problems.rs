@@ -41,6 +41,8 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         Kind::AddressUnreachable => ("address", "advertise"),
         Kind::DefinitionSkipped => ("definitions", "definitions"),
         Kind::JoinCommandFailing => ("join", kind.as_str()),
+        Kind::ListenerMissing => ("listener", kind.as_str()),
+        Kind::RecursorsFailing => ("dns", kind.as_str()),
         Kind::KeyMismatch => ("key", "key"),
         Kind::ClockSkew => ("clock", "clock"),
         Kind::Partition | Kind::MemberDead => ("member", "dead"),

@@ -11,7 +11,7 @@ use super::context::{Client, Context, Recursion, Transport};
 use super::lookup::{Data, Found, is_served};
 use super::message::{Reply, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
-use super::resolver::{is_negative, resolve};
+use super::resolver::{Reach, is_negative, resolve};
 use super::upstream::{Query, Response};
 use super::zone::Zone;
 use crate::daemon::catalog::Catalog;
@@ -40,6 +40,8 @@ pub(super) struct Draft {
     outcome: DnsOutcome,
     /// The queries for the recursors.
     queries: Vec<Query>,
+    /// The replacement for `reply` and `outcome` if no recursor responds.
+    fallback: Option<(Reply, DnsOutcome)>,
     /// The zone's serial number.
     serial: u32,
     transport: Transport,
@@ -103,7 +105,14 @@ pub(super) fn prepare(
         _ if outcome == DnsOutcome::ForwardFailed => vec![Query::of(&question)],
         _ => completion::queries(cx.zone, &reply.data, question.kind),
     };
+    let needs_addresses = question.header.rd()
+        && matches!(question.kind, Rtype::A | Rtype::AAAA)
+        && outcome == DnsOutcome::Answered
+        && !queries.is_empty();
     Ok(Draft {
+        fallback: catalog
+            .filter(|_| needs_addresses)
+            .map(|catalog| fallback(&question, &reply, cx, catalog, seed)),
         // The low 32 bits suffice, because the zone is never transferred.
         serial: catalog.map_or(0, |catalog| catalog.index as u32),
         transport: cx.client.transport,
@@ -114,6 +123,40 @@ pub(super) fn prepare(
         outcome,
         queries,
     })
+}
+
+/// The answer from the instances that need no recursor, or else SERVFAIL. A stub resolver would take
+/// the bare CNAME in `reply` for a name without addresses, and a cache would keep that.
+fn fallback(
+    question: &Question,
+    reply: &Reply,
+    cx: Context<'_>,
+    catalog: Catalog<'_>,
+    seed: u64,
+) -> (Reply, DnsOutcome) {
+    match resolve(
+        cx,
+        catalog,
+        (&question.name, question.kind),
+        Reach::Zone,
+        seed,
+    ) {
+        Found::Data(data) if !is_negative(cx.zone, &data, question.kind) => {
+            (Reply { data, ..*reply }, DnsOutcome::Answered)
+        }
+        _ => (failure(OptRcode::SERVFAIL, cx), DnsOutcome::ForwardFailed),
+    }
+}
+
+fn failure(code: OptRcode, cx: Context<'_>) -> Reply {
+    Reply {
+        code,
+        authoritative: false,
+        recursive: cx.recursion == Recursion::Full,
+        data: Vec::new(),
+        negative: false,
+        ttl: Ttl::ZERO,
+    }
 }
 
 impl Draft {
@@ -130,11 +173,14 @@ impl Draft {
 
     /// The number of answers that it holds.
     pub(super) fn records(&self) -> usize {
-        self.reply.data.len()
+        self.reply.data.len() + self.fallback.as_ref().map_or(0, |it| it.0.data.len())
     }
 
     /// Encodes the response, given the recursors' `responses` to any of its queries.
     pub(super) fn finish(mut self, zone: &Zone, responses: &[Arc<Response>]) -> Answer {
+        if let Some(fallback) = self.fallback.take().filter(|_| responses.is_empty()) {
+            (self.reply, self.outcome) = fallback;
+        }
         for response in responses {
             if self.outcome != DnsOutcome::ForwardFailed {
                 completion::complete(zone, &mut self.reply, response);
@@ -214,14 +260,7 @@ fn decide(
     seed: u64,
 ) -> (Reply, DnsOutcome) {
     let forwards = cx.recursion == Recursion::Full;
-    let failed = |code| Reply {
-        code,
-        authoritative: false,
-        recursive: forwards,
-        data: Vec::new(),
-        negative: false,
-        ttl: Ttl::ZERO,
-    };
+    let failed = |code| failure(code, cx);
     if question.edns.is_some_and(|edns| edns.version > 0) {
         return (failed(OptRcode::BADVERS), DnsOutcome::BadVersion);
     }
@@ -252,7 +291,13 @@ fn decide(
         data,
         ttl: Ttl::from_duration_lossy(cx.policy.ttl),
     };
-    match resolve(cx, catalog, (&question.name, question.kind), seed) {
+    match resolve(
+        cx,
+        catalog,
+        (&question.name, question.kind),
+        Reach::Anywhere,
+        seed,
+    ) {
         Found::Outside => outside,
         Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         Found::NoName => (known(OptRcode::NXDOMAIN, Vec::new()), DnsOutcome::NoName),

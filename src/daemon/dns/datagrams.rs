@@ -8,6 +8,7 @@ use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
 use super::answer::STREAM_BYTES_MAX;
+use crate::daemon::listen::Endpoint;
 use crate::node::packet_info;
 
 /// The socket and its receive buffer.
@@ -23,9 +24,9 @@ pub(super) struct Sender {
 }
 
 impl Datagrams {
-    pub(super) async fn bind(address: SocketAddr) -> io::Result<Self> {
-        let socket = UdpSocket::bind(address).await?;
-        if address.ip().is_unspecified()
+    pub(super) fn bind(endpoint: Endpoint) -> io::Result<Self> {
+        let socket = endpoint.udp()?;
+        if endpoint.address.ip().is_unspecified()
             && let Err(error) = packet_info::enable(&socket)
         {
             tracing::warn!(%error, "cannot choose the source address of DNS responses");

@@ -19,17 +19,26 @@ const CHAIN_MAX: usize = 8;
 /// Maximum number of host names that are looked up for one query.
 const LOOKUPS_MAX: usize = 128;
 
+/// The host names that an answer may lead to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Anywhere,
+    Zone,
+}
+
 /// Answers a query. Aliases come first, each naming the owner of what follows it. The other records
 /// are in an order that `seed` determines.
 pub(super) fn resolve(
     cx: Context<'_>,
     catalog: Catalog<'_>,
     (name, kind): (&DnsName, Rtype),
+    reach: Reach,
     seed: u64,
 ) -> Found {
     let mut resolver = Resolver {
         cx,
         catalog,
+        reach,
         rng: Xoshiro256PlusPlus::seed_from_u64(seed),
         chain: Vec::new(),
         lookups: 0,
@@ -74,6 +83,7 @@ pub(super) fn is_negative(zone: &Zone, data: &[Data], kind: Rtype) -> bool {
 struct Resolver<'a> {
     cx: Context<'a>,
     catalog: Catalog<'a>,
+    reach: Reach,
     rng: Xoshiro256PlusPlus,
     /// The host names that are being followed.
     chain: Vec<DnsName>,
@@ -141,10 +151,11 @@ impl Resolver<'_> {
         records.filter_map(address).collect()
     }
 
-    /// The records that the zone has for a host name, or `None` for a loop or beyond a limit.
+    /// The records that the zone has for a host name, or `None` for a loop, beyond a limit or out
+    /// of reach.
     fn follow(&mut self, name: &DnsName, kind: Rtype) -> Option<Vec<Data>> {
         if kind == Rtype::CNAME || !self.cx.zone.contains(name) {
-            return Some(Vec::new());
+            return (self.reach == Reach::Anywhere).then(Vec::new);
         }
         if self.chain.contains(name) || self.chain.len() == CHAIN_MAX || self.lookups == LOOKUPS_MAX
         {

@@ -3,10 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use super::answer::{Answer, Draft, prepare};
+use tokio::sync::watch;
+
+use super::answer::{Answer, Draft, Need, prepare};
 use super::context::{Client, Context, Recursion};
 use super::policy::Policy;
 use super::recursors::{Recursors, Responses, Waiting};
+use super::unresolved::Unresolved;
 use super::zone::Zone;
 use crate::daemon::catalog::{Catalog, View};
 use crate::daemon::telemetry::Metrics;
@@ -28,7 +31,9 @@ pub(in crate::daemon) struct Options {
     /// Whether a client's queries for other zones are forwarded. Those from loopback always are.
     pub(in crate::daemon) may_forward: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
     /// The bound addresses of the HTTP API, for `consul.service.consul`.
-    pub(in crate::daemon) http: Vec<SocketAddr>,
+    pub(in crate::daemon) http: watch::Receiver<Vec<SocketAddr>>,
+    /// Receives the results of looking up the host names of instances.
+    pub(in crate::daemon) unresolved: Unresolved,
 }
 
 impl Default for Options {
@@ -36,7 +41,8 @@ impl Default for Options {
         Options {
             recursors: Vec::new(),
             may_forward: Box::new(|_| false),
-            http: Vec::new(),
+            http: watch::channel(Vec::new()).1,
+            unresolved: Unresolved::default(),
         }
     }
 }
@@ -79,7 +85,7 @@ impl Responder {
         let cx = Context {
             zone: &self.served.zone,
             policy: self.served.policy,
-            http: &self.options.http,
+            http: &self.options.http.borrow(),
             client,
             recursion: self.recursion(client.ip),
         };
@@ -97,6 +103,11 @@ impl Responder {
     }
 
     pub(super) fn finish(&self, Resumed(draft, responses): Resumed) -> Option<Vec<u8>> {
+        if let Some((Need::Alias, [query])) = draft.need() {
+            self.options
+                .unresolved
+                .record(&query.name, responses.received.is_empty());
+        }
         self.counted(draft.finish(&self.served.zone, &responses.received))
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -17,6 +18,7 @@ use super::datagrams::Datagrams;
 use super::framing;
 use super::responder::{Options, Responder, Served, Step};
 use crate::daemon::descriptors;
+use crate::daemon::listen::Endpoint;
 use crate::daemon::mutex::locked;
 
 /// Maximum TCP connections on all addresses. Beyond this, the oldest is closed.
@@ -40,11 +42,15 @@ type Streams = Arc<Mutex<VecDeque<AbortHandle>>>;
 
 impl Sockets {
     /// Binds both. Port 0 takes any port that is free for both.
-    pub(in crate::daemon) async fn bind(address: SocketAddr) -> io::Result<Self> {
-        let tries = if address.port() == 0 { PORT_TRIES } else { 1 };
+    pub(in crate::daemon) fn bind(endpoint: Endpoint) -> io::Result<Self> {
+        let tries = if endpoint.address.port() == 0 {
+            PORT_TRIES
+        } else {
+            1
+        };
         let mut last = io::ErrorKind::AddrInUse.into();
         for _ in 0..tries {
-            match bind_pair(address).await {
+            match bind_pair(endpoint) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => last = error,
                 bound => return bound,
             }
@@ -53,18 +59,25 @@ impl Sockets {
     }
 }
 
-async fn bind_pair(address: SocketAddr) -> io::Result<Sockets> {
-    let tcp = TcpListener::bind(address).await?;
+fn bind_pair(endpoint: Endpoint) -> io::Result<Sockets> {
+    let tcp = endpoint.tcp()?;
     let address = tcp.local_addr()?;
-    let udp = Datagrams::bind(address).await?;
+    let udp = Datagrams::bind(Endpoint {
+        address,
+        ..endpoint
+    })?;
     Ok(Sockets { udp, tcp, address })
 }
 
 /// Serves queries until the future is dropped. All addresses share the limits.
-pub(in crate::daemon) async fn serve(sockets: Vec<Sockets>, served: Served, options: Options) {
+pub(in crate::daemon) async fn serve(
+    mut sockets: UnboundedReceiver<Sockets>,
+    served: Served,
+    options: Options,
+) {
     let responder = Arc::new(Responder::new(served, options));
     let (streams, mut tasks) = (Streams::default(), JoinSet::new());
-    for Sockets { udp, tcp, address } in sockets {
+    while let Some(Sockets { udp, tcp, address }) = sockets.recv().await {
         tasks.spawn(serve_udp(udp, address, Arc::clone(&responder)));
         tasks.spawn(serve_tcp(tcp, Arc::clone(&streams), Arc::clone(&responder)));
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::agent::{Agent, AgentParts, Locks, Reloads, RestartRequests};
@@ -77,19 +77,17 @@ pub async fn serve(
 
 /// Like [`serve`], with the agent's subsystems and all of its addresses.
 pub(crate) async fn serve_agent(
-    listeners: Vec<TcpListener>,
+    arriving: mpsc::UnboundedReceiver<TcpListener>,
     state: State,
     subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let connections = connections_max(subsystems.connections, state.credentials.tls().is_some());
-    run(
-        Listener::new(listeners, connections),
-        state,
-        subsystems,
-        shutdown,
-    )
-    .await;
+    let listener = Listener {
+        arriving,
+        ..Listener::new([], connections)
+    };
+    run(listener, state, subsystems, shutdown).await;
 }
 
 /// Keeps `views` current until `node` stops. Blocking queries of the catalog depend on it.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -50,7 +51,7 @@ pub(in crate::daemon) struct Server {
     pub(in crate::daemon) reloads: Reloads,
     pub(in crate::daemon) credentials: Arc<Credentials>,
     pub(in crate::daemon) config: Vec<PathBuf>,
-    pub(in crate::daemon) http: Vec<std::net::SocketAddr>,
+    pub(in crate::daemon) http: watch::Receiver<Vec<std::net::SocketAddr>>,
 }
 
 /// A socket whose file is removed on drop.
@@ -108,7 +109,7 @@ impl Server {
             };
             bind(&path).inspect_err(report).ok()
         });
-        let default = self.bind_default(settings.origin.overrides_http);
+        let default = self.bind_default(settings);
         let (server, mut tasks) = (Arc::new(self), JoinSet::new());
         for listener in named.into_iter().chain(default) {
             tasks.spawn(Arc::clone(&server).serve(listener));
@@ -116,17 +117,17 @@ impl Server {
         tasks
     }
 
-    fn bind_default(&self, overrides_http: bool) -> Vec<Listener> {
-        if self.config.is_empty() || self.http.is_empty() {
+    fn bind_default(&self, settings: &AgentConfig) -> Vec<Listener> {
+        if self.config.is_empty() || settings.http.is_off() {
             return Vec::new();
         }
         let dir = user_directory();
         // An existing directory is checked like a new one.
         let _ = fs::DirBuilder::new().mode(0o700).create(&dir);
-        let ports = self
-            .http
-            .iter()
-            .map(|it| overrides_http.then_some(it.port()));
+        let bound = self.http.borrow().clone();
+        let optional = settings.http.optional.iter().filter_map(|it| it.port());
+        let ports = bound.iter().map(|it| it.port()).chain(optional);
+        let ports = ports.map(|port| settings.origin.overrides_http.then_some(port));
         let paths = BTreeSet::from_iter(ports.flat_map(|port| default_paths(&self.config, port)));
         let bound = Vec::from_iter(paths.iter().flat_map(|path| bind(path)));
         if bound.is_empty() {
@@ -171,7 +172,7 @@ impl Server {
             },
             LOCATE => serde_json::to_vec(&Location {
                 config: self.config.clone(),
-                http: self.http.clone(),
+                http: self.http.borrow().clone(),
                 login: self.credentials.login(),
             })?,
             _ => return Err(io::Error::other("unknown request")),

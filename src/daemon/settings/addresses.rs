@@ -1,13 +1,13 @@
 //! The address settings, which all use the syntax of [`AddressSpec`].
 
-use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 
+use super::listen_addresses::{ListenAddresses, OPTIONAL};
 use super::sources::RawSettings;
 use super::values::invalid;
 use super::{AgentConfig, SettingsError};
 use crate::member::is_advertisable;
-use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT, Network};
+use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
 use crate::value::normalize_word;
 
 /// Default port of the HTTP API.
@@ -39,30 +39,40 @@ pub(super) const DNS: Listener = Listener {
 impl Listener {
     /// Validates `text`, and returns the addresses that are the same on every host. The others are
     /// left to [`resolve_listeners`], so that checking a file makes no lookups.
-    pub(super) fn literal(&self, text: &str) -> Result<Vec<SocketAddr>, String> {
-        let mut specs = self.parse_all(text)?;
+    pub(super) fn literal(&self, text: &str) -> Result<ListenAddresses, String> {
+        let [mut specs, optional] = self.parse_all(text)?;
         specs.retain(|spec| spec.ip().is_some() || is_wildcard(spec));
         let resolve = |spec: &AddressSpec| spec.listen_address(self.default_port).ok();
-        Ok(distinct(specs.iter().filter_map(resolve)))
+        let required = distinct(specs.iter().filter_map(resolve));
+        Ok(ListenAddresses { required, optional })
     }
 
-    fn resolve(&self, text: &str) -> Result<Vec<SocketAddr>, String> {
-        let resolve = |spec: AddressSpec| {
+    fn resolve(&self, text: &str) -> Result<ListenAddresses, String> {
+        let resolve = |spec: &AddressSpec| {
             let address = spec.listen_address(self.default_port);
             address.map_err(|error| describe(&spec.to_string(), &error))
         };
-        let all = self.parse_all(text)?.into_iter().map(resolve);
-        all.collect::<Result<Vec<_>, _>>().map(distinct)
+        let [specs, optional] = self.parse_all(text)?;
+        let required = distinct(specs.iter().map(resolve).collect::<Result<Vec<_>, _>>()?);
+        Ok(ListenAddresses { required, optional })
     }
 
-    /// Parses `off`, or a list of addresses.
-    fn parse_all(&self, text: &str) -> Result<Vec<AddressSpec>, String> {
-        let specs = items(text).map(|item| self.parse(item));
-        let specs = specs.collect::<Result<Vec<_>, _>>()?;
-        let expected = match specs.len() {
+    /// Parses `off`, or a list of addresses. Returns the required and the optional ones.
+    fn parse_all(&self, text: &str) -> Result<[Vec<AddressSpec>; 2], String> {
+        let (mut required, mut optional) = (Vec::new(), Vec::new());
+        for item in items(text) {
+            let marked = item.strip_suffix(OPTIONAL);
+            match self.parse(marked.unwrap_or(item))? {
+                Some(spec) if marked.is_some() => {
+                    optional.push(spec.with_port(spec.port().unwrap_or(self.default_port)));
+                }
+                spec => required.extend(spec),
+            }
+        }
+        let expected = match items(text).count() {
             0 => "ADDR[:PORT] or off",
-            2.. if specs.contains(&None) => "either addresses or off",
-            1..=LISTENERS_MAX => return Ok(specs.into_iter().flatten().collect()),
+            count @ 2.. if count > required.len() + optional.len() => "either addresses or off",
+            1..=LISTENERS_MAX => return Ok([required, distinct(optional)]),
             _ => "at most 16 addresses, or 0.0.0.0 for all",
         };
         Err(invalid("address", text, expected))
@@ -96,24 +106,21 @@ pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Removes repetitions, such as an interface that is also listed by its address.
-fn distinct(addresses: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
-    let mut seen = BTreeSet::new();
-    let addresses = addresses.into_iter();
-    addresses.filter(|it| seen.insert(*it)).collect()
-}
-
-/// Formats the value of `http` or `dns`.
-pub(super) fn write_listeners(addresses: &[SocketAddr]) -> String {
-    match addresses {
-        [] => "off".into(),
-        _ => Vec::from_iter(addresses.iter().map(SocketAddr::to_string)).join(","),
+fn distinct<T: PartialEq>(addresses: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for address in addresses {
+        if !kept.contains(&address) {
+            kept.push(address);
+        }
     }
+    kept
 }
 
 /// Resolves the only address of an HTTP server that cannot be turned off.
 pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
-    match HTTP.resolve(text)?[..] {
-        [address] => Ok(address),
+    let addresses = HTTP.resolve(text)?;
+    match addresses.required[..] {
+        [address] if addresses.optional.is_empty() => Ok(address),
         _ => Err(invalid("address", text, "ADDR[:PORT]")),
     }
 }
@@ -121,21 +128,7 @@ pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
 /// The first address if `text` is a valid value of `http`, and otherwise all of `text`.
 pub(crate) fn client_address(text: &str) -> &str {
     let first = items(text).next().filter(|_| HTTP.parse_all(text).is_ok());
-    first.unwrap_or(text)
-}
-
-/// Parses a network in CIDR notation, or a single IP address.
-pub(super) fn network(text: &str) -> Result<Network, String> {
-    let cidr = match text.parse().map(|ip: IpAddr| ip.to_canonical()) {
-        Ok(ip) if ip.is_unspecified() => {
-            return Err(invalid("network", text, &format!("{ip}/0 for all hosts")));
-        }
-        Ok(IpAddr::V4(ip)) => format!("{ip}/32"),
-        Ok(IpAddr::V6(ip)) => format!("{ip}/128"),
-        Err(_) => text.to_owned(),
-    };
-    let expected = "one such as 172.17.0.0/16, or an IP address";
-    cidr.parse().map_err(|_| invalid("network", text, expected))
+    first.map_or(text, |it| it.trim_end_matches(OPTIONAL))
 }
 
 /// Parses host names without ports, and returns them in lower case.
@@ -303,7 +296,10 @@ mod tests {
 
     #[test]
     fn an_address_of_another_host_is_valid_until_it_is_resolved() {
-        assert_eq!(HTTP.literal("255.255.255.0/24"), Ok(Vec::new()));
+        assert_eq!(
+            HTTP.literal("255.255.255.0/24"),
+            Ok(ListenAddresses::default())
+        );
         assert!(HTTP.resolve("255.255.255.0/24").is_err());
     }
 
@@ -313,11 +309,22 @@ mod tests {
             ("127.0.0.1 172.17.0.1", "127.0.0.1:8600,172.17.0.1:8600"),
             (" 53, [::1]:54,", "127.0.0.1:53,[::1]:54"),
             ("127.0.0.1,127.0.0.0/8", "127.0.0.1:8600"),
+            ("absent0? 53 absent0:8600?", "127.0.0.1:53,absent0:8600?"),
             ("OFF", "off"),
         ] {
-            assert_eq!(write_listeners(&DNS.resolve(text).unwrap()), expected);
+            assert_eq!(DNS.resolve(text).unwrap().to_string(), expected);
         }
-        for bad in ["", ",", "off,53", "53,10.0.5", &"53,".repeat(17)] {
+        for bad in [
+            "",
+            ",",
+            "off,53",
+            "off,53?",
+            "?",
+            "53??",
+            "10.0.5?",
+            "53,10.0.5",
+            &"53,".repeat(17),
+        ] {
             assert!(DNS.literal(bad).is_err(), "{bad}");
         }
     }
@@ -325,6 +332,7 @@ mod tests {
     #[test]
     fn a_client_takes_the_first_address_of_a_list_but_keeps_a_path() {
         assert_eq!(client_address("n1:80, 172.17.0.1"), "n1:80");
+        assert_eq!(client_address("docker0:80?"), "docker0:80");
         assert_eq!(client_address("http://n1/a,b"), "http://n1/a,b");
     }
 }

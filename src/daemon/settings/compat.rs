@@ -9,8 +9,8 @@ use super::addresses::{describe, literal};
 use super::error::Location;
 use super::sources::RawSettings;
 use super::{
-    AgentConfig, Flags, HttpSecurity, HttpWrites, LogFormat, Phase, Profile, Sealing,
-    SettingsError, file,
+    AgentConfig, Flags, HttpSecurity, HttpWrites, ListenAddresses, LogFormat, Phase, Profile,
+    Sealing, SettingsError, file,
 };
 use crate::daemon::dns::Zone;
 use crate::daemon::handlers::{Recipient, Target};
@@ -109,8 +109,8 @@ impl Settings {
             name: config.name,
             cluster: config.cluster,
             join: config.join,
-            http: config.http.first().copied(),
-            dns: config.dns.first().copied(),
+            http: config.http.required.first().copied(),
+            dns: config.dns.required.first().copied(),
             dns_zone: config.dns_zone,
             http_writes: config.http_writes,
             http_security: config.http_security,
@@ -137,8 +137,8 @@ impl From<Settings> for AgentConfig {
             name: settings.name,
             cluster: settings.cluster,
             join: settings.join,
-            http: Vec::from_iter(settings.http),
-            dns: Vec::from_iter(settings.dns),
+            http: ListenAddresses::of(settings.http),
+            dns: ListenAddresses::of(settings.dns),
             dns_zone: settings.dns_zone,
             http_writes: settings.http_writes,
             http_security: settings.http_security,
@@ -176,8 +176,10 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
         ("exit_detection", !config.exit_detection),
         ("http_connections", config.http_connections.is_some()),
         ("http_reads", config.protects_reads()),
-        ("a second http address", config.http.len() > 1),
-        ("a second dns address", config.dns.len() > 1),
+        ("a second http address", config.http.required.len() > 1),
+        ("a second dns address", config.dns.required.len() > 1),
+        ("an optional http address", !config.http.optional.is_empty()),
+        ("an optional dns address", !config.dns.optional.is_empty()),
         ("http_write_from", !config.http_write_from.is_empty()),
         ("http_hosts", !config.http_hosts.is_empty()),
         ("recursors", !config.recursors.is_empty()),

@@ -81,8 +81,8 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 /// Gossip, HTTP and DNS all listen on TCP, so they need different ports.
 fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let mut all = vec![("bind", settings.bind())];
-    all.extend(settings.http.iter().map(|address| ("http", *address)));
-    all.extend(settings.dns.iter().map(|address| ("dns", *address)));
+    all.extend(settings.http.known().map(|address| ("http", address)));
+    all.extend(settings.dns.known().map(|address| ("dns", address)));
     for (index, &(first, one)) in all.iter().enumerate() {
         for &(second, other) in &all[index + 1..] {
             let problem = if first == second && (includes(one, other) || includes(other, one)) {
@@ -99,12 +99,14 @@ fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
     Ok(())
 }
 
-/// Whether `wide` is a wildcard that includes `other`. For HTTP and DNS, `[::]` includes IPv4.
+/// Whether `wide` is a wildcard that includes `other`. For HTTP and DNS, `[::]` includes IPv4
+/// unless `0.0.0.0` is listed too.
 fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
     wide.ip().is_unspecified()
         && wide.port() == other.port()
         && wide.port() != 0
         && (wide.is_ipv6() || other.is_ipv4())
+        && !other.ip().is_unspecified()
 }
 
 fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
@@ -126,7 +128,7 @@ fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 
 /// Writes on a non-loopback address require authentication or a list of networks.
 fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
-    match settings.http.iter().find(|it| !it.ip().is_loopback()) {
+    match settings.http.possible().find(|it| !it.ip().is_loopback()) {
         Some(http) if settings.http_writes == HttpWrites::On && !settings.identifies_writers() => {
             let problem = format!(
                 "http_writes = on would allow unauthenticated writes on {http}; set \

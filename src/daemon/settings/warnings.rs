@@ -20,7 +20,7 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
     warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
     if let Some(Value { place, .. }) = raw.last("dns")
         && config.protects_reads()
-        && config.dns.iter().any(|dns| !dns.ip().is_loopback())
+        && config.dns.possible().any(|dns| !dns.ip().is_loopback())
     {
         warnings.push(format!(
             "{place}: http_reads does not apply to DNS, which reveals members and services to any \
@@ -61,7 +61,7 @@ fn refuses_local_writes(config: &AgentConfig) -> bool {
     let is_listed = |ip| config.http_write_from.scopes_of(ip).is_some();
     config.http_writes != HttpWrites::Off
         && !config.http_security.authenticates()
-        && config.http.iter().any(|it| is_local(it.ip()))
+        && config.http.known().any(|it| is_local(it.ip()))
         && !is_listed(Ipv4Addr::LOCALHOST.into())
         && !is_listed(Ipv6Addr::LOCALHOST.into())
 }

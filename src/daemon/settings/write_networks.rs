@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
-use super::addresses::{items, network};
+use super::addresses::items;
+use super::clients::Clients;
 use crate::daemon::credentials::scope::Scopes;
-use crate::node::Network;
 
 /// One `NETWORK [SCOPE...]`.
 #[derive(Clone, Debug, PartialEq)]
 struct Entry {
-    network: Network,
+    network: Clients,
     scopes: Scopes,
 }
 
@@ -33,13 +33,13 @@ impl WriteNetworks {
     /// The scopes of the smallest network that contains `peer`. Among equal networks, the last counts.
     pub(crate) fn scopes_of(&self, peer: IpAddr) -> Option<&Scopes> {
         let matching = self.0.iter().filter(|it| it.network.contains(peer));
-        Some(&matching.max_by_key(|it| it.network.prefix())?.scopes)
+        Some(&matching.max_by_key(|it| it.network.narrowness())?.scopes)
     }
 }
 
 fn entry(text: &str) -> Result<Entry, String> {
     let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    let network = network(first)?;
+    let network = Clients::parse(first)?;
     let scopes = match rest {
         "" => Ok(Scopes::all()),
         _ if items(rest).any(|word| word == "read") => {
@@ -80,6 +80,26 @@ mod tests {
                 assert_eq!(found, is_admin, "{peer}");
             }
             entries.reverse();
+        }
+    }
+
+    #[test]
+    fn this_host_is_narrower_than_a_network_and_wider_than_an_address() {
+        let mut networks = WriteNetworks::default();
+        networks
+            .add("127.0.0.2/32, SELF services, 127.0.0.0/30")
+            .unwrap();
+        for (peer, is_admin) in [
+            ("127.0.0.1", Some(false)),
+            ("::ffff:127.0.0.9", Some(false)),
+            ("::1", Some(false)),
+            ("127.0.0.2", Some(true)),
+            ("0.0.0.0", None),
+            ("::", None),
+        ] {
+            let scopes = networks.scopes_of(peer.parse().unwrap());
+            let found = scopes.map(|it| it.require(Scope::Admin).is_ok());
+            assert_eq!(found, is_admin, "{peer}");
         }
     }
 

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
-
 use super::{
-    Addresses, RunError, bind_dns, bind_http, choose_keys, decide_writes, unix_seconds,
-    unusable_services, valid_definitions,
+    Addresses, Listeners, RunError, choose_keys, decide_writes, unix_seconds, unusable_services,
+    valid_definitions,
 };
 use crate::daemon::credentials::Credentials;
 use crate::daemon::mutex::locked;
@@ -56,7 +54,8 @@ fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
 pub(in crate::daemon) struct Running {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) data_dir: Option<PathBuf>,
-    listeners: Vec<SocketAddr>,
+    gossip: SocketAddr,
+    bound: Addresses,
     /// Locked during a check, whose sockets would conflict with those of another.
     checking: Arc<Mutex<()>>,
 }
@@ -72,7 +71,8 @@ impl Running {
             reread,
             checking: Arc::default(),
             data_dir: settings.data_dir.clone(),
-            listeners: [&[gossip][..], &bound.http, &bound.dns].concat(),
+            gossip,
+            bound: bound.clone(),
         }
     }
 
@@ -98,31 +98,16 @@ impl Running {
         }
         problems(config).next().map_or(Ok(()), Err)?;
         // The sockets stay open together, so that they can conflict with each other.
-        let runtime = Handle::current();
-        let http = |&address| self.unless_own(runtime.block_on(bind_http(address)));
-        let dns = |&address| self.unless_own(runtime.block_on(bind_dns(address)));
-        let _http: Vec<_> = config.http.iter().map(http).collect::<Result<_, _>>()?;
-        let _dns: Vec<_> = config.dns.iter().map(dns).collect::<Result<_, _>>()?;
-        Ok(config
-            .gossip
-            .check(&config.join, |address, error| self.holds(address, error))?)
-    }
-
-    fn unless_own<T>(&self, bound: Result<T, RunError>) -> Result<Option<T>, RunError> {
-        match bound {
-            Err(RunError::HttpBind { address, source } | RunError::DnsBind { address, source })
-                if self.holds(address, &source) =>
-            {
-                Ok(None)
-            }
-            bound => bound.map(Some),
-        }
+        let holds = |address, error: &io::Error| self.holds(address, error);
+        let _sockets = Listeners::check(config, &holds)?;
+        Ok(config.gossip.check(&config.join, holds)?)
     }
 
     /// Whether this agent's own sockets explain the `error` of binding `address`.
     fn holds(&self, address: SocketAddr, error: &io::Error) -> bool {
-        let listeners = self.listeners.iter();
-        let own = Vec::from_iter(listeners.filter(|it| it.port() == address.port()));
+        let Addresses { http, dns } = &self.bound;
+        let listeners = [&[self.gossip][..], &http.borrow(), &dns.borrow()].concat();
+        let own = Vec::from_iter(listeners.iter().filter(|it| it.port() == address.port()));
         let is_covered = own
             .iter()
             .any(|it| it.ip().is_unspecified() || it.ip() == address.ip());

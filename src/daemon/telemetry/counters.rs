@@ -110,7 +110,7 @@ counters! {
         Refused = "refused",
         /// A recursor's response for another zone.
         Forwarded = "forwarded",
-        /// No recursor responded to a query for another zone (SERVFAIL).
+        /// No recursor responded for a name outside the zone (SERVFAIL).
         ForwardFailed = "forward-failed",
         /// This node has no reliable view of the cluster (SERVFAIL).
         NotReady = "not-ready",

@@ -105,6 +105,26 @@ impl AddressSpec {
         Ok(address.to_string())
     }
 
+    /// The same host with another port.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn with_port(&self, port: u16) -> Self {
+        AddressSpec {
+            host: self.host.clone(),
+            port: Some(port),
+        }
+    }
+
+    /// Resolves an address that has a port. A name is always an interface, so nothing is looked up.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
+        match self.host {
+            Host::Name(_) | Host::Network(_) => {
+                Some((self.interface_address(|_| true)?, self.port?).into())
+            }
+            _ => self.listen_address(self.port?).ok(),
+        }
+    }
+
     /// Whether this is a network or the name of an existing interface.
     pub(super) fn selects_interface(&self) -> bool {
         match &self.host {

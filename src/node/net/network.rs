@@ -28,6 +28,13 @@ impl Network {
         self.prefix
     }
 
+    /// Its address, if the prefix leaves room for no other.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn only_address(&self) -> Option<IpAddr> {
+        let bits = if self.ip.is_ipv4() { 32 } else { 128 };
+        (self.prefix == bits).then_some(self.ip)
+    }
+
     /// Whether all addresses of `other` are in this network.
     #[cfg(feature = "daemon")]
     pub(crate) fn includes(&self, other: &Network) -> bool {

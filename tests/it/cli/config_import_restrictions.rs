@@ -235,14 +235,16 @@ fn listeners_keep_their_addresses_and_rules() {
         (
             r#"client_addr = "0.0.0.0" recursors = ["192.0.2.53", "fd00::53"]"#,
             &[
-                r#"http_write_from = ["127.0.0.0/8", "::1"]"#,
+                r#"http_write_from = ["self"]"#,
+                r#"dns_forward_from = ["self"]"#,
+                r#"http = ["0.0.0.0:8500", "[::]:8500"]"#,
                 r#"["192.0.2.53", "fd00::53"]"#,
             ],
-            &["dns_forward_from"],
+            &[],
         ),
         (
             r#"client_addr = "192.0.2.1 127.0.0.1""#,
-            &[r#"dns = ["127.0.0.1:8600", "192.0.2.1:8600"]"#],
+            &[r#"dns = ["127.0.0.1:8600", "192.0.2.1:8600?"]"#],
             &[],
         ),
         (

@@ -27,8 +27,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon",
-        "build choice descriptors digest files moment mutex throttle subprocess json credentials \
-         telemetry keyring checks handlers store registry catalog consul_format dns settings seeds \
+        "build choice descriptors digest files listen moment mutex throttle subprocess json \
+         credentials telemetry keyring checks handlers store registry catalog consul_format dns settings seeds \
          locks election problems history http startup process embedded agent",
     ),
     (

@@ -4,6 +4,7 @@ use super::aliases::with_instances;
 use super::serving::start_on;
 use super::*;
 use crate::daemon::dns::{Options, Sockets};
+use crate::daemon::listen::Endpoint;
 
 /// Asks the agent n1, whose address is 10.0.0.1. `route` is the query's source and destination.
 fn ask_agent(
@@ -112,11 +113,10 @@ fn a_registered_service_keeps_the_name_even_while_unhealthy() {
 
 #[tokio::test]
 async fn a_wildcard_listener_knows_the_queried_address() {
-    let sockets = Sockets::bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
+    let sockets = Sockets::bind(Endpoint::among("0.0.0.0:0".parse().unwrap(), &[])).unwrap();
+    let http = ["127.0.0.2:1", "127.0.0.3:1"].map(|it| it.parse().unwrap());
     let options = Options {
-        http: ["127.0.0.2:1", "127.0.0.3:1"]
-            .map(|it| it.parse().unwrap())
-            .into(),
+        http: tokio::sync::watch::channel(http.into()).1,
         ..Options::default()
     };
     let mut server = start_on(vec![sockets], offering(), "consul", options);

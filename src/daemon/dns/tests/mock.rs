@@ -82,6 +82,7 @@ pub(super) fn usual(query: &Query, transport: Transport) -> Vec<Vec<u8>> {
     };
     let records = match name.split('.').next().unwrap() {
         "silent" => return Vec::new(),
+        "empty" => Vec::new(),
         "gone" => return vec![reply(query, Rcode::NXDOMAIN, &[])],
         "broken" => return vec![reply(query, Rcode::SERVFAIL, &[])],
         "db" => vec![

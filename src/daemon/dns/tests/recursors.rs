@@ -28,6 +28,11 @@ fn snapshot() -> Snapshot {
         ("silent", "silent.example"),
         ("half", "silent.example"),
         ("half", "a.example"),
+        ("empty", "empty.example"),
+        ("named", "broken.example"),
+        ("named", "n2.node.rumord"),
+        ("numbered", "broken.example"),
+        ("numbered", "10.0.0.2"),
     ])
 }
 
@@ -40,7 +45,7 @@ fn start_with(sockets: Sockets, recursors: &[SocketAddr]) -> Server {
 }
 
 async fn start(recursors: &[SocketAddr]) -> Server {
-    start_with(loopback().await, recursors)
+    start_with(loopback(), recursors)
 }
 
 impl Server {
@@ -73,7 +78,7 @@ fn responder(recursor: SocketAddr) -> Responder {
     let options = Options {
         recursors: vec![recursor],
         may_forward: Box::new(|ip| ip.to_string().starts_with("172.17.")),
-        http: Vec::new(),
+        ..Options::default()
     };
     Responder::new(served, options)
 }
@@ -116,7 +121,7 @@ async fn an_outside_alias_gets_its_chain_and_addresses() {
 async fn an_alias_without_addresses_stays_bare() {
     let mock = Mock::usual().await;
     let server = start(&[mock.address]).await;
-    for name in ["gone", "broken", "cycle", "silent"] {
+    for name in ["gone", "empty", "cycle"] {
         let response = server
             .ask(&format!("{name}.service.rumord"), Rtype::A)
             .await;
@@ -125,6 +130,49 @@ async fn an_alias_without_addresses_stays_bare() {
             [format!("{name}.service {name}.example.")]
         );
     }
+}
+
+#[tokio::test]
+async fn failed_recursors_fail_only_recursive_queries_for_addresses() {
+    let mock = Mock::usual().await;
+    let server = start(&[mock.address]).await;
+    let broken = "broken.service.rumord";
+    for response in [
+        server.ask(broken, Rtype::A).await,
+        server.ask(broken, Rtype::AAAA).await,
+        server.by_stream(broken).await,
+        server.ask("silent.service.rumord", Rtype::A).await,
+    ] {
+        assert_eq!(
+            (response.code(), response.counts()),
+            (OptRcode::SERVFAIL, [0; 3])
+        );
+    }
+    assert_eq!(server.count("forward-failed"), 4.0);
+    let mut iterative = question(broken, Rtype::A, None);
+    domain::base::Header::for_message_slice_mut(&mut iterative).set_rd(false);
+    for response in [
+        server.by_datagram(&iterative).await,
+        server.ask(broken, Rtype::CNAME).await,
+        server.ask(broken, Rtype::SRV).await,
+    ] {
+        assert_eq!(
+            (response.code(), response.counts()),
+            (OptRcode::NOERROR, [1, 0, 0])
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_instance_that_needs_no_recursor_is_answered_when_they_fail() {
+    let mock = Mock::usual().await;
+    let server = start(&[mock.address]).await;
+    // The alias is chosen at random.
+    for name in ["named.service.rumord", "numbered.service.rumord"].repeat(32) {
+        let found = answers(&server.ask(name, Rtype::A).await);
+        assert!(found.last().unwrap().ends_with(" 10.0.0.2"), "{found:?}");
+    }
+    assert!(!mock.queries().is_empty());
 }
 
 #[tokio::test]
@@ -428,7 +476,7 @@ async fn a_forwarding_loop_ends_after_a_few_queries() {
     for agents in 1..=3 {
         let mut sockets = Vec::new();
         for _ in 0..agents {
-            sockets.push(loopback().await);
+            sockets.push(loopback());
         }
         // Each agent forwards to all others, and then to itself.
         let mut addresses: Vec<_> = sockets.iter().map(|it| it.address).collect();

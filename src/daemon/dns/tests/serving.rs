@@ -15,6 +15,7 @@ use super::{Response, large_cluster, question};
 use crate::daemon::catalog::Views;
 use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Options, Policy, Served, Sockets, serve};
+use crate::daemon::listen::Endpoint;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 
@@ -32,13 +33,13 @@ async fn start(snapshot: Snapshot) -> Server {
     start_at(([127, 0, 0, 1], 0).into(), snapshot).await
 }
 
-pub(super) async fn loopback() -> Sockets {
+pub(super) fn loopback() -> Sockets {
     let address = ([127, 0, 0, 1], 0).into();
-    Sockets::bind(address).await.expect("free ports")
+    Sockets::bind(Endpoint::among(address, &[])).expect("free ports")
 }
 
 async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
-    let sockets = Sockets::bind(address).await.expect("free ports");
+    let sockets = Sockets::bind(Endpoint::among(address, &[])).expect("free ports");
     start_on(vec![sockets], snapshot, "rumord", Options::default())
 }
 
@@ -62,7 +63,11 @@ pub(super) fn start_on(
         metrics: Arc::clone(&metrics),
     };
     let mut task = JoinSet::new();
-    task.spawn(serve(sockets, served, options));
+    let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
+    for pair in sockets {
+        sender.send(pair).expect("an open channel");
+    }
+    task.spawn(serve(receiver, served, options));
     Server {
         address,
         snapshot,
@@ -174,7 +179,7 @@ async fn responses_are_ignored() {
 
 #[tokio::test]
 async fn the_oldest_connection_is_closed_at_the_limit() {
-    let sockets = [loopback().await, loopback().await];
+    let sockets = [loopback(), loopback()];
     let addresses = sockets.each_ref().map(|sockets| sockets.address);
     let _server = start_on(sockets.into(), offering(), "rumord", Options::default());
     let bytes = question("db.service.rumord.", Rtype::A, None);
@@ -221,6 +226,8 @@ async fn an_answer_comes_from_the_address_that_was_asked() {
 #[tokio::test]
 async fn a_taken_port_is_an_error() {
     let server = start(offering()).await;
-    let error = Sockets::bind(server.address).await.err().expect("taken");
+    let error = Sockets::bind(Endpoint::among(server.address, &[]))
+        .err()
+        .expect("taken");
     assert_eq!(error.kind(), std::io::ErrorKind::AddrInUse);
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::slots::ConnectionState;
@@ -48,6 +49,8 @@ pub(crate) fn connections_max(wanted: Option<usize>, has_tls: bool) -> usize {
 /// TCP listeners with shared connection limits.
 pub(crate) struct Listener {
     pub(crate) sockets: Vec<(TcpListener, Hosts)>,
+    /// Further sockets, for addresses that have appeared.
+    pub(crate) arriving: UnboundedReceiver<TcpListener>,
     pub(crate) connections_max: usize,
     pub(crate) pause_timeout: Duration,
     pub(crate) grace: Duration,
@@ -75,18 +78,20 @@ struct Stall {
     shortages: u64,
 }
 
+fn with_hosts(socket: TcpListener) -> (TcpListener, Hosts) {
+    let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
+    (socket, hosts)
+}
+
 impl Listener {
     /// Takes connections from `sockets`, at most `connections_max` at once.
     pub(crate) fn new(
         sockets: impl IntoIterator<Item = TcpListener>,
         connections_max: usize,
     ) -> Self {
-        let prepare = |socket: TcpListener| {
-            let hosts = socket.local_addr().map_or(Hosts::Loopback, Hosts::of);
-            (socket, hosts)
-        };
         Listener {
-            sockets: sockets.into_iter().map(prepare).collect(),
+            sockets: sockets.into_iter().map(with_hosts).collect(),
+            arriving: unbounded_channel().1,
             connections_max,
             pause_timeout: PAUSE_TIMEOUT,
             grace: GRACE,
@@ -96,6 +101,9 @@ impl Listener {
     /// Accepts a connection. The sockets take turns, so that a flood on one does not block the others.
     pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, Peer)> {
         poll_fn(|context| {
+            while let Poll::Ready(Some(socket)) = self.arriving.poll_recv(context) {
+                self.sockets.push(with_hosts(socket));
+            }
             for _ in 0..self.sockets.len() {
                 self.sockets.rotate_left(1);
                 let (socket, hosts) = &self.sockets[0];

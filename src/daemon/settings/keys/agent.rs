@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
+use crate::daemon::settings::clients::Clients;
 use crate::daemon::settings::values::{
     Text, invalid, log_directives, on_or_off, put, write_duration,
 };
@@ -220,10 +221,10 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "ADDR[:PORT]",
         heading: HTTP,
         help: "Addresses of the HTTP API and web UI, separated by commas, or `off`. Port 0 selects \
-               a free port",
+               a free port. An address that ends in `?` may appear after the start",
         kind: Kind::Text,
         example: "127.0.0.1:7481",
-        default: |settings| Some(addresses::write_listeners(&settings.http)),
+        default: |settings| Some(settings.http.to_string()),
         set: |settings, text| {
             settings.http = addresses::HTTP.literal(text)?;
             Ok(())
@@ -263,10 +264,10 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "ADDR[:PORT]",
         heading: DNS,
         help: "Addresses of the DNS server (UDP and TCP), separated by commas, or `off`. The \
-               default port is 8600",
+               default port is 8600. An address that ends in `?` may appear after the start",
         kind: Kind::Text,
         example: "127.0.0.1:8600",
-        default: |settings| Some(addresses::write_listeners(&settings.dns)),
+        default: |settings| Some(settings.dns.to_string()),
         set: |settings, text| {
             settings.dns = addresses::DNS.literal(text)?;
             Ok(())
@@ -337,13 +338,13 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "NETWORK",
         heading: DNS,
         help: "Network besides loopback whose queries for other zones are forwarded to the \
-               recursors",
+               recursors. `self` means all addresses of this host",
         kind: Kind::List("dns_forward_from"),
         example: "172.17.0.0/16",
         default: |_| None,
         set: |settings, text| {
             for item in text.split(',') {
-                let network = addresses::network(item.trim())?;
+                let network = Clients::parse(item.trim())?;
                 settings.dns_forward_from.push(network);
             }
             Ok(())

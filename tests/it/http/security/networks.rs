@@ -2,7 +2,7 @@
 //!
 //! Clients take their place in a network by connecting from a loopback address in it.
 
-use support::tools::{clean, has, run};
+use support::tools::{clean, failed, has, run};
 use support::{Agent, Dir, binary, own_address, poll, unstartable};
 
 const REGISTER: &str = "/v1/agent/service/register";
@@ -142,7 +142,11 @@ fn every_spelling_of_several_addresses_is_served() {
 
 #[test]
 fn overlapping_addresses_are_a_conflict() {
-    for addresses in ["0.0.0.0:8600,127.0.0.1:8600", "0.0.0.0:8600,[::]:8600"] {
+    for addresses in [
+        "0.0.0.0:8600,127.0.0.1:8600",
+        "127.0.0.1:8600,[::]:8600",
+        "0.0.0.0:8600,127.0.0.1:8600?",
+    ] {
         let error = unstartable(&["--dns", addresses]);
         assert!(error.contains("keep only the wider one"), "{error}");
     }
@@ -165,4 +169,12 @@ fn loopback_accepts_a_name_only_if_it_is_listed() {
         "403",
         "http_hosts",
     );
+}
+
+#[test]
+fn an_optional_address_cannot_be_opened_for_all_writers() {
+    let dir = Dir::new();
+    let file = dir.write("rumord.toml", "http = 'absent0?'\nhttp_writes = 'on'");
+    let error = failed(&binary::run(&["config", "check", &file], &[]), 78);
+    assert!(error.contains("unauthenticated writes"), "{error}");
 }

@@ -109,20 +109,19 @@ pub(super) fn bracketed(host: &str) -> String {
         .map_or(host.into(), |ip| format!("[{ip}]"))
 }
 
-/// The address of this machine that `host` names, and its network if that is a private one.
-pub(super) fn local_network(host: &str) -> Option<(IpAddr, Option<String>)> {
-    let address = host.parse::<AddressSpec>().ok()?.listen_address(0).ok()?;
-    let ip = Some(address.ip()).filter(|ip| !ip.is_unspecified())?;
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    match interfaces.into_iter().find(|it| it.ip() == ip) {
-        Some(if_addrs::Interface {
-            addr: if_addrs::IfAddr::V4(own),
-            ..
-        }) if own.ip.is_private() => {
-            let network = format!("{}/{}", own.ip & own.netmask, own.prefixlen);
-            Some((own.ip.into(), (own.prefixlen < 32).then_some(network)))
+/// The private network in which this machine has the address that `host` names.
+pub(super) fn local_network(host: &str) -> Option<String> {
+    let address = host
+        .parse::<AddressSpec>()
+        .ok()?
+        .with_port(0)
+        .local_address()?;
+    let mut interfaces = if_addrs::get_if_addrs().ok()?.into_iter();
+    match interfaces.find(|it| it.ip() == address.ip())?.addr {
+        if_addrs::IfAddr::V4(own) if own.ip.is_private() && own.prefixlen < 32 => {
+            Some(format!("{}/{}", own.ip & own.netmask, own.prefixlen))
         }
-        _ => Some((ip, None)),
+        _ => None,
     }
 }
 

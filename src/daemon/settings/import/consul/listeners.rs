@@ -2,7 +2,9 @@
 
 use super::credentials::{Credentials, Policy};
 use super::hosts::{self, Item, LOOPBACK};
+use crate::daemon::settings::clients::THIS_HOST;
 use crate::daemon::settings::import::{Import, Options};
+use crate::daemon::settings::listen_addresses::OPTIONAL;
 
 const BRIDGE: &str = "172.17.0.0/16";
 const CHOOSE_ADDRESS: &str = "an IP address, an interface such as eth0, or a network such as \
@@ -107,7 +109,7 @@ impl Import {
         }
         // Commands use the first address.
         hosts.sort_by_key(|host| !hosts::is_loopback(host));
-        let addresses = hosts.iter().map(|host| format!("{host}:{port}"));
+        let addresses = hosts.iter().map(|host| listen_addresses(host, *port));
         self.set(option, name, &Vec::from_iter(addresses).join(","));
     }
 
@@ -157,13 +159,12 @@ impl Import {
         if http.remote_hosts().next().is_none() {
             return;
         }
-        let mut entries = vec!["127.0.0.0/8".to_owned(), "::1".to_owned()];
-        for (own, network) in http.remote_hosts().filter_map(hosts::local_network) {
-            entries.push(own.to_string());
-            entries.extend(network.map(|network| format!("{network} services")));
-        }
-        for entry in &entries {
-            self.set(&http.option, "http_write_from", entry);
+        let mut entries = vec!["this host".to_owned()];
+        self.set(&http.option, "http_write_from", THIS_HOST);
+        for network in http.remote_hosts().filter_map(hosts::local_network) {
+            let entry = format!("{network} services");
+            self.set(&http.option, "http_write_from", &entry);
+            entries.push(entry);
         }
         let note = format!(
             "only {} may write; to let the containers on a bridge register, add its network to \
@@ -195,9 +196,9 @@ impl Import {
 
     /// Consul forwards for everybody. The result does for the same networks that may register.
     fn allow_local_forwarding(&mut self, dns: &Listener) {
-        let mut clients = vec!["loopback".to_owned()];
-        for (own, network) in dns.remote_hosts().filter_map(hosts::local_network) {
-            let network = network.unwrap_or_else(|| own.to_string());
+        let mut clients = vec!["this host".to_owned()];
+        self.set("recursors", "dns_forward_from", THIS_HOST);
+        for network in dns.remote_hosts().filter_map(hosts::local_network) {
             self.set("recursors", "dns_forward_from", &network);
             clients.push(network);
         }
@@ -238,6 +239,17 @@ impl Import {
             None => {}
         }
         port
+    }
+}
+
+/// In Consul, either wildcard covers both families, and a missing interface does not stop the start.
+fn listen_addresses(host: &str, port: i64) -> String {
+    if hosts::ip_of(host).is_some_and(|ip| ip.is_unspecified()) {
+        format!("0.0.0.0:{port},[::]:{port}")
+    } else if hosts::is_loopback(host) {
+        format!("{host}:{port}")
+    } else {
+        format!("{host}:{port}{OPTIONAL}")
     }
 }
 

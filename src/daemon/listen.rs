@@ -1,0 +1,65 @@
+//! Opens the sockets of the HTTP and DNS servers.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+use tokio::net::{TcpListener, UdpSocket};
+
+/// The length of the accept queue. All watchers may connect at once after a restart.
+const BACKLOG: i32 = 4096;
+
+/// An address to listen on.
+#[derive(Clone, Copy)]
+pub(super) struct Endpoint {
+    pub(super) address: SocketAddr,
+    /// Whether `[::]` leaves IPv4 to another socket. Otherwise the system's default applies.
+    pub(super) only_v6: bool,
+}
+
+impl Endpoint {
+    /// The endpoint for one of `all` the addresses of a server.
+    pub(super) fn among(address: SocketAddr, all: &[SocketAddr]) -> Self {
+        let has_ipv4 = all.contains(&(Ipv4Addr::UNSPECIFIED, address.port()).into());
+        let only_v6 = has_ipv4 && address.is_ipv6() && address.ip().is_unspecified();
+        Endpoint { address, only_v6 }
+    }
+
+    pub(super) fn tcp(self) -> io::Result<TcpListener> {
+        let socket = match self.socket(Type::STREAM) {
+            // `[::]` alone means every address, also on a kernel without IPv6.
+            Err(error) if self.is_unsupported_wildcard(&error) && !self.only_v6 => {
+                let address = (Ipv4Addr::UNSPECIFIED, self.address.port()).into();
+                return Endpoint { address, ..self }.tcp();
+            }
+            socket => socket?,
+        };
+        socket.set_reuse_address(true)?;
+        socket.bind(&self.address.into())?;
+        socket.listen(BACKLOG)?;
+        TcpListener::from_std(socket.into())
+    }
+
+    pub(super) fn udp(self) -> io::Result<UdpSocket> {
+        let socket = self.socket(Type::DGRAM)?;
+        socket.bind(&self.address.into())?;
+        UdpSocket::from_std(socket.into())
+    }
+
+    /// Whether this is `[::]`, and `error` says that the kernel has no IPv6.
+    pub(super) fn is_unsupported_wildcard(self, error: &io::Error) -> bool {
+        self.address.is_ipv6()
+            && self.address.ip().is_unspecified()
+            && Errno::from_io_error(error) == Some(Errno::AFNOSUPPORT)
+    }
+
+    fn socket(self, kind: Type) -> io::Result<Socket> {
+        let socket = Socket::new(Domain::for_address(self.address), kind, None)?;
+        socket.set_nonblocking(true)?;
+        if self.only_v6 {
+            socket.set_only_v6(true)?;
+        }
+        Ok(socket)
+    }
+}
