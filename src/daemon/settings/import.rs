@@ -50,7 +50,7 @@ pub(crate) enum Product {
 }
 
 impl Product {
-    fn gossip_port(self) -> u16 {
+    pub(crate) fn gossip_port(self) -> u16 {
         match self {
             Product::Serf => 7946,
             Product::Consul => 8301,

@@ -234,6 +234,7 @@ impl Walk {
         let unknown = "{\"op\": \"use\", \"key\": \"0123456789abcdef\"}";
         let unknown = Request::new("POST", "/v1/keys").json(unknown);
         self.expect(404, "/v1/keys", &unknown);
+        self.consul_lifecycle(other);
         let route = "/v1/members/{name}";
         let forget = |name: &str| Request::new("DELETE", &format!("/v1/members/{name}"));
         self.expect(202, route, &forget("n3"));
@@ -268,6 +269,9 @@ impl Walk {
             for status in statuses {
                 let own_key = format!("{method}-{route}-{status}");
                 let wrong = match status.as_str() {
+                    "400" if consul::takes_no_input(&route) => {
+                        plain().header("Idempotency-Key", "two words")
+                    }
                     "400" => {
                         let nonsense = match is_consul_route(&route) {
                             true => "filter=x",
@@ -353,7 +357,11 @@ fn filled(route: &str, unknown: bool) -> String {
         false => ["n1", "1", "app.js"],
     };
     let places = [("{name}", name), ("{id}", id), ("{file}", file)];
-    let others = [("{key}", "user-42"), ("{state}", "any")];
+    let others = [
+        ("{key}", "user-42"),
+        ("{state}", "any"),
+        ("{address}", "127.0.0.1:1"),
+    ];
     let fill = |path: String, (place, text): (&str, &str)| path.replace(place, text);
     places
         .into_iter()

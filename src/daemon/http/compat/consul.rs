@@ -10,6 +10,7 @@ mod doc;
 mod filter;
 mod health;
 mod json;
+mod lifecycle;
 mod local;
 mod lookup;
 mod query;
@@ -26,6 +27,7 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 
 type Answer = Result<Response, Problem>;
+type Written = Result<(), Problem>;
 type Named = Result<Path<String>, PathRejection>;
 
 pub(crate) fn routes() -> impl Iterator<Item = Route> {
@@ -33,6 +35,7 @@ pub(crate) fn routes() -> impl Iterator<Item = Route> {
         agent::routes(),
         local::routes(),
         registration::routes(),
+        lifecycle::routes(),
         catalog::routes(),
         health::routes(),
         coordinates::routes(),

@@ -27,10 +27,19 @@ pub(crate) async fn forget(
 ) -> Result<Response, Problem> {
     query.allow(&["force"])?;
     let force = query.flag("force")?;
-    let given = path_text(path)?;
-    let Ok(name) = NodeName::shorten(&given) else {
-        return Err(unknown(&given, &app.node.snapshot()));
-    };
+    let (_, result) = remove(&app, &audit, &path_text(path)?, force).await?;
+    Ok((StatusCode::ACCEPTED, Json(result?)).into_response())
+}
+
+/// Asks the node to forget a member. Returns its verdict, and the response that describes it.
+pub(crate) async fn remove(
+    app: &App,
+    audit: &Audit,
+    given: &str,
+    force: bool,
+) -> Result<(Forgetting, Result<api::Forgetting, Problem>), Problem> {
+    let unknown = || unknown(given, &app.node.snapshot());
+    let name = NodeName::shorten(given).map_err(|_| unknown())?;
     let was_listed = app.node.snapshot().member(name.as_str()).is_some();
     let request = if force {
         app.node.force_forget(name.clone())
@@ -40,7 +49,7 @@ pub(crate) async fn forget(
     let progress = request.await.map_err(stopped)?;
     let Some(answer) = answer(name.as_str(), progress) else {
         let refused = refuse(name.as_str(), progress);
-        return Err(refused.unwrap_or_else(|| unknown(&given, &app.node.snapshot())));
+        return Ok((progress, Err(refused.unwrap_or_else(unknown))));
     };
     if was_listed {
         let detail = format!(
@@ -49,7 +58,7 @@ pub(crate) async fn forget(
         );
         audit.record_about(None, Some(name), &detail);
     }
-    Ok((StatusCode::ACCEPTED, Json(answer)).into_response())
+    Ok((progress, Ok(answer)))
 }
 
 pub(crate) fn forget_doc() -> Operation {

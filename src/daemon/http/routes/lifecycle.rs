@@ -47,9 +47,17 @@ pub(crate) async fn join(
     JsonBody(body): JsonBody<JoinBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    check(&body.addresses)?;
-    audit.record(&format!("asked to join {}", body.addresses.join(", ")));
-    let outcomes = app.node.join(body.addresses).await.map_err(stopped)?;
+    Ok(Json(join_through(&app, &audit, body.addresses).await?).into_response())
+}
+
+pub(crate) async fn join_through(
+    app: &App,
+    audit: &Audit,
+    addresses: Vec<String>,
+) -> Result<api::JoinResults, Problem> {
+    check(&addresses)?;
+    audit.record(&format!("asked to join {}", addresses.join(", ")));
+    let outcomes = app.node.join(addresses).await.map_err(stopped)?;
     let snapshot = app.node.snapshot();
     let results = outcomes
         .into_iter()
@@ -57,7 +65,7 @@ pub(crate) async fn join(
     let results: Vec<api::JoinResult> = results.collect();
     let has = |word: &'static str| move |result: &api::JoinResult| result.outcome == word;
     if results.iter().any(has("joined")) || results.iter().all(has("itself")) {
-        return Ok(Json(api::JoinResults { results }).into_response());
+        return Ok(api::JoinResults { results });
     }
     let detail = "failed to join through any address; see results for the causes. Unreachable \
                   addresses are retried in the background";
@@ -83,9 +91,12 @@ pub(crate) async fn leave(
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
+    Ok(announced(&app, leave_cluster(&app, &audit).await?))
+}
+
+pub(crate) async fn leave_cluster(app: &App, audit: &Audit) -> Result<LeaveReport, Problem> {
     audit.record("asked the agent to leave");
-    let report = app.node.leave().await.map_err(stopped)?;
-    Ok(announced(&app, report))
+    app.node.leave().await.map_err(stopped)
 }
 
 pub(crate) fn leave_doc() -> Operation {
@@ -103,6 +114,10 @@ pub(crate) async fn reload(
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
+    Ok(Json(reload_settings(&agent, &audit).await?).into_response())
+}
+
+pub(crate) async fn reload_settings(agent: &Agent, audit: &Audit) -> Result<api::Reload, Problem> {
     let refuse = |detail: &str| Problem::new(StatusCode::CONFLICT, detail);
     let Some(reloads) = &agent.reloads else {
         return Err(refuse(
@@ -113,7 +128,7 @@ pub(crate) async fn reload(
     let result = reloads.request().await.ok_or_else(|| stopped(Stopped))?;
     match result.failure() {
         Some(failure) => Err(refuse(&failure)),
-        None => Ok(Json(result).into_response()),
+        None => Ok(result),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Requests to Consul's agent routes, whose errors need more than the generic invalid input.
 
+use support::Agent;
+
 use super::Walk;
 use super::wire::Request;
 
@@ -10,6 +12,17 @@ impl Walk {
         let prefix = route.split('{').next().unwrap_or_default();
         let request = Request::new(method, &format!("{prefix}{value}")).text(body);
         self.expect(status, &route, &request);
+    }
+
+    pub(super) fn consul_lifecycle(&mut self, other: &str) {
+        self.agent_route(200, "PUT", "join/{address}", other, "");
+        self.agent_route(502, "PUT", "join/{address}", "127.0.0.1:1", "");
+        self.agent_route(200, "PUT", "force-leave/{name}", "n1", "");
+        let agent = Agent::start("leaving", &[]);
+        for route in ["/v1/agent/reload", "/v1/agent/leave"] {
+            let answer = self.send(&agent.http, route, &Request::new("PUT", route));
+            assert_eq!(answer.status, 200, "{route}");
+        }
     }
 
     pub(super) fn consul_agent(&mut self) {
@@ -50,4 +63,9 @@ pub(super) fn needs_valid_input(route: &str) -> bool {
         "/v1/agent/service/maintenance/{id}",
     ]
     .contains(&route)
+}
+
+/// Whether only a header can make a request to the route invalid.
+pub(super) fn takes_no_input(route: &str) -> bool {
+    ["/v1/agent/leave", "/v1/agent/reload"].contains(&route)
 }

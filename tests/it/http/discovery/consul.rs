@@ -9,6 +9,7 @@ mod dns;
 mod files;
 mod freshness;
 mod indexes;
+mod lifecycle;
 mod nomad;
 mod proxies;
 mod registration;

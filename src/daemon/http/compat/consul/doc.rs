@@ -1,4 +1,4 @@
-//! OpenAPI descriptions that several read routes share.
+//! OpenAPI descriptions that several routes share.
 
 use serde_json::json;
 
@@ -6,6 +6,10 @@ use crate::daemon::http::openapi::{Operation, headers, integer, string, strings}
 
 pub(super) fn consul_doc(id: &'static str, summary: &str) -> Operation {
     Operation::new(id, &format!("Consul API: {summary}")).header(&[200], headers::CONSUL_INDEX)
+}
+
+pub(super) fn write_doc(id: &'static str, summary: &str) -> Operation {
+    Operation::new(id, &format!("Consul API: {summary}")).response(200, "The change was applied.")
 }
 
 pub(super) fn filterable_doc(id: &'static str, summary: &str) -> Operation {

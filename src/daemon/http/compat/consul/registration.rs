@@ -5,7 +5,8 @@ use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
 use utoipa::ToSchema;
 
-use super::Named;
+use super::doc::write_doc;
+use super::{Named, Written};
 use crate::daemon::checks::Outcome;
 use crate::daemon::consul_format::{self, Fields, Source};
 use crate::daemon::credentials::redact::redact;
@@ -19,8 +20,6 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::registry::{Origin, Precondition, Registration};
 use crate::member::Health;
-
-type Written = Result<(), Problem>;
 
 /// An object in Consul's format. Field names ignore case and underscores, and the Content-Type is
 /// ignored.
@@ -231,10 +230,6 @@ async fn read<T>(body: Body, parse: fn(Fields) -> Result<T, String>) -> Result<T
     let bytes = collect(body, METADATA_BODY_BYTES_MAX).await?;
     let parsed = Fields::parse(&bytes).and_then(parse);
     parsed.map_err(|detail| Problem::new(StatusCode::BAD_REQUEST, redact(&detail)))
-}
-
-fn write_doc(id: &'static str, summary: &str) -> Operation {
-    Operation::new(id, &format!("Consul API: {summary}")).response(200, "The change was applied.")
 }
 
 fn ttl_doc(id: &'static str, summary: &str) -> Operation {

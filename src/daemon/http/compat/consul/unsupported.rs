@@ -31,9 +31,6 @@ pub(crate) fn unsupported(path: &str) -> Option<Problem> {
             "each agent owns its services; use /v1/agent/service/register, with an Address for an \
              external service"
         }
-        ("agent", Some("join" | "leave" | "force-leave" | "reload")) => {
-            "use `rumord join`, `rumord leave` or `rumord forget`, or send SIGHUP to reload"
-        }
         ("agent", Some("metrics")) => "use /metrics",
         ("agent" | "catalog" | "health" | "coordinate" | "status" | "internal", Some(_)) => {
             "see /openapi.json for the available routes"

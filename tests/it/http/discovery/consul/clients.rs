@@ -14,7 +14,11 @@ use super::backend::{Backend, assert_failover};
 use super::{dig, find, get, pair, put};
 
 /// Runs a client with an environment that names only `agent`.
-fn run<'a>(program: &Path, agent: &Agent, arguments: impl IntoIterator<Item = &'a str>) -> Output {
+pub(super) fn run<'a>(
+    program: &Path,
+    agent: &Agent,
+    arguments: impl IntoIterator<Item = &'a str>,
+) -> Output {
     Command::new(program)
         .args(arguments)
         .env_clear()
