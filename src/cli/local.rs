@@ -60,7 +60,7 @@ impl LocalAgent {
             }
         };
         let message = "these settings turn the HTTP API off, or its address does not exist yet; set \
-                       http in them, or omit --config";
+                       http in them, bring up its interface, or omit --config";
         // Writes without a token usually need loopback.
         let rank = |it: &SocketAddr| (!it.ip().is_loopback(), !it.ip().is_unspecified());
         Ok(LocalAgent {

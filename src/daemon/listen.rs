@@ -63,3 +63,13 @@ impl Endpoint {
         Ok(socket)
     }
 }
+
+/// Whether `wide` is a wildcard that includes `other`. `[::]` includes IPv4
+/// unless `0.0.0.0` is listed too.
+pub(super) fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
+    wide.ip().is_unspecified()
+        && wide.port() == other.port()
+        && wide.port() != 0
+        && (wide.is_ipv6() || other.is_ipv4())
+        && !other.ip().is_unspecified()
+}

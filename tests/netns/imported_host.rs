@@ -294,3 +294,23 @@ pub fn a_refused_reload_names_the_other_ways() {
         }
     }
 }
+
+pub fn an_interface_is_served_on_an_ipv4_address_that_follows_its_ipv6_address() {
+    let site = DockerHost::new();
+    let host = site.host();
+    host.ip("link add br0 type bridge\nlink set br0 up\naddr add fd18::1/64 dev br0 nodad\n");
+    let (settings, _) = site.import(&consul_directory(r#"127.0.0.1 {{ GetInterfaceIP "br0" }}"#));
+    let agent = site.start(&settings).unwrap();
+    assert_eq!(problems(host, "listener-missing"), [""; 0]);
+    host.ip("addr add 172.18.0.1/16 dev br0\n");
+    poll("the listener", || {
+        status(host, "172.18.0.1:8500", READ, &[])
+    });
+
+    drop(agent);
+    let widened = settings.replace("127.0.0.1:8500", "0.0.0.0:8500");
+    assert!(
+        site.start(&widened).is_some(),
+        "the wildcard serves the interface"
+    );
+}

@@ -115,6 +115,7 @@ fn quick_cases() -> Vec<Case> {
         imported_host::an_address_counts_only_while_the_host_has_it,
         imported_host::an_imported_wildcard_covers_the_families_of_the_host,
         imported_host::a_missing_bridge_is_a_problem_until_it_is_served,
+        imported_host::an_interface_is_served_on_an_ipv4_address_that_follows_its_ipv6_address,
         imported_host::https_is_served_once_its_only_address_appears,
         imported_host::failing_recursors_are_a_problem_until_they_respond,
         imported_host::a_refused_reload_names_the_other_ways,

@@ -15,6 +15,9 @@ use crate::daemon::catalog::{Catalog, View};
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::DnsOutcome;
 
+/// Maximum random choices among a service's host names, to find one whose lookup has not just failed.
+const DRAWS_MAX: u64 = 16;
+
 /// The zone and the source of its records.
 pub(in crate::daemon) struct Served {
     /// Returns the view of the latest snapshot.
@@ -92,7 +95,11 @@ impl Responder {
         let view = (self.served.table)();
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
-        let answer = match prepare(bytes, cx, Catalog::of(&view), seed) {
+        let draw = |attempt| prepare(bytes, cx, Catalog::of(&view), seed ^ attempt);
+        let promising = (1..DRAWS_MAX)
+            .map(draw)
+            .find(|it| !it.as_ref().is_ok_and(|it| self.has_just_failed(it)));
+        let answer = match promising.unwrap_or_else(|| draw(0)) {
             Ok(draft) => match self.recursors.start(&draft) {
                 Some(waiting) => return Step::Deferred(Box::new(Deferred(draft, waiting))),
                 None => draft.finish(cx.zone, &[]),
@@ -106,9 +113,14 @@ impl Responder {
         if let Some((Need::Alias, [query])) = draft.need() {
             self.options
                 .unresolved
-                .record(&query.name, responses.received.is_empty());
+                .record(&query.name, query.kind, responses.received.is_empty());
         }
         self.counted(draft.finish(&self.served.zone, &responses.received))
+    }
+
+    fn has_just_failed(&self, draft: &Draft) -> bool {
+        let unresolved = &self.options.unresolved;
+        matches!(draft.need(), Some((Need::Alias, [query])) if unresolved.has_just_failed(&query.name, query.kind))
     }
 
     pub(super) fn count_unsent(&self) {

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use domain::base::iana::Rtype;
 use tokio::time::Instant;
 
 use super::zone::DnsName;
@@ -13,27 +14,36 @@ use crate::daemon::mutex::locked;
 
 /// How long a failure is listed if nobody asks for the name again.
 const MEMORY: Duration = Duration::from_secs(5 * 60);
-const NAMES_MAX: usize = 5;
+/// How long other instances are preferred after a failure.
+const AVOIDANCE: Duration = Duration::from_secs(10);
+const LOOKUPS_MAX: usize = 10;
 
-/// The names whose last lookup failed, each with the time. The latest is first.
+/// The names and types whose last lookup failed, each with the time. The latest is first.
 #[derive(Clone, Default)]
-pub(in crate::daemon) struct Unresolved(Arc<Mutex<Vec<(DnsName, Instant)>>>);
+pub(in crate::daemon) struct Unresolved(Arc<Mutex<Vec<(DnsName, Rtype, Instant)>>>);
 
 impl Unresolved {
-    pub(super) fn record(&self, name: &DnsName, has_failed: bool) {
+    pub(super) fn record(&self, name: &DnsName, kind: Rtype, has_failed: bool) {
         let mut failures = locked(&self.0);
-        failures.retain(|(other, _)| other != name);
+        failures.retain(|it| (&it.0, it.1) != (name, kind));
         if has_failed {
-            failures.insert(0, (name.clone(), Instant::now()));
-            failures.truncate(NAMES_MAX);
+            failures.insert(0, (name.clone(), kind, Instant::now()));
+            failures.truncate(LOOKUPS_MAX);
         }
+    }
+
+    pub(super) fn has_just_failed(&self, name: &DnsName, kind: Rtype) -> bool {
+        locked(&self.0)
+            .iter()
+            .any(|it| (&it.0, it.1) == (name, kind) && it.2.elapsed() < AVOIDANCE)
     }
 
     pub(in crate::daemon) fn finding(&self) -> Option<Finding> {
         let failures = locked(&self.0);
-        let recent = failures.iter().filter(|(_, at)| at.elapsed() < MEMORY);
-        let mut names = Vec::from_iter(recent.map(|(name, _)| name.to_string()));
+        let recent = failures.iter().filter(|(.., at)| at.elapsed() < MEMORY);
+        let mut names = Vec::from_iter(recent.map(|(name, ..)| name.to_string()));
         names.sort();
+        names.dedup();
         (!names.is_empty()).then(|| {
             Finding::new(
                 FindingKind::RecursorsFailing,
@@ -53,8 +63,11 @@ mod tests {
     async fn a_failure_is_listed_until_its_name_resolves_or_nobody_asks() {
         let unresolved = Unresolved::default();
         let [db, other] = ["db.example", "a.example"].map(|it| it.parse::<DnsName>().unwrap());
-        unresolved.record(&db, true);
-        unresolved.record(&other, false);
+        unresolved.record(&db, Rtype::A, true);
+        unresolved.record(&other, Rtype::A, false);
+        unresolved.record(&db, Rtype::AAAA, false);
+        tokio::time::advance(AVOIDANCE).await;
+        assert!(!unresolved.has_just_failed(&db, Rtype::A));
         assert!(
             unresolved
                 .finding()
@@ -62,9 +75,9 @@ mod tests {
                 .detail
                 .ends_with("up db.example")
         );
-        unresolved.record(&db, false);
+        unresolved.record(&db, Rtype::A, false);
         assert_eq!(unresolved.finding(), None);
-        unresolved.record(&db, true);
+        unresolved.record(&db, Rtype::A, true);
         tokio::time::advance(MEMORY).await;
         assert_eq!(unresolved.finding(), None);
     }

@@ -8,6 +8,7 @@ use super::error::{Location, SettingsError};
 use super::security::HTTPS;
 use super::sources::{RawSettings, Value};
 use super::{AgentConfig, HttpWrites, keys};
+use crate::daemon::listen::includes;
 
 /// Validates the merged settings. An error points at the value that caused the conflict.
 pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
@@ -97,16 +98,6 @@ fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
         }
     }
     Ok(())
-}
-
-/// Whether `wide` is a wildcard that includes `other`. For HTTP and DNS, `[::]` includes IPv4
-/// unless `0.0.0.0` is listed too.
-fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
-    wide.ip().is_unspecified()
-        && wide.port() == other.port()
-        && wide.port() != 0
-        && (wide.is_ipv6() || other.is_ipv4())
-        && !other.ip().is_unspecified()
 }
 
 fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {

@@ -23,7 +23,8 @@ pub enum RunError {
     Store(#[from] StoreError),
     /// The HTTP address is in use or is not local.
     #[error(
-        "cannot serve HTTP on {address} ({source}); free the port or choose another with --http"
+        "cannot serve HTTP on {address} ({source}); {} or choose another with --http",
+        remedy(source)
     )]
     HttpBind {
         /// The configured address.
@@ -33,8 +34,9 @@ pub enum RunError {
     },
     /// The DNS address is in use, is not local, or needs privileges.
     #[error(
-        "cannot serve DNS on {address} ({source}); free the port or choose another with --dns; \
-         ports below 1024 need CAP_NET_BIND_SERVICE"
+        "cannot serve DNS on {address} ({source}); {} or choose another with --dns; \
+         ports below 1024 need CAP_NET_BIND_SERVICE",
+        remedy(source)
     )]
     DnsBind {
         /// The configured address.
@@ -71,6 +73,13 @@ pub enum RunError {
         /// 128 plus its number.
         code: u8,
     },
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrNotAvailable => "append ? to an address that appears later,",
+        _ => "free the port",
+    }
 }
 
 impl RunError {

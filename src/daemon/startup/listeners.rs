@@ -12,7 +12,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::RunError;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::dns;
-use crate::daemon::listen::Endpoint;
+use crate::daemon::listen::{Endpoint, includes};
 use crate::daemon::settings::{AgentConfig, ListenAddresses};
 use crate::node::AddressSpec;
 
@@ -109,6 +109,8 @@ struct Binder<S> {
     configured: Vec<SocketAddr>,
     /// The optional addresses that are not served yet.
     missing: Vec<AddressSpec>,
+    /// The optional interfaces that are served over IPv6. Their IPv4 address may come later, as with DHCP.
+    without_ipv4: Vec<AddressSpec>,
 }
 
 impl<S: Server> Binder<S> {
@@ -122,6 +124,7 @@ impl<S: Server> Binder<S> {
             bound: watch::Sender::default(),
             configured: addresses.current().collect(),
             missing: addresses.optional.clone(),
+            without_ipv4: Vec::new(),
         };
         for &address in &addresses.required {
             binder
@@ -133,7 +136,8 @@ impl<S: Server> Binder<S> {
     }
 
     fn bind(&self, address: SocketAddr, excuse: Excuse<'_>) -> io::Result<()> {
-        if self.bound.borrow().contains(&address) {
+        let serves = |&bound: &SocketAddr| bound == address || includes(bound, address);
+        if self.bound.borrow().iter().any(serves) {
             return Ok(());
         }
         let endpoint = Endpoint::among(address, &self.configured);
@@ -154,9 +158,14 @@ impl<S: Server> Binder<S> {
     /// Tries every missing address. Fails if one exists but cannot be bound.
     fn bind_missing(&mut self, excuse: Excuse<'_>) -> Result<(), RunError> {
         let mut result = Ok(());
+        self.missing.append(&mut self.without_ipv4);
         for spec in std::mem::take(&mut self.missing) {
             if let Some(address) = spec.local_address() {
                 match self.bind(address, excuse) {
+                    Ok(()) if address.is_ipv6() && spec.ip().is_none() => {
+                        self.without_ipv4.push(spec);
+                        continue;
+                    }
                     Ok(()) => continue,
                     Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
                     Err(error) => result = Err(S::error(address, error)),
@@ -172,7 +181,7 @@ impl<S: Server> Binder<S> {
         let (problem, receiver) = watch::channel(None);
         self.report(&problem, None);
         tasks.spawn(async move {
-            while !self.missing.is_empty() {
+            while !(self.missing.is_empty() && self.without_ipv4.is_empty()) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 // Listing the interfaces is slow on a host with thousands of containers.
                 let attempt = spawn_blocking(move || (self.bind_missing(&|_, _| false), self));

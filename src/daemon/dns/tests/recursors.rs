@@ -31,6 +31,8 @@ fn snapshot() -> Snapshot {
         ("empty", "empty.example"),
         ("named", "broken.example"),
         ("named", "n2.node.rumord"),
+        ("outside", "broken.example"),
+        ("outside", "db.example"),
         ("numbered", "broken.example"),
         ("numbered", "10.0.0.2"),
     ])
@@ -173,6 +175,19 @@ async fn an_instance_that_needs_no_recursor_is_answered_when_they_fail() {
         assert!(found.last().unwrap().ends_with(" 10.0.0.2"), "{found:?}");
     }
     assert!(!mock.queries().is_empty());
+}
+
+#[tokio::test]
+async fn a_retry_gets_another_outside_name_than_the_one_that_has_failed() {
+    let mock = Mock::usual().await;
+    let server = start(&[mock.address]).await;
+    let mut failures = 0;
+    for _ in 0..64 {
+        let response = server.ask("outside.service.rumord", Rtype::A).await;
+        failures += usize::from(response.code() == OptRcode::SERVFAIL);
+    }
+    // The name is tried again every ten seconds. A blind choice would fail half of the queries.
+    assert!(failures < 8, "{failures}");
 }
 
 #[tokio::test]

@@ -133,7 +133,7 @@ fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
             format!(
                 "this node has no contact with any other member and cannot tell whether {name} \
                  is running behind a partition; send the request to a connected member, or use rumord forget \
-                 --force (?force=true) if it is gone for good"
+                 --force (?force=true) or consul force-leave -prune if it is gone for good"
             ),
         ),
         Forgetting::Busy => (

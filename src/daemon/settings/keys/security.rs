@@ -26,8 +26,8 @@ pub(super) static KEYS: &[Key] = &[
         value_name: "NETWORK [SCOPE...]",
         heading: HEADING,
         help: "Network whose clients may write without a token, optionally only within scopes. \
-               `self` means all addresses of this host. Once this is set, \
-               loopback must be listed too",
+               `self` means all addresses of this host. With a list, local writes need \
+               loopback or `self` in it",
         kind: Kind::List("http_write_from"),
         example: "172.17.0.0/16 services",
         default: |_| None,

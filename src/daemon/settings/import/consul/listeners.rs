@@ -109,8 +109,9 @@ impl Import {
         }
         // Commands use the first address.
         hosts.sort_by_key(|host| !hosts::is_loopback(host));
-        let addresses = hosts.iter().map(|host| listen_addresses(host, *port));
-        self.set(option, name, &Vec::from_iter(addresses).join(","));
+        let mut addresses = Vec::from_iter(hosts.iter().map(|host| listen_addresses(host, *port)));
+        addresses.dedup();
+        self.set(option, name, &addresses.join(","));
     }
 
     /// If HTTP is served only on loopback, DNS gives out that address, which checks the `Host` header.
