@@ -46,6 +46,8 @@ mod progress;
 mod query;
 mod reachability;
 mod reconnect;
+#[cfg(all(test, feature = "locks"))]
+mod reference;
 mod reload;
 mod restart;
 mod ring;

@@ -3,25 +3,9 @@
 #![cfg_attr(feature = "runtime", doc = include_str!("embedding.md"))]
 //! # How it works
 //!
-//! **Failure detection.** Each member is probed once per period (1 s) by a set of *observers* that
-//! take turns. After a missed ack, the observer asks other members to probe indirectly. Missed
-//! acks, failed indirect probes and overdue heartbeats add up to a suspicion level,
-//! phi = -log10 P(this silence | the member is alive). At phi 4 the member becomes *suspect* and is
-//! notified, so that it can refute by raising its *incarnation*. It becomes *dead* once it has been
-//! silent for longer than the *pause tolerance* (5 s) and fresh probes still fail. A node whose own
-//! timers are late draws no conclusions, and an isolated node does not gossip its verdicts.
-//!
-//! **Dissemination.** A change is pushed immediately to a few random members and to the node's
-//! successors on a hash ring, and is piggybacked on pings and acks. These also carry a
-//! *fingerprint* of the sender's table. If two fingerprints keep differing, an anti-entropy sync
-//! exchanges the differing records. Merging is idempotent and commutative, so the order, number and
-//! path of messages do not matter.
-//!
-//! **Convergence.** Nodes gossip a bitmap of the members known to hold the current fingerprint. The
-//! cluster has converged when all bits are set. Any change to the table clears the bitmap.
-//!
-//! Indirect probes and piggybacking come from SWIM (Das, Gupta and Motivala, DSN 2002), and phi
-//! from accrual failure detectors (Hayashibara et al., SRDS 2004).
+//! Members probe each other over UDP, directly and indirectly (SWIM). A phi accrual detector turns their
+//! silence into verdicts, and gossip spreads changes in O(log N) time. `docs/guide/how-it-works.md` in the
+//! repository explains these, and [`protocol`] lists the subsystems.
 //!
 //! # Code map
 //!
@@ -48,7 +32,7 @@
 //! | `cli` | the commands, which are clients of the HTTP API |
 //!
 //! [`protocol::Node`] documents the contract of the core, and [`security`] the threat model.
-//! `docs/architecture.md` in the repository describes the subsystems.
+//! `docs/internals/architecture.md` in the repository describes the subsystems.
 //!
 //! # Invariants
 //!

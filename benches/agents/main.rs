@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
-//! their logs, member lists and `/proc`. `docs/benchmarks.md` describes the method and the options.
+//! their logs, member lists and `/proc`. `docs/internals/benchmarks.md` describes the method and the options.
 
 mod cluster;
 mod crowd;

@@ -51,5 +51,6 @@ fi
 %doc /usr/share/doc/rumord/*.md*
 %doc /usr/share/doc/rumord/config
 %doc /usr/share/doc/rumord/docs
+%doc /usr/share/doc/rumord/examples
 %doc /usr/share/doc/rumord/simulations
 %doc /usr/share/doc/rumord/src

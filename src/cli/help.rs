@@ -6,7 +6,7 @@ use clap::Command;
 
 /// Headings, with the names of their commands. A build without locks lacks some of them.
 #[rustfmt::skip]
-const GROUPS: [(&str, &str); 7] = [
+pub(super) const GROUPS: [(&str, &str); 7] = [
     ("Everyday", "members service doctor info top history"),
     ("Running an agent", "agent dev reload restart maintenance config"),
     ("Membership", "join leave forget tags wait ring"),

@@ -2,7 +2,7 @@
 //!
 //! Every member gossips the [`WireRange`] it understands. A sender checks
 //! [`WireRange::supports`] before it sends anything that a version 1 peer would drop.
-//! `docs/wire-format.md` has the rules for extending the format.
+//! `docs/internals/wire-format.md` has the rules for extending the format.
 
 use super::WireRange;
 

@@ -73,6 +73,9 @@ impl Patch {
     }
 
     /// Patches `base`. Returns `None` unless the result is the one that has `digest`.
+    ///
+    /// The copy is a quarter of a change's cost, but snapshots share `base`. Checking the result is cheap, and
+    /// keeps a faulty peer from storing invalid metadata.
     pub fn apply(&self, base: &Metadata, digest: MetadataDigest) -> Option<Metadata> {
         let mut metadata = Metadata {
             version: digest.version,

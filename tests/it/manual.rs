@@ -45,7 +45,7 @@ fn shape(output: &str) -> Vec<String> {
     lines
 }
 
-fn check(page: &str) {
+fn check(folder: &str, page: &str) {
     let needed = [
         ("curl", "curl"),
         ("jq", "jq"),
@@ -59,7 +59,7 @@ fn check(page: &str) {
         return;
     }
     namespace::isolate(|| {
-        let manual = fs::read_to_string(repository(&format!("docs/{page}.md"))).unwrap();
+        let manual = fs::read_to_string(repository(&format!("docs/{folder}/{page}.md"))).unwrap();
         let (examples, dir) = (examples(&manual), Dir::new());
         assert!(!examples.is_empty(), "{page} has no examples");
         let programs = Path::new(binary::path()).parent().unwrap().display();
@@ -85,36 +85,37 @@ fn check(page: &str) {
 }
 
 macro_rules! pages {
-    ($($(#[$condition:meta])? $page:ident,)*) => {$(
+    ($($(#[$condition:meta])? $folder:ident / $page:ident,)*) => {$(
         $(#[$condition])?
         #[test]
         fn $page() {
-            check(&stringify!($page).replace('_', "-"));
+            check(stringify!($folder), &stringify!($page).replace('_', "-"));
         }
     )*};
 }
 
 pages! {
-    coordinates,
-    discovery,
-    events,
-    handlers,
-    idempotency,
+    reference/coordinates,
+    guide/discovery,
+    recipes/encryption,
+    guide/events,
+    reference/handlers,
+    reference/idempotency,
     #[cfg(feature = "locks")]
-    leader_election,
+    recipes/leader_election,
     #[cfg(feature = "locks")]
-    lock_command,
+    recipes/lock_command,
     #[cfg(feature = "locks")]
-    locks,
-    members,
-    monitoring,
-    network,
-    queries,
-    restarts,
-    security,
-    services,
-    settings,
-    sites,
-    tags,
-    troubleshooting,
+    reference/locks,
+    guide/members,
+    guide/monitoring,
+    reference/network,
+    reference/problems,
+    reference/queries,
+    reference/restarts,
+    guide/services,
+    reference/settings,
+    recipes/sites,
+    reference/tags,
+    recipes/troubleshooting,
 }

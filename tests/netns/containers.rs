@@ -145,7 +145,7 @@ pub fn the_recipe_in_the_manual_works() {
     }
     let site = DockerHost::new();
     let _upstream = upstream(&site);
-    let manual = std::fs::read_to_string(repository("docs/production.md")).unwrap();
+    let manual = std::fs::read_to_string(repository("docs/recipes/containers.md")).unwrap();
     let (_, recipe) = manual.split_once("## Containers on a bridge").unwrap();
     let recipe = recipe.replace("192.0.2.53", "10.77.0.3");
     let recipe = recipe.replace("192.0.2.", "10.77.0.");

@@ -1,7 +1,7 @@
 //! Scenario files: a cluster, a timeline of faults and expectations.
 //!
 //! The simulator and the tests with real agents are the two [`Runner`]s. Each reads a [`File`] and
-//! resolves it to a [`Timeline`] for one cluster. `docs/scenarios.md` describes the syntax.
+//! resolves it to a [`Timeline`] for one cluster. `docs/reference/scenarios.md` describes the syntax.
 
 #![allow(
     missing_docs,

@@ -1,4 +1,4 @@
-//! Decides whether a member's absence is planned. `docs/monitoring.md` has the same table.
+//! Decides whether a member's absence is planned. `docs/reference/problems.md` has the same table.
 
 use std::time::Duration;
 

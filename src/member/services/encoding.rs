@@ -1,4 +1,4 @@
-//! The values of the service attributes in a member table. `docs/wire-format.md` has the layout.
+//! The values of the service attributes in a member table. `docs/internals/wire-format.md` has the layout.
 //!
 //! Definitions are text with length prefixes, so that they can be read in place. Check states are
 //! kept apart from them, so that their size does not depend on health.

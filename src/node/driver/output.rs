@@ -63,6 +63,7 @@ impl Driver {
     /// Publishes the snapshot, handles events, transmits and notifies watchers, in that order. A
     /// raised generation must be durable before it is sent, no ack waits while thousands of
     /// watchers are woken, and those must find the results in the snapshot and the log.
+    /// Transmitting first would save a little CPU time, but a peer could then show a change before this node.
     pub(super) fn flush(&mut self) {
         let now = self.clock.now();
         self.publisher.count_refused(self.transport.refused());

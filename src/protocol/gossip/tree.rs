@@ -290,7 +290,8 @@ fn is_lossy(cx: &Context) -> bool {
     cx.loss.share() >= LOSSY
 }
 
-/// The minimum time between forwarding a change and repeating it.
+/// The minimum time between forwarding a change and repeating it. Three times this would save about 12 % of
+/// a change's CPU time, but a lost datagram would take three times as long to repair.
 fn repeat_gap(cx: &Context) -> Duration {
     let gap = cx.config.push_gap * cx.backoff.factor();
     if is_lossy(cx) { gap / 4 } else { gap }

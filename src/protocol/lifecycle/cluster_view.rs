@@ -1,4 +1,4 @@
-//! Decides what this node may claim about its cluster. `docs/discovery.md` has the same table.
+//! Decides what this node may claim about its cluster. `docs/reference/isolation.md` has the same table.
 
 use super::Lifecycle;
 use crate::protocol::context::{Context, Life};

@@ -102,7 +102,7 @@ fn generated_settings_reference_is_current() {
         expected += "| Setting | Value | Default | Description |\n|---|---|---|---|\n";
         expected.extend(section.iter().copied().map(reference_row));
     }
-    assert_generated_section("docs/settings.md", &expected);
+    assert_generated_section("docs/reference/settings.md", &expected);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The steps of "Separating two clusters" in `docs/members.md`.
+//! The steps of "Separating two clusters" in `docs/recipes/hosts.md`.
 
 use std::thread;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Host {
 
     /// Runs the manual's command that starts with `prefix`.
     fn follow(&self, prefix: &str) {
-        let manual = std::fs::read_to_string(repository("docs/members.md")).unwrap();
+        let manual = std::fs::read_to_string(repository("docs/recipes/hosts.md")).unwrap();
         let (_, section) = manual.split_once("## Separating two clusters").unwrap();
         let mut lines = section.lines().map(str::trim);
         let line = lines.find(|line| line.starts_with(prefix)).expect(prefix);

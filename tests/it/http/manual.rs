@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/http-api.md` and compares their output.
+//! Runs the examples in `docs/reference/http-api.md` and compares their output.
 
 use support::Agent;
 use support::tools::{clean, has, repository, run};
@@ -12,7 +12,7 @@ fn the_curl_examples_print_what_the_manual_shows() {
     }
     let n1 = Agent::start("n1", &["--tag", "zone=a"]);
     let n2 = Agent::start("n2", &["--tag", "zone=b"]);
-    let manual = std::fs::read_to_string(repository("docs/http-api.md"))
+    let manual = std::fs::read_to_string(repository("docs/reference/http-api.md"))
         .unwrap()
         .replace("127.0.0.1:7480", &n1.gossip)
         .replace("127.0.0.1:7481", &n1.http)

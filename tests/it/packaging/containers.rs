@@ -112,7 +112,10 @@ fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
 /// Podman's default format has no `HEALTHCHECK`.
 #[test]
 fn documented_image_builds_keep_the_health_check() {
-    for file in ["config/container/Containerfile", "docs/installing.md"] {
+    for file in [
+        "config/container/Containerfile",
+        "docs/recipes/containers.md",
+    ] {
         let text = fs::read_to_string(repository(file)).unwrap();
         let builds = text.matches("podman build").count();
         assert_eq!(

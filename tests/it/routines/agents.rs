@@ -26,7 +26,7 @@ fn form(fleet: &mut Fleet, seeds: &[&str]) {
     fleet.settle();
 }
 
-/// Runs a routine on the cluster of docs/production.md, in which every host is a seed.
+/// Runs a routine on the cluster of docs/guide/production.md, in which every host is a seed.
 fn in_production(steps: impl FnOnce(&mut Fleet)) {
     routine(|fleet| {
         form(fleet, &HOSTS);

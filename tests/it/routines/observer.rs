@@ -34,7 +34,7 @@ pub struct Limits {
     pub brief: Duration,
     /// The members' setting of that name.
     pub pause_tolerance: Duration,
-    /// How much later a busy machine may notice a crash. See "Overload" in docs/verdicts.md.
+    /// How much later a busy machine may notice a crash. See "Overload" in docs/reference/verdicts.md.
     pub overload: Duration,
 }
 

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use super::{Files, read_files};
+use support::Dir;
+use support::tools::{clean, repository, run};
+
+use super::{Files, read_files, read_files_in};
 
 /// Describes each link to a missing file or heading.
 fn dead_links(documents: &Files, exists: impl Fn(&str) -> bool) -> Vec<String> {
@@ -91,6 +94,43 @@ fn every_link_leads_somewhere() {
     assert!(documents.contains_key("README.md"), "{documents:?}");
     let offences = dead_links(&documents, |path| root.join(path).exists());
     assert!(offences.is_empty(), "\n{}\n", offences.join("\n"));
+}
+
+#[test]
+fn every_link_of_the_packaged_manual_stays_in_the_package() {
+    let dir = Dir::new();
+    let copy = dir.path("doc");
+    clean(&run(&repository("config/debian/copy-manual"), &[&copy], ""));
+    let root = Path::new(&copy);
+    let documents = read_files_in(root, "", ".md");
+    assert!(documents.contains_key("docs/guide/quick-start.md"));
+    let offences = dead_links(&documents, |path| root.join(path).exists());
+    assert!(offences.is_empty(), "\n{}\n", offences.join("\n"));
+}
+
+#[test]
+fn the_contents_list_every_page() {
+    let (mut pages, contents) = (read_files("docs/", ".md"), "docs/README.md");
+    for (_, link) in links(&pages.remove(contents).unwrap()) {
+        pages.remove(&resolve(contents, link));
+    }
+    assert!(pages.is_empty(), "{:?}", pages.keys());
+}
+
+#[test]
+fn the_pages_that_messages_comments_and_shipped_files_name_exist() {
+    let pages = read_files("docs/", ".md");
+    let sources = [("", ".rs"), ("src/", ".md"), ("config/", "")];
+    for (path, text) in sources
+        .into_iter()
+        .flat_map(|(dir, suffix)| read_files(dir, suffix))
+    {
+        let words = text.split(|it: char| !it.is_alphanumeric() && !"/.-".contains(it));
+        for word in words.map(|it| it.trim_end_matches('.')) {
+            let is_page = word.starts_with("docs/") && word.ends_with(".md");
+            assert!(!is_page || pages.contains_key(word), "{path}: {word}");
+        }
+    }
 }
 
 #[test]

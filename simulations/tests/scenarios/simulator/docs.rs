@@ -72,8 +72,8 @@ fn check(name: &str, refresh: impl Fn(&str) -> String) {
 
 #[test]
 fn generated_samples_are_current() {
-    check("docs/simulator.md", refresh_blocks);
-    check("docs/scenarios.md", |page| {
+    check("docs/recipes/simulator.md", refresh_blocks);
+    check("docs/reference/scenarios.md", |page| {
         refresh_comparison(&refresh_blocks(page))
     });
 }

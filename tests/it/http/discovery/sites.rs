@@ -71,7 +71,7 @@ fn the_manuals_resolver_finds_the_instances_of_another_cluster() {
 
     // The second agent of dc2 is down.
     let mut servers = [dc1.dns.clone(), dc2.dns.clone(), free()].into_iter();
-    let manual = fs::read_to_string(repository("docs/sites.md")).unwrap();
+    let manual = fs::read_to_string(repository("docs/recipes/sites.md")).unwrap();
     let mut settings = String::new();
     for line in manual.lines().filter(|it| it.starts_with("server=/")) {
         let (domain, _) = line.rsplit_once('/').unwrap();

@@ -44,5 +44,5 @@ fn generated_metrics_reference_is_current() {
         let (help, labels) = (help.expect(name), labels(&series, name));
         table += &format!("| `{name}` | {kind} | {help} | {labels} |\n");
     }
-    assert_generated_section("docs/metrics.md", &table);
+    assert_generated_section("docs/reference/metrics.md", &table);
 }

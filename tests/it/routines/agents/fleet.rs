@@ -263,7 +263,7 @@ impl Fleet {
         self.command(name, "reload");
     }
 
-    /// Replaces the gossip key as docs/security.md describes, with commands on the host `name`.
+    /// Replaces the gossip key as docs/recipes/encryption.md describes, with commands on the host `name`.
     pub fn rotate_key(&mut self, name: &str) {
         let new = keygen();
         let old = std::mem::replace(&mut self.key, new.clone());

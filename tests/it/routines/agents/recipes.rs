@@ -1,4 +1,4 @@
-//! The recipes of docs/nginx.md and docs/rolling-deployment.md, taken from those pages.
+//! The recipes of docs/recipes/nginx.md and docs/recipes/rolling-deployment.md, taken from those pages.
 
 mod backend;
 mod deployment;
@@ -13,7 +13,8 @@ use support::{Dir, binary, tools};
 
 /// Each code block in `language` on a page of the manual.
 fn blocks(page: &str, language: &str) -> Vec<String> {
-    let text = fs::read_to_string(tools::repository(&format!("docs/{page}.md"))).expect(page);
+    let text =
+        fs::read_to_string(tools::repository(&format!("docs/recipes/{page}.md"))).expect(page);
     let opening = format!("{language}\n");
     text.split("```")
         .filter_map(|it| it.strip_prefix(&opening))

@@ -9,17 +9,17 @@ const PROBE_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq)]
 pub enum Exception {
     /// The member cannot reach its cluster yet. It answers with errors and owns no keys, and others
-    /// do not offer its instances. See "When the agent's view is incomplete" in docs/discovery.md.
+    /// do not offer its instances. See "When the agent's view is incomplete" in docs/reference/isolation.md.
     IncompleteView(&'static str),
     /// The member restarts together with its peers, and may be back later than they are. Their answers
     /// lack its instances meanwhile, and an error replaces an empty result. See "Exceptions to the table
-    /// of views" in docs/discovery.md.
+    /// of views" in docs/reference/isolation.md.
     JointRestart(&'static str),
     /// All peers of the member exit at once. It waits for half the pause tolerance plus a probe period
-    /// before it suspects them. See "Isolation" in docs/verdicts.md.
+    /// before it suspects them. See docs/reference/isolation.md.
     NoWitness(&'static str),
     /// A host that moves with its data directory may pass retained events to its new cluster. See
-    /// "Moving a host to another cluster" in docs/restarts.md.
+    /// "Moving a host to another cluster" in docs/recipes/hosts.md.
     EventsOfMovedHost,
 }
 

@@ -35,7 +35,7 @@ const HARMLESS: &[(&str, &str)] = &[
     (
         "retry_join_wan start_join_wan",
         "clusters are not federated; forward DNS queries to the other datacenters, as in \"Separate \
-         clusters\" in docs/sites.md",
+         clusters\" in docs/recipes/sites.md",
     ),
     (
         "primary_* *_wan *_wan_ipv4 *_wan_ipv6 serf_wan_* translate_wan_addrs peering",

@@ -1,4 +1,4 @@
-//! Real nginx, set up as docs/nginx.md describes.
+//! Real nginx, set up as docs/recipes/nginx.md describes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
