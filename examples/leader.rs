@@ -9,6 +9,9 @@
 //!
 //! Ctrl-C hands over at once. After a crash, the next instance starts when the lease has expired.
 
+#[path = "common/shutdown.rs"]
+mod shutdown;
+
 use std::error::Error;
 use std::pin::pin;
 use std::time::Duration;
@@ -55,6 +58,7 @@ pub async fn schedule(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    let stop = shutdown::requested()?;
     let mut words = std::env::args().skip(1);
     let name = words.next().ok_or("usage: leader NAME JOIN_ADDRESS...")?;
     let node = Node::builder().name(&name).join(words).spawn().await?;
@@ -71,8 +75,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     });
 
     let run_job = async |token| println!("running a job with token {token}");
-    let stop = async { drop(tokio::signal::ctrl_c().await) };
-    schedule(&election, &name, run_job, stop).await?;
+    let outcome = schedule(&election, &name, run_job, stop).await;
     node.leave().await?;
+    outcome?;
     Ok(())
 }

@@ -7,6 +7,9 @@
 //!
 //! The node's handle is cheap to clone and never waits: a handler reads the newest snapshot.
 
+#[path = "common/shutdown.rs"]
+mod shutdown;
+
 use std::error::Error;
 use std::net::SocketAddr;
 
@@ -70,12 +73,13 @@ pub async fn serve(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    let stop = shutdown::requested()?;
     let mut words = std::env::args().skip(1);
     let name = words.next().unwrap_or_else(|| "n1".to_owned());
     let gossip = words.next().unwrap_or_else(|| "127.0.0.1:0".to_owned());
     let (node, address) = serve(&name, gossip.parse()?, words.collect()).await?;
     println!("http://{address}/peers");
-    tokio::signal::ctrl_c().await?;
+    stop.await;
     node.leave().await?;
     Ok(())
 }

@@ -10,6 +10,9 @@
 //! `/` counts a visit, and `/total` asks every instance for its count. A restarted instance needs no
 //! join address, because its data directory lists the other members.
 
+#[path = "common/shutdown.rs"]
+mod shutdown;
+
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
@@ -115,6 +118,7 @@ async fn total(State(app): State<App>) -> Result<Json<u64>, (StatusCode, String)
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    let stop = shutdown::requested()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [name, data_dir, gossip, join @ ..] = &arguments[..] else {
         return Err("usage: service NAME DATA_DIR GOSSIP_ADDRESS [JOIN_ADDRESS...]".into());
@@ -122,6 +126,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let key = std::env::var("GOSSIP_KEY").map_err(|_| "set GOSSIP_KEY from `rumord keygen`")?;
     let service = Service::start(name, data_dir, gossip.parse()?, &key, join).await?;
     println!("http://{}/cluster/", service.http);
-    tokio::signal::ctrl_c().await?;
+    stop.await;
     service.shut_down().await
 }

@@ -9,6 +9,9 @@
 //! differ, for milliseconds after a change or throughout a partition, a shard may have two owners or
 //! none. The work must tolerate that, or take a lock per shard.
 
+#[path = "common/shutdown.rs"]
+mod shutdown;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::SocketAddr;
@@ -113,15 +116,18 @@ impl Worker {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    let stop = shutdown::requested()?;
     let mut words = std::env::args().skip(1);
     let name = words.next().unwrap_or_else(|| "n1".to_owned());
     let gossip: SocketAddr = words.next().as_deref().unwrap_or("127.0.0.1:0").parse()?;
     let builder = Node::builder().name(name).bind(gossip).join(words);
     let node = builder.service(SERVICE, 1).spawn().await?;
     println!("gossiping on {}", node.snapshot().node.bound);
-    tokio::select! {
-        outcome = work(&node) => outcome?,
-        _ = tokio::signal::ctrl_c() => node.leave().await.map(drop)?,
-    }
-    Ok(())
+    let outcome = tokio::select! {
+        outcome = work(&node) => outcome,
+        () = stop => Ok(()),
+    };
+    // The other instances take over the shards at once.
+    node.leave().await?;
+    Ok(outcome?)
 }

@@ -1,6 +1,7 @@
 //! The example programs, compiled as modules so that tests can call them.
 
 #![allow(dead_code, reason = "each example has a `main`")]
+#![allow(clippy::duplicate_mod, reason = "the examples share a module")]
 
 #[cfg(feature = "tower")]
 #[path = "../../examples/balance.rs"]
