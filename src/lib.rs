@@ -50,8 +50,8 @@
 //!
 //! With no features enabled, the crate contains only the core: no runtime, sockets or clock. A
 //! driver passes each input and the current time to [`protocol::Node::handle`], sends the resulting
-//! messages, and calls again at [`protocol::Node::next_deadline`]. `examples/core.rs` is a complete
-//! driver built on threads and channels.
+//! messages, and calls again at [`protocol::Node::next_deadline`]. `examples/core.rs` is a minimal
+//! driver for membership on threads and channels. It has no sockets, encryption or storage.
 //!
 //! # Features
 //!

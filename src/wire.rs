@@ -88,7 +88,8 @@ pub(crate) use watch::WatchHandshake;
 
 /// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"rM";
-/// The wire version this build speaks.
+/// The version byte of a frame without a checksum, which every release reads. The wire versions that this
+/// build speaks are [`WireRange::CURRENT`](crate::member::WireRange::CURRENT).
 pub const VERSION: u8 = 1;
 /// The length of the frame header.
 pub const HEADER_BYTES: usize = 9;

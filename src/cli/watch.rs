@@ -33,7 +33,7 @@ pub(super) struct Arguments {
     /// Filter by event kind; separate several with commas
     #[arg(long, value_delimiter = ',', value_parser = kind_parser(&[]))]
     kind: Vec<String>,
-    /// Show only user events with this name
+    /// Filter by the name of a user event, or with --kind service-health by that of a service
     #[arg(long)]
     name: Option<String>,
     /// Output format

@@ -24,7 +24,8 @@ pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;
 
 use self::journal::Journal;
-use crate::node::{Observer, SendFailures};
+use crate::api::HEALTH_KIND;
+use crate::node::{HealthEvent, Observer, SendFailures};
 use crate::protocol::{Event, Notification};
 
 /// How often histogram samples are aggregated, which bounds their memory between scrapes.
@@ -65,6 +66,10 @@ impl Observer for Telemetry {
 
     fn notification(&self, notification: &Notification) {
         self.metrics.observe_notification(notification);
+    }
+
+    fn service_health(&self, _event: &HealthEvent) {
+        self.metrics.logged(HEALTH_KIND);
     }
 
     fn send_failures(&self, failures: &SendFailures) {

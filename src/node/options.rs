@@ -9,6 +9,7 @@ use rand::RngExt;
 use crate::member::{Generation, Keyring, Lease, NodeId, NodeName, Service, Tags};
 use crate::node::clock::TimeSource;
 use crate::node::error::StartError;
+use crate::node::events::health::HealthEvent;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
 use crate::node::net::memory::VirtualHost;
@@ -83,6 +84,9 @@ pub trait Observer: Send + Sync {
 
     /// Like [`event`](Self::event), for notifications. Does nothing by default.
     fn notification(&self, _notification: &Notification) {}
+
+    /// Like [`event`](Self::event), for changes of an instance's health. Does nothing by default.
+    fn service_health(&self, _event: &HealthEvent) {}
 
     /// Called every few seconds while the kernel refuses UDP sends. Does nothing by default.
     fn send_failures(&self, _failures: &SendFailures) {}

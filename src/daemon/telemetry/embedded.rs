@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Metrics, measure_convergence, upkeep};
-use crate::node::{Builder, Node, NodeConfig, Observer, SendFailures, StartError};
+use crate::api::HEALTH_KIND;
+use crate::node::{Builder, HealthEvent, Node, NodeConfig, Observer, SendFailures, StartError};
 use crate::protocol::{Event, Notification};
 
 /// Updates the metrics, then calls the host program's observer.
@@ -21,6 +22,11 @@ impl Observer for Metered {
     fn notification(&self, notification: &Notification) {
         self.metrics.observe_notification(notification);
         self.next.notification(notification);
+    }
+
+    fn service_health(&self, event: &HealthEvent) {
+        self.metrics.logged(HEALTH_KIND);
+        self.next.service_health(event);
     }
 
     fn send_failures(&self, failures: &SendFailures) {

@@ -20,6 +20,7 @@ use super::counters::{Counters, Label};
 use super::incidents::{self, Incident, Incidents};
 use super::locks::LockGauges;
 use super::process;
+use crate::api::HEALTH_KIND;
 use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
 use crate::node::{SendFailures, Snapshot};
@@ -127,7 +128,7 @@ impl Metrics {
             set_calls((0, 0));
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
-            let kinds = kinds.chain([USER_KIND, GAP_KIND]);
+            let kinds = kinds.chain([USER_KIND, GAP_KIND, HEALTH_KIND]);
             let events = kinds.map(|kind| (kind, counter!(EVENTS, "kind" => kind)));
             Metrics {
                 recorder: Arc::clone(&recorder),

@@ -20,7 +20,7 @@ use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
 #[cfg(feature = "daemon")]
 use crate::node::events::unlogged::Unlogged;
 use crate::node::events::update::MemberUpdate;
-use crate::node::options::NodeConfig;
+use crate::node::options::{NodeConfig, Observer};
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{Event, EventKind, EventStall, MemberEvent, Node, StreamId};
@@ -223,10 +223,10 @@ impl EventPipeline {
     }
 
     /// Handles an event of `core` whose effects are in the snapshot.
-    pub(super) fn on_event(&mut self, event: &Event, core: &Node) {
+    pub(super) fn on_event(&mut self, event: &Event, core: &Node, observer: &dyn Observer) {
         match event {
             Event::Join { .. } => self.marks_due = true,
-            Event::Member(event) => self.log_member(event.clone()),
+            Event::Member(event) => self.log_member(event.clone(), observer),
             Event::User(event) => {
                 self.marks.advance(&event.event_ref());
                 self.arrivals.push(Arrival::Event(Arc::clone(event)));
@@ -238,7 +238,7 @@ impl EventPipeline {
         }
     }
 
-    fn log_member(&mut self, event: MemberEvent) {
+    fn log_member(&mut self, event: MemberEvent, observer: &dyn Observer) {
         let [first, Some(event)] = self.introductions.pass(event, &self.snapshot.load()) else {
             return;
         };
@@ -248,6 +248,7 @@ impl EventPipeline {
         let (services, keys) = self.reindex(&event.member).unwrap_or_default();
         let services = services.each_ref().map(|it| &**it);
         let health = health_events(&event.member, services, &keys);
+        health.iter().for_each(|it| observer.service_health(it));
         let entry =
             match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
                 true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),

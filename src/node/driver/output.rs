@@ -79,7 +79,8 @@ impl Driver {
         for event in &outbox.events {
             self.observer.event(event);
             self.publisher.note(event, self.clock.source.wall());
-            self.events.on_event(event, self.core.node());
+            self.events
+                .on_event(event, self.core.node(), &*self.observer);
             self.waiters.on_event(event);
             self.on_event(event);
         }

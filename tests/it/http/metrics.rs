@@ -229,3 +229,15 @@ fn metrics_pass_promtool() {
     let said = clean(&run("promtool", &["check", "metrics"], &metrics(&agent)));
     assert_eq!(said, "");
 }
+
+#[test]
+fn each_health_event_is_counted_once() {
+    let agent = Agent::start("n1", &["--service", "web=80"]);
+    for line in ["service disable web", "service enable web"] {
+        assert!(agent.command_line(line).status.success());
+    }
+    assert_eq!(
+        agent.metric("rumord_events_total", &["service-health"]),
+        2.0
+    );
+}

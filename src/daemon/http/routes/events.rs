@@ -120,7 +120,11 @@ pub(crate) fn list_doc() -> Operation {
             string(),
             "Only entries of these comma-separated kinds. The cursor advances past the others.",
         )
-        .query("name", string(), "Only user events with this name.")
+        .query(
+            "name",
+            string(),
+            "The name of a user event, or of a service if `kind` includes `service-health`.",
+        )
         .query(
             "wait",
             json!({"type": "string", "default": "0s"}),

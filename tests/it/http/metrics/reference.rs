@@ -8,7 +8,7 @@ use super::{metrics, series, types};
 use crate::generated::assert_generated_section;
 
 /// Labels whose values are not a fixed set.
-const OPEN_LABELS: [&str; 2] = ["service", "version"];
+const OPEN_LABELS: [&str; 3] = ["name", "service", "version"];
 
 /// The labels of the metric `name` and their values, as a table cell.
 fn labels(series: &BTreeSet<String>, name: &str) -> String {
@@ -35,7 +35,7 @@ fn labels(series: &BTreeSet<String>, name: &str) -> String {
 
 #[test]
 fn generated_metrics_reference_is_current() {
-    let text = metrics(&Agent::start("n1", &[]));
+    let text = metrics(&Agent::start("n1", &["--service", "web=80"]));
     let series = series(&text);
     let mut table = String::from("\n| Metric | Type | Description | Labels |\n|---|---|---|---|\n");
     for (name, kind) in types(&text) {
