@@ -47,7 +47,7 @@ pub(super) struct Condition {
     member: Option<String>,
 }
 
-/// What the agent last reported about the service.
+/// The count of healthy instances from the latest lookup, and the cursor for the next one.
 #[derive(Default)]
 pub(super) struct Tally {
     cursor: Cursor,

@@ -35,7 +35,7 @@ pub(crate) struct Instance<'a> {
     pub(crate) indexed: IndexedInstance<'a>,
 }
 
-/// How much attention an instance needs. Every list and summary puts the highest first.
+/// The urgency of an instance's state. Every list and summary puts the highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Passing,

@@ -54,7 +54,8 @@ pub(crate) fn find_among(
     let (exits, silent): (Vec<_>, Vec<_>) = deaths
         .into_iter()
         .partition(|it| exited.contains(&*it.name));
-    // Nobody sees a process exit together with its watchers, so as many exits at that time vouch for it.
+    // An exit goes unverified if its watchers exit too. A group is therefore no partition if at least as
+    // many verified exits coincide with it.
     let groups = simultaneous(&silent).flat_map(|group| {
         let first = exits.partition_point(|it| !are_within(AT_ONCE, it, group[0]));
         let end = exits.partition_point(|it| are_within(AT_ONCE, group[0], it));

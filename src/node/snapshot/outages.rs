@@ -50,11 +50,11 @@ struct Onset {
     is_initial: bool,
 }
 
-/// What a disappearing instance shows about its service. Among those that disappear together, the
-/// last variant decides, because its instance received traffic last.
+/// The reason why an instance has disappeared, which decides whether its service stays down. If several
+/// disappear together, the greatest variant decides, because its instance received traffic last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    /// A short attempt to start it has neither begun nor ended an outage.
+    /// The instance was removed before its checks ever passed. This neither begins nor ends an outage.
     NeverStarted,
     Drained,
     Lost,
@@ -76,7 +76,7 @@ pub(crate) struct Outages {
     /// By the service's lower-case name. A service that is listed again makes its entry meaningless.
     losses: BTreeMap<String, Loss>,
     failures: BTreeMap<(NodeName, String), Failures>,
-    /// A failing instance without an entry has been failing for long.
+    /// The start of each instance's current failure. One without an entry counts as failing for long.
     onsets: BTreeMap<(NodeName, String), Onset>,
     /// By the service's lower-case name, the failure that its last removed instance was in. A replacement
     /// that never passes continues it.
@@ -183,7 +183,7 @@ impl Outages {
         }
     }
 
-    /// Drops the records of a disappearing instance, and returns what they show.
+    /// Drops the records of a disappearing instance, and classifies its removal.
     fn judge(
         &mut self,
         member: &NodeName,
