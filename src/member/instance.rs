@@ -253,6 +253,10 @@ impl From<&Service> for ServiceInstance {
 }
 
 impl Check {
+    /// The kind of the check that drains an instance or a node. The name is Consul's.
+    #[cfg(feature = "runtime")]
+    pub(crate) const DRAIN_KIND: &str = "maintenance";
+
     /// Explains a state other than passing in one line. Empty if the check is passing.
     #[must_use]
     pub fn reason(&self) -> String {

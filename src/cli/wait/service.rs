@@ -14,15 +14,13 @@ use crate::cli::output::{count, escape};
 use crate::cli::service::discovery::{self, Cursor, Lookup, Selection};
 use crate::cli::service::list::PATH;
 use crate::daemon::problems::reason::without_markup;
-use crate::member::{Health, NodeName};
+use crate::member::{Check, Health, NodeName};
 
 /// The wait time while discovery offers an instance whose member is not alive. With
 /// `keep_suspects`, that member's recovery does not end a blocking query.
 const SUSPECT_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of failing instances described in a message.
 const FAILURES_NAMED: usize = 5;
-/// The kind of the check that a drained instance has.
-const DRAIN_KIND: &str = "maintenance";
 
 /// The flags of the condition.
 #[derive(Args, Debug)]
@@ -181,7 +179,7 @@ fn failing_checks(instance: &Instance) -> Option<String> {
         .filter(|it| it.status == Health::Critical.as_str());
     let described = Vec::from_iter(critical.map(|check| {
         let (state, detail) = match &*check.kind {
-            DRAIN_KIND => ("drained".to_owned(), &check.notes),
+            Check::DRAIN_KIND => ("drained".to_owned(), &check.notes),
             _ => (format!("check {} is critical", check.id), &check.output),
         };
         match without_markup(detail).trim().lines().next() {

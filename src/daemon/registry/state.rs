@@ -546,7 +546,7 @@ fn maintenance_check(id: String, scope: &str, reason: &str) -> member::Check {
     member::Check {
         id,
         name: format!("{scope} Maintenance Mode"),
-        kind: "maintenance".into(),
+        kind: member::Check::DRAIN_KIND.into(),
         notes: reason.to_owned(),
         status: Health::Critical,
         output: String::new(),

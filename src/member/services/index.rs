@@ -21,9 +21,6 @@ use crate::member::{
 };
 use crate::sorted::outer_join;
 
-/// The kind of the check that drains an instance or a node.
-const DRAIN_KIND: &str = "maintenance";
-
 /// The content of [`Metadata::service_set`].
 #[derive(Default)]
 pub(crate) struct ServiceIndex {
@@ -64,7 +61,8 @@ struct Derived {
 #[derive(Clone, Copy)]
 pub(crate) struct IndexedInstance<'a> {
     index: &'a ServiceIndex,
-    definition: &'a str,
+    /// The definitions of all instances. Slicing them costs a cache miss, which a scan of health avoids.
+    text: &'a str,
     /// The position in the order of IDs.
     pub(crate) position: usize,
 }
@@ -232,14 +230,10 @@ impl ServiceIndex {
     /// Finds instances by position.
     fn locator<'a>(&'a self) -> impl Fn(usize) -> IndexedInstance<'a> + Copy {
         let text = self.text();
-        move |position| {
-            let (start, end) = (self.slots[position], self.slots[position + 1]);
-            let definition = &text[start.definition as usize..end.definition as usize];
-            IndexedInstance {
-                index: self,
-                definition,
-                position,
-            }
+        move |position| IndexedInstance {
+            index: self,
+            text,
+            position,
         }
     }
 
@@ -308,19 +302,22 @@ impl ServiceIndex {
     /// Whether an operator has taken `instance`, or all of its node, out of service.
     pub(crate) fn is_drained(&self, instance: IndexedInstance<'_>) -> bool {
         let mut checks = instance.get().checks.iter();
-        self.node_drain().is_some() || checks.any(|check| check.kind == DRAIN_KIND)
+        self.node_drain().is_some() || checks.any(|check| check.kind == Check::DRAIN_KIND)
     }
 
     /// The operator's reason, if a check drains the whole node.
     pub(crate) fn node_drain(&self) -> Option<&str> {
-        let check = self.node_checks.iter().find(|it| it.kind == DRAIN_KIND);
+        let check = self
+            .node_checks
+            .iter()
+            .find(|it| it.kind == Check::DRAIN_KIND);
         check.map(|it| &*it.notes)
     }
 
     /// The critical node checks, other than a drain.
     pub(crate) fn failed_node_checks(&self) -> impl Iterator<Item = &Check> {
         let checks = self.node_checks.iter();
-        checks.filter(|it| it.status == Health::Critical && it.kind != DRAIN_KIND)
+        checks.filter(|it| it.status == Health::Critical && it.kind != Check::DRAIN_KIND)
     }
 
     /// The maintenance window that the source announces, even if it has expired.
@@ -337,21 +334,26 @@ impl<'a> IndexedInstance<'a> {
         )
     }
 
+    fn definition(self) -> &'a str {
+        let (start, end) = self.bounds();
+        &self.text[start.definition as usize..end.definition as usize]
+    }
+
     fn states(self) -> &'a str {
         let (start, end) = self.bounds();
         &self.index.states[start.states as usize..end.states as usize]
     }
 
     pub(crate) fn id(self) -> &'a str {
-        Texts(self.definition).next().unwrap_or_default()
+        Texts(self.definition()).next().unwrap_or_default()
     }
 
     pub(crate) fn name(self) -> &'a str {
-        Texts(self.definition).nth(1).unwrap_or_default()
+        Texts(self.definition()).nth(1).unwrap_or_default()
     }
 
     pub(crate) fn address(self) -> Option<&'a str> {
-        Texts(self.definition)
+        Texts(self.definition())
             .nth(2)
             .filter(|text| !text.is_empty())
     }
@@ -379,7 +381,7 @@ impl<'a> IndexedInstance<'a> {
     }
 
     pub(crate) fn get(self) -> InstanceRef<'a> {
-        Reader::new(self.definition, self.states())
+        Reader::new(self.definition(), self.states())
             .instance()
             .expect("the instance was read when it was indexed")
     }
@@ -390,7 +392,7 @@ impl<'a> IndexedInstance<'a> {
 
     /// Whether the two differ at most in the states of their checks.
     pub(crate) fn has_definition_of(self, other: IndexedInstance<'_>) -> bool {
-        self.definition == other.definition
+        self.definition() == other.definition()
     }
 
     /// Whether their own checks have the same statuses and outputs.

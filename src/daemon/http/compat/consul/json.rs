@@ -17,7 +17,7 @@ use crate::member::{
 use crate::node::{MemberView, Snapshot};
 
 /// The type of maintenance checks.
-pub(super) const MAINTENANCE: &str = "maintenance";
+pub(super) const MAINTENANCE: &str = Check::DRAIN_KIND;
 const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
 
 pub(super) type EmptyObject = BTreeMap<&'static str, &'static str>;
