@@ -167,8 +167,26 @@ fn the_example_rule_fires_for_too_few_instances_and_for_none_among_many_services
     let series = |text: &str| text.matches("rumord_service_healthy_instances{").count();
     assert_eq!(series(&metrics("")), 100);
     assert_eq!(named()[0].as_deref().map(series), Some(101));
-    for query in ["?service=", "?service=web,db"] {
-        assert!(metrics(query).contains("name of a service"));
+}
+
+#[test]
+fn no_query_fails_a_scrape() {
+    let agent = Agent::start("n1", &[]);
+    let long = format!("token={}&service=db", "x".repeat(2000));
+    for (query, expected) in [
+        ("service", &[][..]),
+        ("service=&%ff=%&&==", &[]),
+        ("service=web,+db,", &["db", "web"]),
+        ("service=a%22%0Ab", &[r#"a\"\nb"#]),
+        (&long, &["db"]),
+    ] {
+        let answer = agent.get(&format!("/metrics?{query}")).unwrap();
+        assert_eq!(answer.status, 200, "{query}");
+        let names = answer.body.lines().filter_map(|line| {
+            line.strip_prefix("rumord_service_healthy_instances{name=\"")?
+                .strip_suffix("\"} 0")
+        });
+        assert_eq!(Vec::from_iter(names), expected, "{query}");
     }
 }
 

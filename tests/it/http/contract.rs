@@ -275,7 +275,6 @@ impl Walk {
                     "400" => {
                         let nonsense = match is_consul_route(&route) {
                             true => "filter=x",
-                            false if route == "/metrics" => "service=",
                             false => "nonsense=1",
                         };
                         let path = match route.split_once('{') {

@@ -49,7 +49,7 @@ impl Operation {
         self
     }
 
-    /// Marks a route that ignores its query string, and so never returns 400.
+    /// Marks a route that accepts any query string, and so never returns 400.
     pub(crate) fn without_input(mut self) -> Self {
         self.responses.remove(&400);
         self

@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use axum::extract::State;
-use axum::http::{HeaderValue, header};
+use axum::extract::{Query, State};
+use axum::http::{HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 
 use super::problems;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::catalog::View;
 use crate::daemon::catalog::table::ServiceTable;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string, strings};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::member::{Availability, Health};
 
@@ -22,18 +20,12 @@ const NAMED_SERVICES_MAX: usize = 20;
 /// Maximum services whose healthy instances are counted, apart from those that a scrape names.
 const COUNTED_SERVICES_MAX: usize = 100;
 
-/// Ignores unknown parameters, because some scrapers add their own.
-pub(crate) async fn metrics(
-    State(app): State<App>,
-    query: Parameters,
-) -> Result<Response, Problem> {
-    let requested = Vec::from_iter(query.all("service"));
-    if requested.iter().any(|it| it.is_empty() || it.contains(',')) {
-        return Err(Problem::parameter(
-            "service",
-            "expected the name of a service, such as web; repeat the parameter for several",
-        ));
-    }
+/// Refuses no query: some scrapers add parameters of their own, and an error would cost every metric.
+pub(crate) async fn metrics(State(app): State<App>, uri: Uri) -> Response {
+    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(&uri).unwrap_or_default();
+    let lists = pairs.iter().filter(|(key, _)| key == "service");
+    let names = lists.flat_map(|(_, list)| list.split(',').map(str::trim));
+    let requested = Vec::from_iter(names.filter(|it| !it.is_empty()));
     let kind = HeaderValue::from_static(METRICS_TYPE);
     let snapshot = app.sampled().await;
     let problems = problems::known(&app, &snapshot).await;
@@ -50,13 +42,18 @@ pub(crate) async fn metrics(
         expiry_gauge(&app),
     ]
     .concat();
-    Ok(([(header::CONTENT_TYPE, kind)], body).into_response())
+    ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
 pub(crate) fn metrics_doc() -> Operation {
     Operation::new("metrics", "Get metrics")
-        .query("service", strings(), "A service that always gets a series in `rumord_service_healthy_instances`, which is 0 if \
-             the service is absent. Repeat for several.")
+        .without_input()
+        .query(
+            "service",
+            strings(),
+            "A service that always gets a series in `rumord_service_healthy_instances`, which is 0 \
+             if the service is absent. For several, repeat it or separate the names with commas.",
+        )
         .response(200, "Metrics in the Prometheus text format.")
         .content(200, METRICS_TYPE, string())
 }
@@ -160,22 +157,39 @@ fn service_gauges(view: &View) -> String {
     .concat()
 }
 
+/// Counts the instances that [`Availability::select`] would return, without listing them.
+#[derive(Default)]
+struct Routable {
+    available: usize,
+    fallbacks: usize,
+}
+
+impl Routable {
+    fn add(&mut self, availability: Availability) {
+        self.available += usize::from(availability == Availability::Available);
+        self.fallbacks += usize::from(availability == Availability::Fallback);
+    }
+
+    fn count(&self) -> usize {
+        match self.available {
+            0 => self.fallbacks,
+            available => available,
+        }
+    }
+}
+
 /// The services with the fewest healthy instances are the ones that alerts look for.
 fn healthy_gauge(view: &View, problems: &[Finding], requested: &[&str]) -> String {
     // By lower-case name, with the first spelling.
-    let mut services = HashMap::<_, (_, Vec<_>)>::new();
+    let mut services = HashMap::<_, (_, Routable)>::new();
     for instance in ServiceTable::of(view).all_instances() {
         let name = instance.indexed.name();
-        let (_, states) = services
+        let (_, routable) = services
             .entry(name.to_ascii_lowercase())
-            .or_insert((name, Vec::new()));
-        states.push(instance.availability());
+            .or_insert((name, Routable::default()));
+        routable.add(instance.availability());
     }
-    let healthy =
-        |states: &[Availability]| Availability::select(states.iter().map(|&it| (it, ()))).len();
-    let listed = services
-        .values()
-        .map(|(name, states)| (healthy(states), *name));
+    let listed = services.values().map(|(name, it)| (it.count(), *name));
     // The problems may come from an earlier view.
     let lost =
         down_services(problems).filter(|name| !services.contains_key(&name.to_ascii_lowercase()));
@@ -184,7 +198,7 @@ fn healthy_gauge(view: &View, problems: &[Finding], requested: &[&str]) -> Strin
         .take(COUNTED_SERVICES_MAX);
     let requested = requested.iter().map(|&name| {
         let service = services.get(&name.to_ascii_lowercase());
-        (service.map_or(0, |(_, states)| healthy(states)), name)
+        (service.map_or(0, |(_, it)| it.count()), name)
     });
     let samples = BTreeSet::from_iter(fewest.chain(requested)).into_iter();
     gauge(
@@ -236,4 +250,28 @@ fn expiry_gauge(app: &App) -> String {
             usize::try_from(time.unwrap_or_default().as_secs()).unwrap_or(usize::MAX),
         )],
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_count_of_routable_instances_agrees_with_discovery() {
+        use Availability::{Available, Fallback, Unavailable};
+        let states = [
+            Unavailable,
+            Fallback,
+            Fallback,
+            Available,
+            Fallback,
+            Available,
+        ];
+        let mut routable = Routable::default();
+        for (last, &state) in states.iter().enumerate() {
+            routable.add(state);
+            let selected = Availability::select(states[..=last].iter().map(|&it| (it, ())));
+            assert_eq!(routable.count(), selected.len());
+        }
+    }
 }
