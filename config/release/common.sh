@@ -31,7 +31,8 @@ unstripped() { echo "$builds/$1/$1/release/$2"; }
 # Makes the directory `work`. At exit, it is removed and all agents are stopped.
 start_work() {
     work=$(mktemp -d)
-    trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+    trap 'for signal in TERM CONT; do kill -s "$signal" $(jobs -p) 2>/dev/null || true; done
+          wait; rm -rf "$work"' EXIT
 }
 
 # start_agent NAME FLAG...: runs the command in `rumord` as an agent on loopback, and sets `gossip`
