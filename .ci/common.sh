@@ -8,7 +8,9 @@ export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # The commits that the compatibility promises refer to, by version.
-declare -A releases=([0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2 [0.5]=8357ec18)
+declare -A releases=(
+    [0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2 [0.5]=8357ec18 [0.6]=254489b1
+)
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 oldest_bin=$cache/rust-$oldest_rust/bin
 # The feature `runtime` must compile for these targets. No test runs on them.
