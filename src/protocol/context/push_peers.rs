@@ -5,6 +5,9 @@
 //! work, so a change leaves each zone about ten times, however large the zone is. Every zone forwards,
 //! which takes a change around a broken link. A zone that is smaller than a round has too few senders to make up
 //! for a lost datagram, so its members fill the round from the ring of all members.
+//!
+//! Verdicts and their refutations also go to the peers that would get them without zones. When most of a zone
+//! has failed, its few copies would rarely reach the survivors.
 
 use std::collections::BTreeSet;
 
@@ -26,25 +29,50 @@ impl Context {
     }
 
     /// Chooses the peers of a push round, given whether this node `is_origin` of any of its contents.
-    pub fn push_peers(&mut self, mut round: Round, is_origin: bool) -> Vec<NameHash> {
+    pub fn push_peers(&mut self, round: Round, is_origin: bool) -> Vec<NameHash> {
+        let round = self.with_fanout(round);
+        let mut peers = self.zoned_peers(round, is_origin);
+
+        let room = round.peers().saturating_sub(peers.len());
+        let others = self.unzoned_peers(round, &peers);
+        peers.extend(others.into_iter().take(room));
+        peers
+    }
+
+    /// Like [`Self::push_peers`], for a round that carries a verdict or a refutation.
+    pub fn verdict_peers(&mut self, round: Round, is_origin: bool) -> Vec<NameHash> {
+        let round = self.with_fanout(round);
+        let mut peers = self.zoned_peers(round, is_origin);
+        peers.extend(self.unzoned_peers(round, &peers));
+        peers
+    }
+
+    fn with_fanout(&self, mut round: Round) -> Round {
         if let Some(fanout) = self.push_fanout.filter(|_| round.is_first()) {
             let fanout = usize::from(fanout.get());
             round.random = (fanout / 2).max(1);
             round.ring = fanout - round.random;
         }
-        let rng = &mut self.rngs.spread;
-        let by_zone = self
-            .table
-            .zone_rings()
-            .map(|it| peers_by_zone(it, round, is_origin, rng));
-        let mut peers = by_zone.unwrap_or_default();
-        let (active, start) = (self.table.active(), self.table.ring_after(self.local.hash));
-        for position in positions(active.len(), start, round, rng) {
-            if peers.len() < round.peers() && !peers.contains(&active[position]) {
-                peers.push(active[position]);
-            }
+        round
+    }
+
+    /// The peers of `round` by zone. A cluster without zones has none.
+    fn zoned_peers(&mut self, round: Round, is_origin: bool) -> Vec<NameHash> {
+        match self.table.zone_rings() {
+            Some(rings) => peers_by_zone(rings, round, is_origin, &mut self.rngs.spread),
+            None => Vec::new(),
         }
-        peers
+    }
+
+    /// The peers of `round` on the ring of all members, except those that are already `chosen`.
+    fn unzoned_peers(&mut self, round: Round, chosen: &[NameHash]) -> Vec<NameHash> {
+        let active = self.table.active();
+        let start = self.table.ring_after(self.local.hash);
+        positions(active.len(), start, round, &mut self.rngs.spread)
+            .into_iter()
+            .map(|position| active[position])
+            .filter(|peer| !chosen.contains(peer))
+            .collect()
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Disseminator;
 use super::payload::{Payload, bare_gossip};
 use super::queue::Form;
-use crate::member::NameHash;
+use crate::member::{NameHash, Status};
 use crate::protocol::common;
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
@@ -68,7 +68,13 @@ impl Disseminator {
             .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
-            let peers = cx.push_peers(round, done.contains(&cx.local.hash));
+            let is_origin = done.contains(&cx.local.hash);
+            let mut sent = batch.iter().take(done.len());
+            let peers = if sent.any(|&(member, form)| is_verdict_or_refutation(cx, member, form)) {
+                cx.verdict_peers(round, is_origin)
+            } else {
+                cx.push_peers(round, is_origin)
+            };
             self.push_to(cx, peers, &message);
         }
     }
@@ -82,6 +88,16 @@ impl Disseminator {
             }
         }
     }
+}
+
+fn is_verdict_or_refutation(cx: &Context, member: NameHash, form: Form) -> bool {
+    let entry = cx.table.get(member);
+    entry.is_some_and(|entry| match entry.record.standing.status {
+        Status::Suspect | Status::Dead => true,
+        // Joins and changes of metadata need the whole record.
+        Status::Alive => form == Form::Status,
+        Status::Left => false,
+    })
 }
 
 /// Sends a single update to `peer`.

@@ -418,3 +418,35 @@ fn a_failed_zone_is_noticed_as_quickly_as_without_tags() {
     println!("suspect everywhere after {tagged:.2} s with tags, and {untagged:.2} s without");
     assert!(tagged < 1.1 * untagged);
 }
+
+#[test]
+fn the_survivors_of_a_zone_hear_of_its_failures_as_soon_as_without_tags() {
+    let time = |tagging: Tagging| {
+        mean(20, |seed| {
+            let mut world = World::new(Options::seeded(seed));
+            for number in 1..=20 {
+                if let Some(zone) = tagging(usize::from(number > 8), number) {
+                    world.set_zone(&format!("n{number}"), &zone.to_string());
+                }
+            }
+            let mut failed = world.start_full(20).split_off(8);
+            world.run_for(seconds(10.0));
+
+            failed.rotate_left(seed as usize % 12);
+            failed.truncate(10);
+            failed.iter().for_each(|&id| world.fail_host(id));
+            let is_noticed = |world: &World| {
+                let is_offered = |observer, id| world.status(observer, id) == Some(Status::Alive);
+                let mut observers = world.up();
+                observers.all(|observer| !failed.iter().any(|&id| is_offered(observer.id, id)))
+            };
+            let time = world.run_until(seconds(20.0), is_noticed);
+            time.unwrap().as_secs_f64()
+        })
+    };
+
+    let tagged = time(BY_SITE);
+    let untagged = time(UNTAGGED);
+    println!("noticed everywhere after {tagged:.2} s with tags, and {untagged:.2} s without");
+    assert!(tagged < 1.1 * untagged);
+}
