@@ -102,9 +102,9 @@ impl Agreement {
             .map_or(&self.laggards, |it| &it.laggards)
     }
 
-    /// The number of the others.
+    /// The number of members that have confirmed.
     pub(super) fn confirmed(&self) -> usize {
-        self.alive.saturating_sub(self.awaited().len())
+        (self.agree + self.laggards.len()).saturating_sub(self.awaited().len())
     }
 }
 

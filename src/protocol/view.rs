@@ -349,15 +349,19 @@ impl Node {
     /// The progress of the members towards holding this node's table.
     #[must_use]
     pub fn agreement(&self, now: Instant) -> AgreementState {
-        let all_hold = self.subsystems.piggyback.gossip.all_agree()
-            && !self.subsystems.membership.is_isolated();
-        let laggards = if all_hold {
+        let gossip = &self.subsystems.piggyback.gossip;
+        let alive = self.cx.table.alive();
+        let all_hold = gossip.agreeing() == alive && !self.subsystems.membership.is_isolated();
+        let mut laggards = if all_hold {
             Vec::new()
         } else {
-            self.subsystems.piggyback.gossip.laggards(&self.cx, now)
+            gossip.laggards(&self.cx, now)
         };
+
+        let agree = alive - laggards.len();
+        laggards.retain(|laggard| self.cx.is_awaited(laggard.name.hash()));
         AgreementState {
-            agree: self.cx.table.alive() - laggards.len(),
+            agree,
             laggards,
             ..self.agreement_summary(now)
         }
@@ -376,10 +380,10 @@ impl Node {
     }
 
     /// Whether all members are known to have held this node's table, and this node is a connected
-    /// member of the cluster.
+    /// member of the cluster. A member that only its maintenance window keeps from being dead is left out.
     #[must_use]
     pub fn has_converged(&self) -> bool {
-        self.subsystems.piggyback.gossip.all_agree() && self.subsystems.is_connected()
+        self.subsystems.piggyback.gossip.all_agree(&self.cx) && self.subsystems.is_connected()
     }
 
     /// The members for which [`Command::AwaitCheckpoint`](super::Command::AwaitCheckpoint) is still

@@ -83,6 +83,12 @@ impl HolderSet {
         self.held
     }
 
+    /// The number of members outside the set.
+    #[must_use]
+    pub fn missing(&self) -> usize {
+        self.members - self.held
+    }
+
     /// Whether the set contains every member.
     #[must_use]
     pub fn is_complete(&self) -> bool {
@@ -103,20 +109,33 @@ impl HolderSet {
             }
             Holders::Some(map) => map,
         };
-        if map.members as usize != self.members {
-            return Err(Implausible);
-        }
-        let mut received = self.read(&map.places)?;
-        if let HolderPlaces::Missing(_) = map.places {
-            received.iter_mut().for_each(|word| *word = !*word);
-            self.trim(&mut received);
-        }
+        let received = self.decode(map)?;
         self.held = 0;
         for (word, received) in self.bits.iter_mut().zip(received) {
             *word |= received;
             self.held += word.count_ones() as usize;
         }
         Ok(())
+    }
+
+    /// Whether this set has more members than that of a node with the same table.
+    #[must_use]
+    pub fn is_larger_than(&self, received: &HolderMap) -> bool {
+        self.decode(received)
+            .is_ok_and(|bits| self.held > indices_of(bits.into_iter()).count())
+    }
+
+    /// The bits of the holders in `map`.
+    fn decode(&self, map: &HolderMap) -> Result<Vec<u64>, Implausible> {
+        if map.members as usize != self.members {
+            return Err(Implausible);
+        }
+        let mut bits = self.read(&map.places)?;
+        if let HolderPlaces::Missing(_) = map.places {
+            bits.iter_mut().for_each(|word| *word = !*word);
+            self.trim(&mut bits);
+        }
+        Ok(bits)
     }
 
     /// Decodes received indices into bits.
@@ -164,7 +183,7 @@ impl HolderSet {
         if self.is_complete() {
             return Holders::All;
         }
-        let missing = self.members - self.held;
+        let missing = self.missing();
         let listed = self.held.min(missing) <= HOLDER_BYTES_MAX.min(self.members / 8);
         let places = match listed {
             true if missing < self.held => HolderPlaces::Missing(self.gaps(false).into()),

@@ -29,6 +29,10 @@ impl Leases {
         self.leases.is_empty()
     }
 
+    pub fn members(&self) -> impl Iterator<Item = NameHash> {
+        self.leases.keys().copied()
+    }
+
     /// Records a lease. Of two copies of one announcement the earlier end wins, because transit
     /// time only makes it look later.
     pub fn learn(&mut self, member: NameHash, announced: Announcement, ends_at: Instant) {

@@ -66,6 +66,31 @@ impl Context {
             .is_some_and(|entry| entry.record.standing.status == Status::Suspect)
     }
 
+    /// Whether only its maintenance window keeps `member` from being dead.
+    pub fn is_off_for_maintenance(&self, member: NameHash) -> bool {
+        self.in_maintenance(member)
+            && self.table.get(member).is_some_and(|entry| {
+                entry.record.standing.status == Status::Suspect
+                    && self.now.since(entry.since) >= self.config.pause_tolerance
+            })
+    }
+
+    pub fn members_off_for_maintenance(&self) -> impl Iterator<Item = NameHash> {
+        let members = self.leases.members();
+        members.filter(|&member| self.is_off_for_maintenance(member))
+    }
+
+    /// Whether an operation that needs the answers of all running members waits for `member`.
+    pub fn is_awaited(&self, member: NameHash) -> bool {
+        self.table.is_active(member) && !self.is_off_for_maintenance(member)
+    }
+
+    /// All members that are [awaited](Self::is_awaited), ordered by name hash.
+    pub fn awaited_members(&self) -> impl Iterator<Item = NameHash> {
+        let active = self.table.active().iter().copied();
+        active.filter(|&member| !self.is_off_for_maintenance(member))
+    }
+
     /// The advertised address of `member`, from its metadata or a pending announcement. Every active
     /// member has one.
     pub fn address_of(&self, member: NameHash) -> Option<SocketAddr> {

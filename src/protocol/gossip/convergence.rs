@@ -28,7 +28,8 @@ pub struct AgreementState {
     /// The number of those known to have held the table, excluding any declared dead during
     /// isolation.
     pub agree: usize,
-    /// The remaining members, sorted by name.
+    /// The remaining members, sorted by name, except those that only their maintenance window keeps from
+    /// being dead.
     pub laggards: Vec<Laggard>,
     /// Whether there are no laggards and this node is a connected member of the cluster.
     pub converged: bool,
@@ -106,7 +107,7 @@ impl Disseminator {
     pub fn arm_convergence(&mut self, cx: &mut Context) {
         self.track_table(cx);
         let wanted = self.holders.wanted(cx.now);
-        let Some(pause) = wanted.filter(|_| cx.life == Life::Ready) else {
+        let Some(pause) = wanted.filter(|_| cx.life == Life::Ready && !self.all_agree(cx)) else {
             cx.timers.cancel(Timer::Convergence);
             return;
         };
@@ -145,27 +146,34 @@ impl Disseminator {
         cx.send(to, &Message::News(News { sender, gossip }));
     }
 
-    /// Answers an incomplete set with the complete one, whose encoding is shorter.
+    /// Answers a set that lacks members, once this node knows that all agree.
     pub fn answer_holders(&mut self, cx: &mut Context, news: &News) {
-        let equal = news.gossip.fingerprint.0 == cx.table.fingerprint();
-        let asks = matches!(news.gossip.holders, Holders::Some(_));
-        if asks && equal && cx.life == Life::Ready && self.holders.is_complete() {
+        if let Holders::Some(received) = &news.gossip.holders
+            && news.gossip.fingerprint.0 == cx.table.fingerprint()
+            && cx.life == Life::Ready
+            && self.all_agree(cx)
+            && self.holders.is_larger_than(received)
+        {
             self.send_holders(cx, news.sender.member);
         }
     }
 
-    /// Whether every alive member is known to have held the table.
-    pub fn all_agree(&self) -> bool {
-        self.holders.is_complete()
+    /// Whether every awaited member is known to have held the table.
+    pub fn all_agree(&self, cx: &Context) -> bool {
+        let off = cx.members_off_for_maintenance();
+        let excused = off.filter(|&member| !self.is_holder(cx, member));
+        self.holders.is_complete() || self.holders.missing() == excused.count()
+    }
+
+    fn is_holder(&self, cx: &Context, member: NameHash) -> bool {
+        let index = cx.index_of(member);
+        index.is_some_and(|index| self.holders.contains(index))
     }
 
     /// The records of the other members that are known to have held this node's table.
     pub fn known_holders<'a>(&self, cx: &'a Context) -> impl Iterator<Item = &'a Arc<Record>> {
         let members = cx.table.active().iter().copied();
-        let known = members.filter(|&member| {
-            let index = cx.index_of(member);
-            index.is_some_and(|index| self.holders.contains(index))
-        });
+        let known = members.filter(|&member| self.is_holder(cx, member));
         known.filter_map(|member| Some(&cx.table.get(member)?.record))
     }
 

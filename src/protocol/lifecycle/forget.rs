@@ -108,14 +108,14 @@ impl Lifecycle {
                 None => Forgetting::Unknown,
             };
         }
-        let alive = cx.table.size();
+        let alive = 1 + cx.awaited_members().count();
         match self.removals.get(&member) {
             Some(Stage::Confirmed(_)) => Forgetting::Spreading {
                 known: alive,
                 alive,
             },
             Some(Stage::Confirming { confirmed, .. }) => {
-                let knows = |member: &&NameHash| cx.table.is_active(**member);
+                let knows = |member: &&NameHash| cx.is_awaited(**member);
                 let known = 1 + confirmed.iter().filter(knows).count();
                 Forgetting::Spreading { known, alive }
             }
@@ -419,7 +419,7 @@ impl Lifecycle {
         let active = cx.table.active();
         let split = cx.table.ring_after(*cursor);
         let around = active[split..].iter().chain(&active[..split]);
-        let unconfirmed = around.filter(|member| !confirmed.contains(member));
+        let unconfirmed = around.filter(|&peer| cx.is_awaited(*peer) && !confirmed.contains(peer));
         let round: Vec<NameHash> = unconfirmed.take(CONFIRM_BATCH).copied().collect();
         if round.is_empty() {
             let stage = Stage::Confirmed(*generation);
@@ -449,8 +449,7 @@ impl Lifecycle {
         }) = self.removals.get_mut(&member)
         {
             confirmed.insert(peer);
-            let has_confirmed = |peer: &NameHash| confirmed.contains(peer);
-            if cx.table.active().iter().all(has_confirmed) {
+            if cx.awaited_members().all(|peer| confirmed.contains(&peer)) {
                 let stage = Stage::Confirmed(*generation);
                 self.removals.insert(member, stage);
                 cx.timers.cancel(Timer::Forget(member));

@@ -24,7 +24,7 @@ impl Lifecycle {
 
     /// A run that has not found its cluster passes on what it got.
     fn known_cluster(&self, cx: &Context) -> Option<LastView> {
-        let has_peers = !cx.table.active().is_empty();
+        let has_peers = cx.awaited_members().next().is_some();
         if !self.has_table {
             let inherited = self.last_view.clone();
             return match has_peers {
@@ -45,6 +45,7 @@ impl Lifecycle {
             .chain(cached.filter(|it| self.has_left_earlier(it.hash())));
         let left = Vec::from_iter(left.take(LEFT_MAX));
         let lists_others = !left.is_empty()
+            || !cx.table.active().is_empty()
             || !cx.table.dead().is_empty()
             || self.remembered(cx, cx.now).any(|it| it.stored);
         let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {

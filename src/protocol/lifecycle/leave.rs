@@ -38,12 +38,35 @@ pub(super) struct Leaving {
     expected: SortedSet<NameHash>,
     /// The members that have not acknowledged.
     unconfirmed: SortedSet<NameHash>,
-    acknowledged: usize,
+    acknowledged: SortedSet<NameHash>,
     /// Whether to notify nobody, because another process holds the name.
     silent: bool,
     since: Instant,
     until: Instant,
     completed: bool,
+}
+
+impl Leaving {
+    /// Updates the members whose acks are needed.
+    fn review_members(&mut self, cx: &Context) {
+        // A member that restarts fetches its table from one that stays, and learns of the leave that way.
+        let stays = |&member: &NameHash| cx.table.is_active(member) && !is_between_runs(cx, member);
+        let is_known = self.acknowledged.iter().any(stays);
+        let is_skipped = |member| match self.departure {
+            Departure::Leave => is_known && is_between_runs(cx, member),
+            Departure::Restart => cx.has_exited(member),
+        };
+        let is_needed = |member| cx.is_awaited(member) && !is_skipped(member);
+
+        self.expected
+            .retain(|member| !is_skipped(*member) || self.acknowledged.contains(member));
+        for &member in cx.table.active() {
+            if !self.silent && is_needed(member) && self.expected.insert(member) {
+                self.unconfirmed.insert(member);
+            }
+        }
+        self.unconfirmed.retain(|&member| is_needed(member));
+    }
 }
 
 impl Lifecycle {
@@ -75,7 +98,7 @@ impl Lifecycle {
             departure,
             expected: SortedSet::new(),
             unconfirmed: SortedSet::new(),
-            acknowledged: 0,
+            acknowledged: SortedSet::new(),
             silent,
             since: cx.now,
             until: cx.now + timeout,
@@ -97,27 +120,14 @@ impl Lifecycle {
         let Some(leaving) = &mut self.leaving else {
             return;
         };
-        // A restarting member will fetch its table from one that knows of the leave.
-        let is_known = leaving.departure == Departure::Leave && leaving.acknowledged > 0;
-        let will_learn = |member| is_known && cx.is_restarting(member);
-        let can_answer =
-            |member| cx.table.is_active(member) && !cx.has_exited(member) && !will_learn(member);
-        let unconfirmed = &leaving.unconfirmed;
-        leaving
-            .expected
-            .retain(|it| !(will_learn(*it) && unconfirmed.contains(it)));
-        let active = cx.table.active().iter().copied();
-        for member in active.filter(|&it| !leaving.silent && can_answer(it)) {
-            if leaving.expected.insert(member) {
-                leaving.unconfirmed.insert(member);
-            }
-        }
-        leaving.unconfirmed.retain(|&member| can_answer(member));
+
+        leaving.review_members(cx);
         let waits = joining && !leaving.silent && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
             self.complete_leave(cx, piggyback);
             return;
         }
+
         let round: Vec<NameHash> = leaving
             .unconfirmed
             .iter()
@@ -159,10 +169,13 @@ impl Lifecycle {
             situation::note("ack-of-a-replaced-restart");
             return;
         };
-        if leaving.unconfirmed.remove(&member) {
-            leaving.acknowledged += 1;
+        if !leaving.unconfirmed.remove(&member) {
+            return;
         }
-        if leaving.unconfirmed.is_empty() {
+        leaving.acknowledged.insert(member);
+
+        let may_be_skipped = |&other: &NameHash| is_between_runs(cx, other);
+        if leaving.unconfirmed.iter().all(may_be_skipped) {
             self.on_leave_round(cx, piggyback, prober);
         }
     }
@@ -173,7 +186,8 @@ impl Lifecycle {
             && !leaving.completed
         {
             leaving.completed = true;
-            let (acknowledged, expected) = (leaving.acknowledged, leaving.expected.len());
+            let acknowledged = leaving.acknowledged.len();
+            let expected = leaving.expected.len();
             self.report_handover(cx, &piggyback.events);
             cx.emit(Event::LeaveCompleted {
                 acknowledged,
@@ -181,6 +195,11 @@ impl Lifecycle {
             });
         }
     }
+}
+
+/// Whether the process of `member` has exited or has announced a restart.
+fn is_between_runs(cx: &Context, member: NameHash) -> bool {
+    cx.has_exited(member) || cx.is_restarting(member)
 }
 
 /// Whether a join is in flight, whose answer may name more members to notify.

@@ -164,8 +164,8 @@ impl Round {
     }
 
     fn unconfirmed(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
-        let active = cx.table.active().iter().filter_map(|&it| cx.target(it));
-        active
+        cx.awaited_members()
+            .filter_map(|member| cx.target(member))
             .filter(|it| !self.confirmed.contains(&(it.member, it.generation)))
             .map(|it| it.member)
     }

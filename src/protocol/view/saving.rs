@@ -42,6 +42,7 @@ impl Node {
                 generation: member.generation,
                 silence: match member.status {
                     Status::Dead if !member.isolated_verdict => now.since(member.since),
+                    Status::Suspect if member.maintenance_ends.is_some() => now.since(member.since),
                     _ => Duration::ZERO,
                 },
                 stored: true,

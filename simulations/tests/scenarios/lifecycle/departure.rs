@@ -121,6 +121,28 @@ fn a_leave_waits_for_a_restarting_peer_only_if_nobody_else_can_tell_it() {
 }
 
 #[test]
+fn a_leave_waits_for_a_crashed_peer_if_no_member_stays_to_tell_it() {
+    for size in [2, 3] {
+        let (mut world, nodes) = watching(1, size);
+        let leavers = &nodes[1..];
+        world.exit(nodes[0]);
+        world.run_for(seconds(0.5));
+        leavers.iter().for_each(|&id| world.leave(id, seconds(5.0)));
+        world.run_for(seconds(1.0));
+        assert!(leavers.iter().all(|&id| completed(&world, id).is_none()));
+
+        let returned = restart(&mut world, nodes[0], &nodes);
+        for &id in leavers {
+            let has_left = |world: &World| completed(world, id).is_some();
+            assert!(world.run_until(seconds(2.0), has_left).is_some());
+            world.exit(id);
+            assert_eq!(world.status(returned, id), Some(Status::Left));
+        }
+        assert_becomes(&mut world, returned, ClusterView::Whole, 2.0);
+    }
+}
+
+#[test]
 fn a_leave_waits_for_a_suspect_that_may_only_be_paused() {
     let (mut world, nodes) = watching(1, 3);
     world.pause(nodes[2], seconds(3.0));

@@ -107,12 +107,16 @@ fn member_rows(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeName, MemberRo
     let listed = snapshot.members.iter().filter_map(|member| {
         let wanted = !member.local && !member.stored && member.status != Status::Left;
         let address = member.address.filter(|_| wanted)?;
-        let dead = member.status == Status::Dead && !member.isolated_verdict;
+        let is_down = match member.status {
+            Status::Dead => !member.isolated_verdict,
+            Status::Suspect => member.maintenance_until.is_some(),
+            Status::Alive | Status::Left => false,
+        };
         let row = MemberRow {
             address,
             node_id: member.node_id.0,
             generation: member.generation.0,
-            last_seen: dead.then_some(member.since),
+            last_seen: is_down.then_some(member.since),
         };
         Some((&member.name, row))
     });

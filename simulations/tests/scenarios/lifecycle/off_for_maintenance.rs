@@ -1,0 +1,116 @@
+//! Nothing waits for a member that only its maintenance window keeps from being dead.
+
+use rumord::member::{Delivery, Lease, Status, Tags};
+use rumord::protocol::{ClusterView, Command, MetadataChange, Notification};
+use rumord_sim::{ProcessId, World};
+
+use super::leave::completed;
+use super::views::{assert_becomes, restart, watching};
+use crate::support::{datagrams_per_second, seconds};
+
+/// Returns the member in maintenance, and the others.
+fn in_maintenance(count: usize) -> (World, ProcessId, Vec<ProcessId>) {
+    let (mut world, mut others) = watching(1, count);
+    let member = others.pop().expect("a member");
+    let lease = Lease {
+        length: seconds(600.0),
+        reason: "new disk".into(),
+    };
+    world.describe(member, &MetadataChange::BeginMaintenance(lease));
+    world.run_for(seconds(1.0));
+    (world, member, others)
+}
+
+/// Returns the members that still run.
+fn with_one_off(count: usize) -> (World, Vec<ProcessId>) {
+    let (mut world, member, others) = in_maintenance(count);
+    world.fail_host(member);
+    world.run_for(seconds(8.0));
+    assert!(world.everyone_sees(member, Status::Suspect));
+    (world, others)
+}
+
+fn change_tag(world: &mut World, id: ProcessId, step: usize) {
+    let tags = Tags::from([("step".into(), step.to_string())]);
+    world.describe(id, &MetadataChange::Tags(tags));
+}
+
+fn converges(world: &mut World, id: ProcessId, within: f64) -> bool {
+    world.await_agreement(id, seconds(60.0), seconds(0.05));
+    let has_converged = |world: &World| world.process(id).node.has_converged();
+    world.run_until(seconds(within), has_converged).is_some()
+}
+
+#[test]
+fn the_running_members_converge_and_then_stop_comparing() {
+    for count in [2, 3, 30] {
+        let (mut world, nodes) = with_one_off(count);
+        world.run_for(seconds(20.0));
+        let idle = datagrams_per_second(&mut world, seconds(10.0));
+
+        change_tag(&mut world, nodes[0], 1);
+        assert!(converges(&mut world, nodes[0], 2.0), "among {count}");
+        let process = world.process(nodes[0]);
+        let agreement = process.node.agreement(process.clock.local(world.now()));
+        assert_eq!((agreement.agree, agreement.alive), (count - 1, count));
+        assert_eq!(agreement.laggards, []);
+
+        world.run_for(seconds(1.0));
+        assert!(datagrams_per_second(&mut world, seconds(10.0)) < 1.5 * idle);
+    }
+}
+
+#[test]
+fn a_busy_cluster_reaches_a_checkpoint() {
+    let (mut world, nodes) = with_one_off(5);
+    let length = seconds(30.0);
+    world.command(nodes[0], Command::AwaitCheckpoint { mark: 1, length });
+    for step in 0..80 {
+        change_tag(&mut world, nodes[step % 4], step);
+        world.run_for(seconds(0.05));
+    }
+
+    let reached = (nodes[0], Notification::CheckpointReached(1));
+    assert!(world.take_notifications().contains(&reached));
+}
+
+#[test]
+fn a_suspect_that_may_be_paused_is_awaited_with_or_without_a_window() {
+    for has_window in [true, false] {
+        let (mut world, member, others) = in_maintenance(4);
+        world.run_for(seconds(30.0));
+        let paused = if has_window { member } else { others[1] };
+        world.pause(paused, seconds(4.5));
+
+        change_tag(&mut world, others[0], 1);
+        assert!(!converges(&mut world, others[0], 4.4));
+        assert_eq!(world.status(others[0], paused), Some(Status::Suspect));
+        assert!(converges(&mut world, others[0], 2.0));
+    }
+}
+
+#[test]
+fn a_departure_ends_at_once() {
+    for depart in [World::leave, World::announce_restart] {
+        let (mut world, nodes) = with_one_off(3);
+        world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+        depart(&mut world, nodes[0], seconds(5.0));
+        world.run_for(seconds(0.2));
+        assert_eq!(completed(&world, nodes[0]), Some((1, 1)));
+    }
+}
+
+#[test]
+fn a_joint_restart_awaits_the_member_only_if_it_was_running() {
+    for (downtime, is_awaited) in [(8.0, false), (0.0, true)] {
+        let (mut world, member, nodes) = in_maintenance(3);
+        world.fail_host(member);
+        world.run_for(seconds(downtime));
+
+        nodes.iter().for_each(|&id| world.exit(id));
+        let first = restart(&mut world, nodes[0], &nodes);
+        restart(&mut world, nodes[1], &nodes);
+        assert_becomes(&mut world, first, ClusterView::Whole, 4.0);
+        assert_eq!(world.process(first).node.awaits_restarts(), is_awaited);
+    }
+}
