@@ -35,15 +35,17 @@ enum Release {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
 }
 
 impl Release {
-    const ALL: [Release; 5] = [
+    const ALL: [Release; 6] = [
         Release::V0_1,
         Release::V0_2,
         Release::V0_3,
         Release::V0_4,
         Release::V0_5,
+        Release::V0_6,
     ];
 
     /// This release and all later ones.
@@ -64,6 +66,7 @@ impl Release {
             Release::V0_3 => "RUMORD_RELEASE_0_3_BIN",
             Release::V0_4 => "RUMORD_RELEASE_0_4_BIN",
             Release::V0_5 => "RUMORD_RELEASE_0_5_BIN",
+            Release::V0_6 => "RUMORD_RELEASE_0_6_BIN",
         };
         let program = std::env::var(variable).ok();
         if program.is_none() {
@@ -82,6 +85,7 @@ impl Release {
             Release::V0_3 => "f80374af",
             Release::V0_4 => "335f60c2",
             Release::V0_5 => "8357ec18",
+            Release::V0_6 => "254489b1",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

@@ -144,6 +144,7 @@ fn change_everything(flags: &[&str]) {
         Some(third),
         Some(fourth),
         Some(fifth),
+        Some(sixth),
     ] = Release::ALL.map(Release::program)
     else {
         return;
@@ -158,6 +159,7 @@ fn change_everything(flags: &[&str]) {
         ("v3", &*third),
         ("v4", &*fourth),
         ("v5", &*fifth),
+        ("v6", &*sixth),
         ("new1", binary::path()),
         ("new2", binary::path()),
     ] {

@@ -26,6 +26,11 @@ fn a_rolling_upgrade_from_0_5_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_5);
 }
 
+#[test]
+fn a_rolling_upgrade_from_0_6_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_6);
+}
+
 fn upgrade_and_roll_back(release: Release) {
     let Some(released) = release.program() else {
         return;

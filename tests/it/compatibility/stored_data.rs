@@ -1,7 +1,7 @@
 //! Opens the data directories that released agents left behind after a crash.
 
 use std::fs;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rumord::daemon::store::SqliteStore;
 use rumord::node::storage::Store;
@@ -285,6 +285,25 @@ fn the_last_run_is_kept() {
             .iter()
             .map(|it| format!("{} {}", it.name, it.address));
         assert_eq!(Vec::from_iter(forgotten), ["n7 127.0.9.7:7480"]);
+    }
+}
+
+#[test]
+fn the_time_limits_of_saved_peers_are_kept() {
+    for release in Release::V0_6.and_later() {
+        let dir = copy(release);
+        let data = dir.path("copy/data-n8");
+        let now = UNIX_EPOCH.elapsed().unwrap();
+        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
+        let view = store.load_last_run().view.unwrap();
+
+        let hour = Duration::from_secs(3600);
+        assert_eq!(view.ephemeral, [("n9".parse().unwrap(), hour)]);
+        let [(member, grace)] = &view.restarting[..] else {
+            panic!("{view:?}");
+        };
+        assert_eq!(member.as_str(), "n10");
+        assert!((1..10).contains(&grace.as_secs()), "{grace:?}");
     }
 }
 

@@ -24,9 +24,12 @@ fn change_tags(agents: &[(&str, &Agent)], revision: &str) {
 
 #[test]
 fn tagged_agents_send_an_older_member_only_patches_that_it_understands() {
-    let Some(program) = Release::V0_5.program() else {
-        return;
-    };
+    for program in Release::V0_5.and_later().filter_map(Release::program) {
+        assert_patches_understood(&program);
+    }
+}
+
+fn assert_patches_understood(program: &str) {
     let a1 = Agent::start("a1", &[]);
     let join = ["--join", &a1.gossip];
     let [a2, b1] = ["a2", "b1"].map(|name| Agent::start(name, &join));
@@ -40,7 +43,7 @@ fn tagged_agents_send_an_older_member_only_patches_that_it_understands() {
         (crossing() > 0.0).then_some(())
     });
 
-    let old = Starting::spawn_program(&[&program], "b2", &join).ready();
+    let old = Starting::spawn_program(&[program], "b2", &join).ready();
     all_alive([&a1, &a2, &b1, &old]);
     agents.push(("b2", &old));
     change_tags(&agents, "3");
