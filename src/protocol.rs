@@ -70,11 +70,11 @@ pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
 pub use lifecycle::{ClusterView, Forgetting, Rival};
 pub use outbox::{
-    Accusation, CasePhase, CaseReport, Decision, Event, EventKind, Evidence, ExchangeId,
-    Explanation, HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld, MemberEvent,
-    MetadataOutcome, Outbox, OwnReport, PathReport, PathsReport, PhiSample, ProbeReport, ProbeWay,
-    RefusalReason, Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit,
-    VerdictReport, WatchAction, WatchEnd, WitnessReport,
+    Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Event, EventKind,
+    Evidence, ExchangeId, Explanation, HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld,
+    MemberEvent, MetadataOutcome, Outbox, OwnReport, PathReport, PathsReport, PhiSample,
+    ProbeReport, ProbeWay, RefusalReason, Refutation, RefutationReport, StreamId, Thresholds,
+    TrafficReport, Transmit, VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use probe::SharedSettings;
 #[cfg(feature = "store")]

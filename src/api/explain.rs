@@ -43,6 +43,9 @@ pub(crate) struct Explanation {
     pub(crate) parts: Parts,
     #[schema(required)]
     pub(crate) thresholds: Option<Thresholds>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) allowance: Option<Allowance>,
     /// Present while probes of the member are failing.
     #[schema(required)]
     pub(crate) case: Option<Case>,
@@ -62,6 +65,18 @@ pub(crate) struct Explanation {
     pub(crate) heartbeats: Option<Heartbeats>,
     #[schema(required)]
     pub(crate) own: Option<LocalHealth>,
+}
+
+/// The silence that an alive or suspect member is allowed, because a stall could explain it. Until it has
+/// passed, the member stays alive even if `phi` is above the threshold.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Allowance {
+    pub(crate) silence_ms: u64,
+    /// The longest recent stall that the member has reported. It halves every 30 minutes.
+    #[schema(required)]
+    pub(crate) longest_stall_ms: Option<u64>,
+    /// The reason for this length. The wording may change.
+    pub(crate) reason: String,
 }
 
 /// The decision behind a suspect or dead status, whichever node made it.

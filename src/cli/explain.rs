@@ -100,6 +100,11 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     if let Some(limits) = &explanation.thresholds {
         rows.push(fact("thresholds", thresholds(limits)));
     }
+    if let Some(allowance) = &explanation.allowance {
+        let silence = seconds(allowance.silence_ms);
+        let text = format!("{silence:.2} s of silence, because {}", allowance.reason);
+        rows.push(fact("allowance", text));
+    }
     if let Some(case) = &explanation.case {
         let case = format!("{} since {}, {}", case.phase, case.began, lateness(case));
         rows.push(fact("suspicion", case));

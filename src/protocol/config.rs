@@ -49,7 +49,8 @@ pub struct Config {
     pub relays: usize,
     /// The timer delay above which a node attributes missing acks to itself.
     pub late_threshold: Duration,
-    /// The phi at which a member becomes suspect. Range 1 to 50.
+    /// The phi at which a member becomes suspect. Range 1 to 50. A higher value tolerates proportionally
+    /// longer stalls, up to half of `pause_tolerance`.
     pub phi_suspect: f64,
     /// The phi that must accrue after `pause_tolerance` before a member is dead. Range 0.1 to 50.
     pub phi_late: f64,

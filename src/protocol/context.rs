@@ -22,6 +22,7 @@ mod records;
 mod restarts;
 mod rngs;
 mod round_trip;
+mod stalls;
 #[cfg(test)]
 pub mod testing;
 mod timers;
@@ -49,6 +50,7 @@ use leases::Leases;
 use local::Local;
 use packing::PackingCache;
 use rngs::Rngs;
+use stalls::Stall;
 use timers::Timers;
 use wall_clock::WallClock;
 
@@ -98,6 +100,7 @@ pub struct Context {
     origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (Instance, Instant)>,
+    own_stall: Stall,
     leases: Leases,
     packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
@@ -154,6 +157,7 @@ impl Context {
             current_sender: None,
             origins: SortedMap::new(),
             restarts: SortedMap::new(),
+            own_stall: Stall::default(),
             leases: Leases::default(),
             packing: PackingCache::default(),
             exchanges: SortedMap::new(),

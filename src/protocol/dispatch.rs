@@ -257,6 +257,7 @@ impl Subsystems {
         let overslept = cx.has_overslept(now).then(|| now.since(before));
         cx.now = now;
         cx.current_sender = None;
+        cx.measure_stall();
         if let Some(slept) = overslept {
             self.wake_up(cx, slept);
         }

@@ -2,16 +2,19 @@
 //!
 //! A missed probe opens a [`suspicion`]. Further misses and the nacks of relays ([`confirmation`])
 //! accrue as phi, weighted by the measured packet loss. At one threshold the member becomes
-//! suspect, which is pushed to all members. It is declared dead at a higher one, and only after the
-//! pause tolerance. Any fresh ack closes the suspicion, but only the member itself can refute a
-//! gossiped status, by raising its incarnation ([`updates`]). A closed watch opens a suspicion too
-//! ([`exits`]). A member that announces a restart gets a grace period ([`restarts`]).
+//! suspect, unless a stall could still explain its silence ([`allowance`]). It is declared dead at a
+//! higher one, and only after the pause tolerance. Both verdicts are pushed to all members.
+//!
+//! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
+//! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
+//! that announces a restart gets a grace period ([`restarts`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted. Members
 //! with heavy packet loss are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten.
 //! The [`ledger`] records evidence to [`explain`] a status and never influences one.
 
+mod allowance;
 mod confirmation;
 mod deferred;
 mod detector;

@@ -16,9 +16,9 @@ use crate::member::{
 use super::stats::labels;
 
 pub use evidence::{
-    Accusation, CasePhase, CaseReport, Decision, Evidence, Explanation, HeartbeatReport, OwnReport,
-    PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport, Thresholds, TrafficReport,
-    VerdictReport, WitnessReport,
+    Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Evidence, Explanation,
+    HeartbeatReport, OwnReport, PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport,
+    Thresholds, TrafficReport, VerdictReport, WitnessReport,
 };
 pub use paths::{Inquiry, PathReport, PathsReport};
 pub use watch::{WatchAction, WatchEnd};

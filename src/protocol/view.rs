@@ -444,6 +444,14 @@ impl Node {
         super::membership::decision(&self.cx, name)
     }
 
+    /// The silence that this node allows `name` before it raises a suspicion. `None` unless the member is
+    /// alive or suspect.
+    #[must_use]
+    pub fn allowance(&self, name: &NodeName) -> Option<super::Allowance> {
+        self.status_of(name).filter(|status| status.is_active())?;
+        Some(self.subsystems.membership.allowance(&self.cx, name.hash()))
+    }
+
     /// The members whose [decision](Self::decision) says that their process has exited.
     pub fn exited_members(&self) -> impl Iterator<Item = NodeName> {
         self.cx

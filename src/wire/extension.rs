@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 use super::event::{Ahead, EventSpan};
 use super::list::List;
 use super::reach::ReachReport;
-use super::{Carrier, codec};
+use super::{Carrier, Centiseconds, codec};
 use crate::member::NameHash;
 
 /// Maximum reachability reports per extension.
@@ -98,6 +98,10 @@ impl Extension {
     /// heard of. Since wire version 3.
     pub const AHEAD: u16 = 26;
 
+    /// On an ack: the sender's longest recent stall, unless it is steady. On a nack: that of the target,
+    /// if the relay knows it.
+    pub const STALL: u16 = 34;
+
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
 
@@ -131,6 +135,14 @@ impl Extension {
     pub(crate) fn as_awaited(&self) -> Option<(Vec<NameHash>, Duration)> {
         let (members, left): (AwaitedList, u32) = self.decoded(Self::AWAITED)?;
         Some((members.into_vec(), Duration::from_millis(left.into())))
+    }
+
+    pub(crate) fn stall(length: Duration) -> Self {
+        Self::encoded(Self::STALL, &Centiseconds::from_duration(length))
+    }
+
+    pub(crate) fn as_stall(&self) -> Option<Duration> {
+        self.decoded::<Centiseconds>(Self::STALL)?.duration()
     }
 
     pub(crate) fn ahead(ahead: &Ahead) -> Self {
@@ -384,5 +396,15 @@ mod tests {
         for bits in 0..32 {
             assert_eq!(Ways::from_bits(bits).bits(), bits);
         }
+    }
+
+    #[test]
+    fn a_stall_takes_four_bytes() {
+        let length = Duration::from_millis(1200);
+        let extension = Extension::stall(length);
+        assert_eq!((extension.tag, &extension.bytes[..]), (34, &[0, 120][..]));
+        assert_eq!(extension.encoded_bytes(), 4);
+        assert_eq!(extension.as_stall(), Some(length));
+        assert_eq!(Extension::mark(Extension::STALL).as_stall(), None);
     }
 }

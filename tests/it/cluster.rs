@@ -31,5 +31,6 @@ mod separation;
 mod serf_handlers;
 mod services;
 mod slow_disk;
+mod stalls;
 mod store;
 mod wrong_key;

@@ -10,5 +10,6 @@ mod partitions;
 mod pauses;
 mod retention;
 mod sites;
+mod stalls;
 mod suspicions;
 mod tombstones;

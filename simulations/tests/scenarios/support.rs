@@ -27,6 +27,15 @@ pub fn settled(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
+/// Like [`settled`], with the watches that reveal process exits.
+pub fn settled_with_watches(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
+    let mut world = World::new(Options::seeded(seed));
+    world.enable_watches();
+    let nodes = world.start_cluster(count);
+    world.run_for(Duration::from_secs(60));
+    (world, nodes)
+}
+
 /// Members that know each other from the start.
 pub fn quiet_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {

@@ -24,8 +24,8 @@ use crate::node::{
     Stopped,
 };
 use crate::protocol::{
-    Decision, DeliveryState, EventStall, Forgetting, KeyringReport, MetadataChange, PathsReport,
-    SharedSettings,
+    Allowance, Decision, DeliveryState, EventStall, Forgetting, KeyringReport, MetadataChange,
+    PathsReport, SharedSettings,
 };
 
 /// A boxed future returned by [`Membership`].
@@ -72,6 +72,10 @@ pub trait Membership: Send + Sync + 'static {
     }
     /// The decision behind a member's suspect or dead status, if known.
     fn decision(&self, _name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
+        Box::pin(async { Ok(None) })
+    }
+    /// The silence that an alive or suspect member is allowed. The default knows none.
+    fn allowance(&self, _name: NodeName) -> Pending<Result<Option<Allowance>, Stopped>> {
         Box::pin(async { Ok(None) })
     }
     /// The suspect and dead members whose process was seen to exit. The default has none.
@@ -198,6 +202,11 @@ impl Membership for Node {
     fn decision(&self, name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.decision(name).await })
+    }
+
+    fn allowance(&self, name: NodeName) -> Pending<Result<Option<Allowance>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.allowance(name).await })
     }
 
     fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {

@@ -11,6 +11,8 @@ use crate::node::{MemberView, Snapshot};
 
 /// The number of equal incidents that make a problem.
 const REPEATS_MIN: usize = 3;
+/// The same for brief stalls. Peers learn to tolerate them, so only this agent can report them.
+const BRIEF_STALLS_MIN: usize = 10;
 /// Failed sends are a problem from this number and this percentage.
 const FAILED_SENDS_MIN: u64 = 5;
 const FAILED_PERCENT_MIN: u64 = 5;
@@ -25,6 +27,8 @@ pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec
         frequent.filter_map(|(incident, count)| repeated(incident, count, incidents, snapshot));
     let (flapping, mut all): (Vec<_>, Vec<_>) =
         repeated.partition(|it| it.kind() == Some(Kind::MemberFlapping));
+    // Long stalls come first, and make a finding about brief ones redundant.
+    all.dedup_by(|one, other| one.title == other.title);
     all.extend(merge_flapping(flapping));
     all.extend(overdue_restarts(incidents, snapshot));
     all.extend(failed_sends(incidents, snapshot));
@@ -60,13 +64,22 @@ fn repeated(
         WINDOW.as_secs() / 60
     );
     let history = |name| format!("`rumord history --member {name}` shows when");
-    Some(match incident {
-        Incident::Stall => Finding::new(
+    let stalling = |length| {
+        Finding::new(
             Kind::AgentStalling,
             "This agent keeps stalling",
-            format!("it was paused for over a second {often}"),
-            format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
-        ),
+            format!("it was paused for over {length} {often}"),
+            STALL_REMEDY,
+        )
+    };
+
+    Some(match incident {
+        Incident::Stall => Finding {
+            remedy: format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
+            ..stalling("a second")
+        },
+        Incident::BriefStall if count < BRIEF_STALLS_MIN => return None,
+        Incident::BriefStall => stalling("half a second"),
         Incident::Pause(name) | Incident::Crash(name)
             if !snapshot
                 .member(name.as_str())

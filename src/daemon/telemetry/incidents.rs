@@ -18,6 +18,8 @@ pub(in crate::daemon) const RESTART_TIME: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The lateness of timers from which the agent counts as stalled.
 const STALL_MIN: Duration = Duration::from_secs(1);
+/// The lateness from which shorter stalls count if they are frequent.
+const BRIEF_STALL_MIN: Duration = Duration::from_millis(500);
 /// Maximum incidents kept; the oldest are dropped.
 const INCIDENTS_MAX: usize = 4096;
 
@@ -29,6 +31,8 @@ pub(in crate::daemon) enum Incident {
     Crash(NodeName),
     /// This process did not run.
     Stall,
+    /// This process did not run, possibly for less than a [`Stall`](Self::Stall).
+    BriefStall,
 }
 
 /// A leave or an announced restart.
@@ -56,6 +60,11 @@ pub(super) fn stall(event: &Event) -> Option<Duration> {
         }
         _ => None,
     }
+}
+
+/// Whether `event` reveals at least a brief stall.
+pub(super) fn is_brief_stall(event: &Event) -> bool {
+    matches!(*event, Event::Late(length) if length >= BRIEF_STALL_MIN)
 }
 
 impl Incidents {
@@ -158,7 +167,7 @@ impl Incidents {
     pub(in crate::daemon) fn excuse(&mut self, is_excused: impl Fn(&NodeName) -> bool) {
         self.recent.retain(|(_, incident)| match incident {
             Incident::Pause(member) | Incident::Crash(member) => !is_excused(member),
-            Incident::Stall => true,
+            Incident::Stall | Incident::BriefStall => true,
         });
     }
 }

@@ -255,9 +255,10 @@ impl Node {
         self.traffic.answered(peer.hash());
     }
 
-    /// Reports a failed application request to a member. This only brings the member's next probe
-    /// forward; the probe's result decides. Each period allows one such probe per member and four
-    /// in total. Cheap enough to call for every failure.
+    /// Reports a failed application request to a member. This brings the member's next probe forward,
+    /// and reduces its [allowance](crate::protocol::Allowance) to the minimum; the probe's result decides.
+    /// Each period allows one such probe per member and four in total. Cheap enough to call for every
+    /// failure.
     pub fn report_failed(&self, peer: &NodeName) {
         self.traffic.failed(peer.hash());
     }

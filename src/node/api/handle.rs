@@ -223,6 +223,15 @@ impl Node {
     }
 
     #[cfg(feature = "status")]
+    pub(crate) async fn allowance(
+        &self,
+        name: NodeName,
+    ) -> Result<Option<crate::protocol::Allowance>, Stopped> {
+        self.call(move |driver| driver.core().allowance(&name))
+            .await
+    }
+
+    #[cfg(feature = "status")]
     pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().exited_members().collect())
             .await

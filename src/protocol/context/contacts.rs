@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::Context;
 use super::round_trip::{PathDelay, RoundTrip};
+use super::stalls::Stall;
 use crate::member::NameHash;
 use crate::time::Instant;
 
@@ -29,6 +30,8 @@ pub struct Contact {
     pub period_start: Option<PeriodStart>,
     /// The time at which the peer last sent its fingerprint.
     pub table_at: Option<Instant>,
+    /// The stall that the peer reported in its latest ack.
+    pub(super) stall: Option<Stall>,
 }
 
 /// All contacts, ordered by name hash.

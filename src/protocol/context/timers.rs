@@ -15,6 +15,8 @@ pub enum Timer {
     Probe(ProbeSeq),
     /// The next probe round of a suspicion.
     Suspicion(NameHash),
+    /// The end of a silent member's allowance, or the last ping before it.
+    Allowance(NameHash),
     /// The next round of a packet-loss test.
     LossTest(NameHash),
     /// A suspicion raised by another member is overdue.

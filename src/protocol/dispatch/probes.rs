@@ -14,7 +14,7 @@ use crate::protocol::probe::{self, Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection};
 use crate::situation;
 use crate::time::Instant;
-use crate::wire::{Ack, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck, Sender, WrongTarget};
+use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTarget};
 
 impl Subsystems {
     /// Merges the gossip on a ping and returns the reply.
@@ -103,7 +103,7 @@ impl Subsystems {
         };
         self.prober
             .record_phase(cx, ack.sender.member, ack.period, under_way);
-        self.on_probe_acked(cx, ack.seq, &probe);
+        self.on_probe_acked(cx, ack, &probe);
         if let Purpose::Remembered { address } = probe.purpose {
             // Its gossip would let this node take part without having been admitted.
             let member = ack.sender.member;
@@ -142,7 +142,7 @@ impl Subsystems {
         };
         cx.observe_sender(&ack.sender);
         self.prober.record_settings(ack);
-        self.on_probe_acked(cx, ack.seq, &probe);
+        self.on_probe_acked(cx, ack, &probe);
         self.merge_gossip(cx, &ack.gossip);
         self.piggyback
             .gossip
@@ -150,9 +150,10 @@ impl Subsystems {
         self.route_ack(cx, &probe.purpose, ack.sender.member);
     }
 
-    fn on_probe_acked(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) {
+    fn on_probe_acked(&mut self, cx: &mut Context, ack: &Ack, probe: &Probe) {
         let member = probe.target.member;
-        let outcome = self.prober.record_ack(cx, seq, probe);
+        cx.record_stall(ack);
+        let outcome = self.prober.record_ack(cx, ack.seq, probe);
         self.membership.count_probe(cx, probe, outcome);
         self.membership.sample_direct_probe(cx, probe, outcome);
         self.on_alive(cx, member, probe.sent_at);
@@ -270,10 +271,9 @@ impl Subsystems {
             self.merge_updates(cx, &answer.updates, &[]);
         }
         match probe.purpose {
-            Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
-                self.membership
-                    .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
-            }
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => self
+                .membership
+                .on_wrong_target(cx, &mut self.piggyback, &mut self.prober, &probe),
             Purpose::Admission(stream)
                 if self.lifecycle.is_name_holder(cx, stream, &answer.sender) =>
             {

@@ -225,7 +225,8 @@ impl Subsystems {
         if self.watches.enabled
             && let Some(target) = self.prober.tcp_ping_target(exchange)
         {
-            self.membership.on_ping_refused(cx, target);
+            self.membership
+                .on_ping_refused(cx, &mut self.piggyback, &mut self.prober, target);
         }
         self.on_exchange_ended(cx, exchange);
     }

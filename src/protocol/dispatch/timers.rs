@@ -65,6 +65,9 @@ impl Subsystems {
             Timer::Suspicion(member) => {
                 membership.on_suspicion_timer(cx, piggyback, prober, member, punctuality)
             }
+            Timer::Allowance(member) => {
+                membership.on_allowance_timer(cx, piggyback, prober, member)
+            }
             Timer::LossTest(member) => {
                 membership.on_loss_test_timer(cx, piggyback, prober, member, punctuality)
             }

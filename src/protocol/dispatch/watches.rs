@@ -45,7 +45,7 @@ impl Subsystems {
         match signal {
             WatchSignal::Closed => membership.verify_exit(cx, piggyback, prober, member),
             WatchSignal::Refused => {
-                membership.on_connection_refused(cx, &mut piggyback.gossip, prober, member);
+                membership.on_connection_refused(cx, piggyback, prober, member);
             }
             WatchSignal::Lost => membership.probe_early(cx, piggyback, prober, member),
         }

@@ -10,7 +10,7 @@ use super::deferred::Absence;
 use super::eviction::was_evicted;
 use super::loss_test::ClosedSuspicion;
 use super::phi::death_threshold;
-use super::suspicion::{Conditions, Phase, Suspicion, Verdict};
+use super::suspicion::{Conditions, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
 use crate::protocol::context::{self, Context, Timer};
@@ -19,7 +19,7 @@ use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::situation;
 use crate::time::Instant;
-use crate::wire::{Nack, Target};
+use crate::wire::{Extension, Nack, Target};
 
 /// The maximum number of open suspicions. Further misses are ignored until the next probe.
 pub const SUSPICIONS_MAX: usize = 64;
@@ -57,7 +57,7 @@ impl Membership {
     }
 
     /// Counts a missed direct probe against its target, opening a suspicion if necessary.
-    pub fn on_miss(
+    fn on_miss(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -82,11 +82,27 @@ impl Membership {
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
             suspicion.missed(own, probe.sent_at, weight, times, &conditions);
+            suspicion.is_reported |= probe.purpose == Purpose::Early;
         }
         if opened {
             self.escalate(cx, piggyback, prober, member);
         }
         self.evaluate(cx, piggyback, prober, member);
+    }
+
+    /// Handles a direct probe that another process has answered.
+    pub fn on_wrong_target(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        probe: &Probe,
+    ) {
+        let member = probe.target.member;
+        if cx.target(member) == Some(probe.target) {
+            self.on_miss(cx, piggyback, prober, probe);
+            self.waive_allowance(cx, piggyback, prober, member);
+        }
     }
 
     /// Counts a relay that sent neither an ack nor a nack.
@@ -118,7 +134,8 @@ impl Membership {
             return false;
         }
         let awake = cx.health.awake(cx.now);
-        self.suspicions.insert(member, Suspicion::new(began, awake));
+        self.suspicions
+            .insert(member, Suspicion::new(began, cx.now, awake));
         true
     }
 
@@ -167,11 +184,18 @@ impl Membership {
     }
 
     /// Records that the host of `target` refused a TCP ping. That adds no phi.
-    pub fn on_ping_refused(&mut self, cx: &Context, target: Target) {
+    pub fn on_ping_refused(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        target: Target,
+    ) {
         if cx.target(target.member) == Some(target)
             && let Some(suspicion) = self.suspicions.get_mut(&target.member)
         {
             suspicion.is_refused = true;
+            self.waive_allowance(cx, piggyback, prober, target.member);
         }
     }
 
@@ -201,33 +225,36 @@ impl Membership {
             self.clear_suspicion(cx, prober, member);
             return;
         }
-        self.add_confirmation(
-            cx,
-            piggyback,
-            prober,
-            nack.sender.member,
-            member,
-            nack.miss_rate.share(),
-        );
+
+        let conditions = self.conditions(cx, member);
+        if let Some(suspicion) = self.suspicions.get(&member) {
+            let loss = nack
+                .miss_rate
+                .share()
+                .max(suspicion.silent_share(&conditions));
+            self.add_confirmation(cx, member, nack, loss);
+            self.evaluate(cx, piggyback, prober, member);
+        }
     }
 
-    /// Adds a relay's nack to the evidence against `member`.
-    fn add_confirmation(
+    /// Adds a relay's nack to the evidence against `member`, weighted by the miss rate `loss`.
+    pub(super) fn add_confirmation(
         &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        witness: NameHash,
+        cx: &Context,
         member: NameHash,
-        miss_rate: f64,
+        nack: &Nack,
+        loss: f64,
     ) {
+        let witness = nack.sender.member;
+        let miss_rate = nack.miss_rate.share();
+        let stall = nack.extensions.iter().find_map(Extension::as_stall);
         self.record_witness(cx, witness, member, miss_rate);
+
         let conditions = self.conditions(cx, member);
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            let weight = context::miss_phi(miss_rate.max(suspicion.silent_share(&conditions)));
-            suspicion.witnessed(witness, weight, cx.now, &conditions);
+            suspicion.witnessed(witness, context::miss_phi(loss), cx.now, &conditions);
             suspicion.note_witness_misses(miss_rate);
-            self.evaluate(cx, piggyback, prober, member);
+            suspicion.witnessed_stall = suspicion.witnessed_stall.max(stall);
         }
     }
 
@@ -298,7 +325,7 @@ impl Membership {
     }
 
     /// Applies the verdict that the evidence supports.
-    fn evaluate(
+    pub(super) fn evaluate(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -311,41 +338,33 @@ impl Membership {
             return;
         };
         match suspicion.verdict(&conditions) {
-            Verdict::Undecided => {}
-            Verdict::Suspect => self.suspect(cx, piggyback, prober, member),
+            // New evidence may have changed the allowance.
+            Verdict::Undecided => self.announce_when_due(cx, piggyback, prober, member),
+            Verdict::Suspect => self.rule_out_loss(cx, piggyback, prober, member),
             // The lease arrived only just now.
             Verdict::Dead if cx.in_maintenance(member) => {}
             Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
         }
     }
 
-    fn suspect(
+    /// Starts the pause tolerance of a member whose silence packet loss cannot explain.
+    fn rule_out_loss(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
     ) {
-        let evidence = self.evidence(cx, "own", member);
-        let (awake, accused) = (cx.health.awake(cx.now), cx.is_suspect(member));
+        let is_first = !cx.is_suspect(member);
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            suspicion.suspect(cx.now, awake);
-            suspicion.already_suspect = accused;
+            suspicion.suspect(cx.now, cx.health.awake(cx.now));
         }
-        cx.stats.suspicions.add(SuspicionOutcome::Raised, 1);
-        self.declare_status(
-            cx,
-            &mut piggyback.gossip,
-            prober,
-            member,
-            Status::Suspect,
-            evidence,
-        );
-        if !accused {
+        self.announce_when_due(cx, piggyback, prober, member);
+
+        if is_first {
             self.start_loss_test(cx, prober, member);
             self.probe_observed_by(cx, piggyback, prober, member);
         }
-        piggyback.send_status(cx, member);
         cx.timers.set(
             Timer::Suspicion(member),
             cx.now,
@@ -490,10 +509,11 @@ impl Membership {
             self.deferred.note_return(member, Absence::Long, cx.now);
         }
         cx.timers.cancel(Timer::Suspicion(member));
+        cx.timers.cancel(Timer::Allowance(member));
         if self
             .suspicions
             .remove(&member)
-            .is_some_and(|suspicion| suspicion.phase != Phase::Open)
+            .is_some_and(|suspicion| suspicion.is_announced)
         {
             cx.stats.suspicions.add(outcome, 1);
         }

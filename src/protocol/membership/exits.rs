@@ -11,7 +11,7 @@ use super::Membership;
 use super::suspicion::Phase;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{self, Context};
-use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::table::Change;
@@ -84,16 +84,18 @@ impl Membership {
     pub fn on_connection_refused(
         &mut self,
         cx: &mut Context,
-        gossip: &mut Disseminator,
+        piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
     ) {
         if let Some(signal) = self.exits.signals.get_mut(&member) {
             signal.refused = true;
+            self.waive_allowance(cx, piggyback, prober, member);
         }
         // Usually the probes finish later, and their verdict finds the signal.
         if self.is_exit_verified(cx, member) {
             let evidence = self.evidence(cx, Evidence::EXITED, member);
+            let gossip = &mut piggyback.gossip;
             self.declare_status(cx, gossip, prober, member, Status::Suspect, evidence);
         }
     }

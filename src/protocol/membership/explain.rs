@@ -143,6 +143,7 @@ impl Membership {
         let awake = cx.health.awake(now);
         let (phase, since) = match suspicion.phase {
             Phase::Open => (CasePhase::Open, None),
+            _ if !suspicion.is_announced => (CasePhase::Open, None),
             Phase::Suspect { since } => (CasePhase::Suspect, Some(since)),
             Phase::Final { since, .. } => (CasePhase::Final, Some(since)),
         };

@@ -38,6 +38,9 @@ impl Membership {
         let decided = cx.verdict_origin(member).map_or(0.0, |origin| origin.phi());
         let floor = decided.max(threshold);
         let phi = match self.suspicions.get(&member) {
+            Some(suspicion) if status == Status::Alive => suspicion
+                .phi()
+                .min(self.stall_phi(cx, member, suspicion, now)),
             Some(suspicion) => suspicion.phi().max(floor),
             None if status == Status::Dead => {
                 let per_heartbeat = miss_phi(cx.loss.share());

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::explain::phi_by_source;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
-use super::suspicion::Phase;
 use super::{Membership, origins};
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::Context;
@@ -154,13 +153,9 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let phase = self
-            .suspicions
-            .get(&member)
-            .map(|suspicion| suspicion.phase);
-        let lifted = match phase {
+        let lifted = match self.suspicions.get(&member) {
             _ if entry.isolated_verdict => Status::Dead,
-            Some(Phase::Suspect { .. } | Phase::Final { .. }) => Status::Suspect,
+            Some(suspicion) if suspicion.is_announced => Status::Suspect,
             _ => return,
         };
         let incarnation = entry.record.standing.incarnation;

@@ -84,7 +84,11 @@ pub struct Suspicion {
     pub began: Instant,
     /// The time at which the suspicion was opened, on the awake clock.
     pub opened: Instant,
+    /// Like `began`, on the awake clock.
+    pub silent_since: Instant,
     pub phase: Phase,
+    /// Whether this node has declared the member suspect.
+    pub is_announced: bool,
     /// Stages of relays asked while open.
     pub stages: usize,
     /// Rounds of waiting for the pause tolerance.
@@ -93,6 +97,12 @@ pub struct Suspicion {
     pub already_suspect: bool,
     /// Whether the member's host has refused a TCP ping.
     pub is_refused: bool,
+    /// Whether the member's port is closed, or another process answers there.
+    pub is_gone: bool,
+    /// Whether the application or a lost watch has also reported a failure.
+    pub is_reported: bool,
+    /// The member's longest recent stall, according to the witnesses that know it.
+    pub witnessed_stall: Option<Duration>,
     suspected_at: Option<Instant>,
     phi: f64,
     late_phi: f64,
@@ -109,17 +119,22 @@ pub struct Suspicion {
 }
 
 impl Suspicion {
-    /// Opens a suspicion for a missed ping sent at `began`.
+    /// Opens a suspicion for a missed ping sent at `began`. On the awake clock, `now` is `awake`.
     #[must_use]
-    pub fn new(began: Instant, awake: Instant) -> Self {
+    pub fn new(began: Instant, now: Instant, awake: Instant) -> Self {
         Suspicion {
             began,
             opened: awake,
+            silent_since: awake.before(now.since(began)),
             phase: Phase::Open,
+            is_announced: false,
             stages: 0,
             rounds: 0,
             already_suspect: false,
             is_refused: false,
+            is_gone: false,
+            is_reported: false,
+            witnessed_stall: None,
             suspected_at: None,
             phi: 0.0,
             late_phi: 0.0,
@@ -406,7 +421,7 @@ mod tests {
     #[test]
     fn a_death_needs_evidence_in_both_windows() {
         let c = conditions(20, 3);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for witness in 1..=3 {
             suspicion.witnessed(who(witness), 2.0, at(50), &c);
         }
@@ -431,7 +446,7 @@ mod tests {
     #[test]
     fn a_death_needs_three_witnesses_if_that_many_are_reachable() {
         let c = conditions(20, 3);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         suspicion.suspect(at(50), at(50));
         suspicion.begin_final_round();
         for witness in 1..=2 {
@@ -446,7 +461,7 @@ mod tests {
     #[test]
     fn departed_relays_do_not_block_a_verdict() {
         let c = conditions(3, 0);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         suspicion.suspect(at(50), at(50));
         suspicion.begin_final_round();
         (0..RELAYS_FOR_SHARE).for_each(|_| suspicion.note_silent_relay());
@@ -460,7 +475,7 @@ mod tests {
     #[test]
     fn one_reply_does_not_validate_the_misses_of_an_outage() {
         let c = conditions(14, 3);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for witness in 1..=5 {
             suspicion.witnessed(who(witness), 2.0, at(50), &c);
         }
@@ -483,7 +498,7 @@ mod tests {
     #[test]
     fn an_own_miss_counts_once_somebody_answers() {
         let c = conditions(3, 1);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         suspicion.missed(who(0), at(0), 2.0, (at(20), Instant::ORIGIN), &c);
         assert_eq!(suspicion.phi(), 0.0);
         suspicion.validate_miss(who(0), at(21), &c);
@@ -496,7 +511,7 @@ mod tests {
     #[test]
     fn two_nodes_decide_without_witness() {
         let c = conditions(2, 0);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..12 {
             suspicion.missed(
                 who(0),
@@ -517,7 +532,7 @@ mod tests {
     #[test]
     fn without_contact_nothing_is_concluded() {
         let c = conditions(4, 0);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..20 {
             suspicion.missed(
                 who(0),
@@ -537,7 +552,7 @@ mod tests {
     #[test]
     fn requirements_shrink_with_what_can_be_reached() {
         let c = conditions(4, 1);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..10 {
             suspicion.witnessed(who(1), 2.0, at(100 * round), &c);
             suspicion.missed(
@@ -559,7 +574,7 @@ mod tests {
     #[test]
     fn one_observer_counts_once_per_gap_and_up_to_its_cap() {
         let c = conditions(20, 3);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         suspicion.witnessed(who(1), 2.0, at(50), &c);
         suspicion.witnessed(who(1), 2.0, at(60), &c);
         assert_eq!(suspicion.phi(), 2.0);
@@ -572,7 +587,7 @@ mod tests {
     #[test]
     fn waking_late_voids_the_late_window() {
         let c = conditions(20, 3);
-        let mut suspicion = Suspicion::new(at(0), at(20));
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         suspicion.suspect(at(50), at(50));
         suspicion.begin_final_round();
         suspicion.witnessed(who(1), 2.0, at(5100), &c);
@@ -584,7 +599,7 @@ mod tests {
     #[test]
     fn the_relay_count_follows_the_missing_phi() {
         let c = conditions(20, 3);
-        let suspicion = Suspicion::new(at(0), at(20));
+        let suspicion = Suspicion::new(at(0), at(20), at(20));
         assert_eq!(suspicion.relays_needed(&c, 2.0, 0.0, 32), 6);
         assert_eq!(suspicion.relays_needed(&c, 0.1, 0.5, 32), 32);
     }

@@ -118,7 +118,7 @@ fn a_closed_watch_is_an_exit_only_with_a_refused_connection() {
     let piggyback = &mut Piggyback::new(cx);
     membership.verify_exit(cx, piggyback, &mut prober, member(1));
     assert!(!membership.is_exit_verified(cx, member(1)));
-    membership.on_connection_refused(cx, &mut piggyback.gossip, &mut prober, member(1));
+    membership.on_connection_refused(cx, piggyback, &mut prober, member(1));
     assert!(membership.is_exit_verified(cx, member(1)));
 }
 

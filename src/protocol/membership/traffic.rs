@@ -1,8 +1,8 @@
 //! Uses the application's own traffic as a hint.
 //!
 //! An application notices first that a member does not respond. Other members cannot verify that,
-//! so a failure only brings the next probe forward. Successes are recorded for readers and change
-//! nothing.
+//! so a failure only brings the next probe forward and shortens the allowance. Successes are recorded
+//! for readers and change nothing.
 
 use super::Membership;
 use crate::member::{NameHash, Status};
@@ -36,13 +36,16 @@ impl Membership {
 
     /// Brings the next probe of `member` forward, after a hint that it may have failed.
     pub fn probe_early(
-        &self,
+        &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
     ) {
-        if self.may_probe_out_of_turn(cx, prober, member) {
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            suspicion.is_reported = true;
+            self.announce_when_due(cx, piggyback, prober, member);
+        } else if self.may_probe_out_of_turn(cx, prober, member) {
             prober.ping(cx, piggyback, member, Purpose::Early);
         }
     }
@@ -52,7 +55,6 @@ impl Membership {
         let status = cx.table.get(member).map(|it| it.record.standing.status);
         cx.life == Life::Ready
             && status == Some(Status::Alive)
-            && !self.suspicions.contains_key(&member)
             && prober.allow_early_probe(cx, member)
     }
 

@@ -10,6 +10,34 @@ use crate::member::{Generation, Incarnation, NodeName, Standing, Status};
 
 use super::super::stats::{ProbeOutcome, labels};
 
+/// The silence that a member is allowed before it becomes suspect, because a stall could explain it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Allowance {
+    /// The length of the silence, counted from the first missed probe.
+    pub silence: Duration,
+    /// The reason for that length.
+    pub basis: AllowanceBasis,
+    /// The longest recent stall that the member has reported, if any. It halves every 30 minutes.
+    pub longest_stall: Option<Duration>,
+}
+
+/// The reason for the length of an [`Allowance`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum AllowanceBasis {
+    /// The member reports no stalls, and gets the minimum.
+    Steady,
+    /// The member gets a multiple of its longest recent stall.
+    Stalls,
+    /// This node has no recent ack of the member, which gets the maximum.
+    Unknown,
+    /// The application or a lost watch has also reported a failure, so the member gets the minimum.
+    Reported,
+    /// The member's port is closed or belongs to another process, so it gets no allowance.
+    Gone,
+}
+
 /// The evidence for a verdict.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Evidence {

@@ -211,6 +211,6 @@ fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash) -> Nack {
         seq,
         miss_rate: MissRate::from_share(miss_rate),
         answered,
-        extensions: List::default(),
+        extensions: Vec::from_iter(cx.stall_of(member).map(Extension::stall)).into(),
     }
 }

@@ -294,12 +294,19 @@ pub fn build_ack(
     quiet: bool,
     fill: Fill,
 ) -> Message {
-    let (peer, flags) = (Some(ping.sender.member), Flags { quiet });
+    // The stall must not be crowded out, because its absence means that this node is steady.
+    let stall = cx.own_stall().map(Extension::stall);
+    let room = budget.saturating_sub(stall.as_ref().map_or(0, Extension::encoded_bytes));
+    let mut gossip = piggyback.build(cx, Some(ping.sender.member), room, Flags { quiet }, fill);
+    if let Some(stall) = stall {
+        gossip.extensions.push(stall);
+    }
+
     let mut ack = Ack {
         sender: cx.sender(),
         seq: ping.seq,
         period: cx.period_phase(),
-        gossip: piggyback.build(cx, peer, budget, flags, fill),
+        gossip,
     };
     pad_ack(cx, ping, &mut ack, budget);
     Message::Ack(ack)

@@ -19,8 +19,8 @@ use crate::daemon::json::{before, millis, probes, text, thousandths, timestamp};
 use crate::member::{Standing, Status};
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
-    Accusation, Decision, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport,
-    VerdictReport,
+    Accusation, Allowance, AllowanceBasis, Decision, Explanation, HeartbeatReport, OwnReport,
+    PhiSample, RefutationReport, VerdictReport,
 };
 
 pub(crate) async fn show(
@@ -33,13 +33,11 @@ pub(crate) async fn show(
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);
     let decision = decision(&app, member).await;
-    Ok(Json(api::Explanation::new(
-        &snapshot,
-        member,
-        explained,
-        decision.as_ref(),
-    ))
-    .into_response())
+    let allowance = app.node.allowance(member.name.clone()).await.ok().flatten();
+
+    let explanation =
+        api::Explanation::new(&snapshot, member, explained, decision.as_ref(), allowance);
+    Ok(Json(explanation).into_response())
 }
 
 /// The decision behind the status in `member`. The node may be ahead of that snapshot.
@@ -72,6 +70,7 @@ impl api::Explanation {
         member: &MemberView,
         explained: Option<&Explained>,
         decision: Option<&Decision>,
+        allowance: Option<Allowance>,
     ) -> Self {
         let at = explained.map_or(SystemTime::UNIX_EPOCH, |it| it.at);
         let what = explained.map(|it| &it.what);
@@ -98,6 +97,7 @@ impl api::Explanation {
                 api::Parts::new,
             ),
             thresholds: what.map(|what| api::Thresholds::new(&what.thresholds)),
+            allowance: allowance.map(api::Allowance::new),
             case: report.map(|report| api::Case::new(report, at)),
             verdict: what
                 .and_then(|what| what.verdict.as_ref())
@@ -162,6 +162,26 @@ fn all<'a, T: 'a, J>(
     json: impl Fn(&'a T) -> J,
 ) -> Vec<J> {
     what.map_or_else(Vec::new, |what| list(what).iter().map(json).collect())
+}
+
+impl api::Allowance {
+    fn new(allowance: Allowance) -> Self {
+        let stall = allowance.longest_stall.unwrap_or_default().as_secs_f64();
+        let reason = match allowance.basis {
+            AllowanceBasis::Steady => "it reports no stalls",
+            AllowanceBasis::Stalls => &format!("its longest recent stall counts as {stall:.2} s"),
+            AllowanceBasis::Unknown => {
+                "this node has no recent report of its stalls; its regular observers may allow less"
+            }
+            AllowanceBasis::Reported => "a request or a connection to it has failed too",
+            AllowanceBasis::Gone => "its port is closed or belongs to another process",
+        };
+        api::Allowance {
+            silence_ms: millis(allowance.silence),
+            longest_stall_ms: allowance.longest_stall.map(millis),
+            reason: reason.into(),
+        }
+    }
 }
 
 impl api::Decision {

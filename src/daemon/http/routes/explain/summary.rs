@@ -199,6 +199,12 @@ fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
         ),
+        (None, Some(case)) if case.phi >= case.thresholds.phi_suspect && case.witness_count > 0 => {
+            format!(
+                " Later probes have failed, but it may only be stalled; {}.",
+                witnesses(case)
+            )
+        }
         (None, Some(case)) => format!(" Later probes have failed; {}.", confirmations(case)),
         (None, None) => String::new(),
     };
@@ -251,7 +257,7 @@ fn decided(
         let tolerance = what.thresholds.pause_tolerance.as_secs_f64();
         let _ = write!(
             text,
-            " It will be declared dead if it does not answer within {tolerance:.1} s of that time."
+            " It will be declared dead if its probes keep failing for {tolerance:.1} s in all."
         );
     }
     text

@@ -1,0 +1,90 @@
+//! The longest recent stall of this node, and those that its peers have reported.
+//!
+//! Each member measures its own stalls from the lateness of its timers. An observer could not tell a stall
+//! from a short cut or a burst of packet loss.
+
+use std::time::Duration;
+
+use super::{Context, Life};
+use crate::member::NameHash;
+use crate::time::Instant;
+use crate::wire::{Ack, Extension};
+
+/// The time after which a stall counts half.
+const HALF_LIFE: Duration = Duration::from_secs(30 * 60);
+/// The lifetime of a peer's report in probe periods. Regular observers refresh it every eight.
+const REPORT_PERIODS: u32 = 32;
+
+/// The length of a stall, and the time at which this node learned of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stall {
+    length: Duration,
+    at: Instant,
+}
+
+impl Stall {
+    fn faded(self, now: Instant) -> Duration {
+        if self.length.is_zero() {
+            return Duration::ZERO;
+        }
+        let halvings = now.since(self.at).div_duration_f64(HALF_LIFE);
+        self.length.mul_f64(libm::exp2(-halvings))
+    }
+}
+
+impl Context {
+    /// The stall that every member is assumed to have. Shorter ones are not reported.
+    pub fn assumed_stall(&self) -> Duration {
+        self.config.probe_period / 8
+    }
+
+    /// The longest silence that a stall can explain.
+    pub fn allowance_max(&self) -> Duration {
+        self.config.pause_tolerance / 2
+    }
+
+    /// Measures a stall that has just ended. Runs before every command, so that the acks of queued pings
+    /// already report it.
+    pub fn measure_stall(&mut self) {
+        let length = self.now.since(self.next_deadline());
+        let has_started = self.life == Life::Ready && self.local.periods > 0;
+
+        // No allowance covers a longer pause, so counting it would only delay the next detection.
+        let is_relevant = length > self.assumed_stall() && length <= self.allowance_max();
+        if has_started && is_relevant && length > self.own_stall.faded(self.now) {
+            self.own_stall = Stall {
+                length,
+                at: self.now,
+            };
+        }
+    }
+
+    /// The longest recent stall of this node, if it is worth reporting.
+    pub fn own_stall(&self) -> Option<Duration> {
+        Some(self.own_stall.faded(self.now)).filter(|&length| length > self.assumed_stall())
+    }
+
+    /// Records the stall that `ack` reports. An ack without one comes from a steady member.
+    pub fn record_stall(&mut self, ack: &Ack) {
+        let length = ack.gossip.extensions.iter().find_map(Extension::as_stall);
+        let stall = Stall {
+            length: length.unwrap_or_default(),
+            at: self.now,
+        };
+        if self.is_current(&ack.sender)
+            && let Some(contact) = self.contact_mut(ack.sender.member)
+        {
+            contact.stall = Some(stall);
+        }
+    }
+
+    /// The longest recent stall of `member`, which is zero if it is steady. `None` without a recent ack.
+    pub fn stall_of(&self, member: NameHash) -> Option<Duration> {
+        if member == self.local.hash {
+            return Some(self.own_stall().unwrap_or_default());
+        }
+        let stall = self.contact(member)?.stall?;
+        let lifetime = REPORT_PERIODS * self.config.probe_period;
+        (self.now.since(stall.at) <= lifetime).then_some(stall.length)
+    }
+}

@@ -1,0 +1,161 @@
+//! Delays a suspicion until a stall no longer explains the silence.
+//!
+//! A running member can be silent for two reasons:
+//!
+//! ```text
+//! P(silence of t | running) = P(every probe was lost) + P(a stall lasts longer than t)
+//! ```
+//!
+//! A [`Suspicion`] accrues the phi of the first term. Its nacks say nothing about the second, because a
+//! stall silences all witnesses together. Stalls are taken to have an exponential tail, so their phi grows
+//! in proportion to the silence. The *allowance* is the silence at which it reaches `phi_suspect`.
+//!
+//! Only the announcement waits for that. The pause tolerance, loss tests and the probes of other members
+//! start as soon as loss is ruled out.
+
+use std::time::Duration;
+
+use super::Membership;
+use super::suspicion::{Phase, Suspicion};
+use crate::member::{NameHash, Status};
+use crate::protocol::context::{Context, Timer};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::outbox::{Allowance, AllowanceBasis};
+use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::stats::SuspicionOutcome;
+use crate::situation;
+use crate::time::Instant;
+
+/// The phi of a silence that is as long as the member's longest recent stall.
+const PHI_OF_LONGEST_STALL: f64 = 2.0;
+
+impl Membership {
+    /// The silence that `member` is allowed before this node announces a suspicion.
+    pub fn allowance(&self, cx: &Context, member: NameHash) -> Allowance {
+        let suspicion = self.suspicions.get(&member);
+        let witnessed = suspicion.and_then(|suspicion| suspicion.witnessed_stall);
+        let stall = cx.stall_of(member).max(witnessed);
+
+        let minimum = silence_explained_by(cx, cx.assumed_stall());
+        let (basis, silence) = match (suspicion, stall) {
+            (Some(suspicion), _) if suspicion.is_gone => (AllowanceBasis::Gone, Duration::ZERO),
+            (Some(suspicion), _) if suspicion.is_reported => (AllowanceBasis::Reported, minimum),
+            // The member's regular observers know its stalls, and decide sooner.
+            (_, None) => (AllowanceBasis::Unknown, cx.allowance_max()),
+            (_, Some(stall)) if stall <= cx.assumed_stall() => (AllowanceBasis::Steady, minimum),
+            (_, Some(stall)) => (AllowanceBasis::Stalls, silence_explained_by(cx, stall)),
+        };
+        Allowance {
+            silence,
+            basis,
+            longest_stall: stall.filter(|stall| !stall.is_zero()),
+        }
+    }
+
+    /// The phi of the silence of `member` if a stall were its only possible cause.
+    pub(super) fn stall_phi(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        suspicion: &Suspicion,
+        now: Instant,
+    ) -> f64 {
+        let allowed = self.allowance(cx, member).silence;
+        if allowed.is_zero() {
+            return f64::INFINITY;
+        }
+        let silence = cx.health.awake(now).since(suspicion.silent_since);
+        cx.config.phi_suspect * silence.div_duration_f64(allowed)
+    }
+
+    /// Ends the allowance of a silent member whose process is no longer at its address.
+    pub(super) fn waive_allowance(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            suspicion.is_gone = true;
+        }
+        self.announce_when_due(cx, piggyback, prober, member);
+    }
+
+    /// Announces the suspicion of `member`, or pings it a last time. The member may never have received
+    /// the earlier pings.
+    pub fn on_allowance_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if self.allowance_left(cx, member) > Some(Duration::ZERO) {
+            prober.ping(cx, piggyback, member, Purpose::Suspicion);
+        }
+        self.announce_when_due(cx, piggyback, prober, member);
+    }
+
+    /// Makes `member` suspect if neither loss nor a stall explains its silence. If only a stall does, sets
+    /// the timer.
+    pub(super) fn announce_when_due(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let Some(left) = self.allowance_left(cx, member) else {
+            return;
+        };
+        if left.is_zero() || cx.is_suspect(member) {
+            return self.announce(cx, piggyback, prober, member);
+        }
+
+        situation::note("suspicion-waits-for-the-allowance");
+        let last_ping = probe::ack_timeout(cx, member);
+        let wait = if left > last_ping {
+            left - last_ping
+        } else {
+            left
+        };
+        cx.timers.set(Timer::Allowance(member), cx.now, wait);
+    }
+
+    /// The rest of the allowance, if nothing else delays the announcement.
+    fn allowance_left(&self, cx: &Context, member: NameHash) -> Option<Duration> {
+        let suspicion = self.suspicions.get(&member)?;
+        if suspicion.phase == Phase::Open || suspicion.is_announced {
+            return None;
+        }
+        let end = suspicion.silent_since + self.allowance(cx, member).silence;
+        Some(end.since(cx.health.awake(cx.now)))
+    }
+
+    fn announce(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let evidence = self.evidence(cx, "own", member);
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            suspicion.is_announced = true;
+            suspicion.already_suspect = cx.is_suspect(member);
+        }
+        cx.timers.cancel(Timer::Allowance(member));
+        cx.stats.suspicions.add(SuspicionOutcome::Raised, 1);
+
+        let gossip = &mut piggyback.gossip;
+        self.declare_status(cx, gossip, prober, member, Status::Suspect, evidence);
+        piggyback.send_status(cx, member);
+    }
+}
+
+/// The silence at which a member with this longest `stall` reaches `phi_suspect`.
+fn silence_explained_by(cx: &Context, stall: Duration) -> Duration {
+    let seconds = stall.as_secs_f64() * cx.config.phi_suspect / PHI_OF_LONGEST_STALL;
+    Duration::from_secs_f64(seconds.min(cx.allowance_max().as_secs_f64()))
+}
