@@ -28,6 +28,8 @@ pub enum Capability {
     Checkpoints,
     /// The peer spreads changes zone by zone.
     Zones,
+    /// The peer accepts requests for indirect probes over TCP.
+    TcpRelay,
 }
 
 impl Capability {
@@ -44,13 +46,14 @@ impl Capability {
             | Capability::KeyedState
             | Capability::Checkpoints => 3,
             Capability::Zones => 4,
+            Capability::TcpRelay => 5,
         }
     }
 }
 
 impl WireRange {
     /// The versions that this build understands and advertises.
-    pub const CURRENT: WireRange = WireRange { min: 1, max: 4 };
+    pub const CURRENT: WireRange = WireRange { min: 1, max: 5 };
 
     /// Whether a peer that advertises this range has `capability`.
     #[must_use]

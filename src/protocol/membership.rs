@@ -7,7 +7,8 @@
 //!
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
-//! that announces a restart gets a grace period ([`restarts`]).
+//! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
+//! comes from [`tcp_witnesses`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted. Members
@@ -35,6 +36,7 @@ mod recording;
 mod relay_choice;
 mod restarts;
 mod suspicion;
+mod tcp_witnesses;
 #[cfg(test)]
 mod tests;
 mod traffic;

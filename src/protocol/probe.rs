@@ -29,6 +29,7 @@ mod shared_settings;
 mod skew;
 mod slots;
 mod tcp_check;
+mod tcp_relay;
 #[cfg(test)]
 mod tests;
 mod timeout;

@@ -3,9 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::Value;
-use support::netns::{Host, Lab, v4};
-use support::poll;
+use support::netns::{Host, Lab, status, v4};
+use support::{Cluster, poll, tools};
 
 use crate::cluster::{all_alive, cluster, nobody_dies};
 
@@ -153,4 +154,61 @@ pub fn where_only_streams_pass_three_live() {
 /// The same in a cluster where each node monitors only some members.
 pub fn where_only_streams_pass_ten_live() {
     only_streams(10);
+}
+
+/// Blocks UDP between the first `count` hosts and all others.
+fn pass_only_tcp(lab: &Lab, count: usize) {
+    let (blocked, others) = lab.hosts.split_at(count);
+    for host in blocked {
+        host.filter("iifname \"eth0\" meta l4proto udp drop");
+    }
+    for host in others {
+        host.filter(&format!(
+            "ip saddr <= {} iifname \"eth0\" meta l4proto udp drop",
+            v4(count)
+        ));
+    }
+}
+
+/// Sends `signal` to the last agent, and asserts that the others declare only that one dead.
+fn assert_last_dies(lab: &Lab, signal: Signal) {
+    let (failed, survivors) = lab.hosts.split_last().unwrap();
+    let name = format!("n{}", lab.hosts.len());
+    failed.ask(|agent| agent.signal(signal));
+
+    for host in survivors {
+        host.wait_for("the death", |table| status(table, &name) == "dead");
+        assert!(host.events("member-dead") <= 1, "{:#}", host.table());
+    }
+}
+
+pub fn a_failure_is_detected_where_only_tcp_passes() {
+    for (blocked, signal) in [(3, Signal::KILL), (1, Signal::STOP)] {
+        let lab = cluster(3);
+        pass_only_tcp(&lab, blocked);
+        assert_last_dies(&lab, signal);
+    }
+}
+
+pub fn an_older_agent_is_not_asked_to_relay_over_tcp() {
+    let Ok(released) = std::env::var("RUMORD_RELEASE_0_6_BIN") else {
+        return tools::skip("RUMORD_RELEASE_0_6_BIN is not set");
+    };
+    let mut lab = Lab::new(6);
+    let seed = v4(1).to_string();
+    let older = Cluster::new(&[]).program(&released);
+    let current = Cluster::new(&[]);
+    for (index, host) in lab.hosts.iter_mut().enumerate() {
+        let version = if index == 0 { &older } else { &current };
+        let bind = v4(index + 1).to_string();
+        host.launch(version, index, &["--bind", &bind, "--join", &seed]);
+    }
+    all_alive(&lab);
+
+    pass_only_tcp(&lab, 6);
+    assert_last_dies(&lab, Signal::KILL);
+    let labels = ["\"received\"", "\"ping-req\"", "\"stream\""];
+    let requests = |host: &Host| host.ask(|agent| agent.metric("rumord_messages_total", &labels));
+    assert_eq!(requests(&lab.hosts[0]), 0.0);
+    assert!(lab.hosts[1..5].iter().any(|host| requests(host) > 0.0));
 }

@@ -12,4 +12,5 @@ mod retention;
 mod sites;
 mod stalls;
 mod suspicions;
+mod tcp_only;
 mod tombstones;

@@ -52,6 +52,8 @@ pub enum Exchange {
     Checkpoint { began: Instant },
     /// A ping, tracked as a pending probe.
     Ping,
+    /// A request for an indirect probe, tracked likewise.
+    PingReq,
     /// A ping to the holder of a contested name.
     AskHolder {
         /// The joiner's stream.

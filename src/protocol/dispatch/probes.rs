@@ -6,10 +6,11 @@ use std::time::Duration;
 use super::Subsystems;
 use crate::member::NameHash;
 use crate::protocol::config::Spreading;
-use crate::protocol::context::Context;
+use crate::protocol::context::{Context, Punctuality};
 use crate::protocol::gossip::Fill;
 use crate::protocol::lifecycle;
 use crate::protocol::lifecycle::Departure;
+use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection};
 use crate::situation;
@@ -78,6 +79,21 @@ impl Subsystems {
             .serve_ping_req(cx, &mut self.piggyback, (from, bytes), request);
     }
 
+    /// Handles a request to probe another member that arrived over TCP.
+    pub(super) fn on_tcp_ping_req(
+        &mut self,
+        cx: &mut Context,
+        stream: StreamId,
+        request: &PingReq,
+    ) {
+        if probe::may_relay(cx, request) {
+            cx.observe_sender(&request.sender);
+            self.merge_gossip(cx, &request.gossip);
+        }
+        self.prober
+            .serve_tcp_ping_req(cx, &mut self.piggyback, stream, request);
+    }
+
     /// Handles an ack received over UDP.
     pub(super) fn on_ack(&mut self, cx: &mut Context, ack: &Ack) {
         let Some(probe) = self.prober.pending_probe(ack.seq) else {
@@ -113,7 +129,7 @@ impl Subsystems {
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ack.sender, &ack.gossip);
-        self.route_ack(cx, &probe.purpose, ack.sender.member);
+        self.route_ack(cx, &probe);
         self.sync.on_ack(
             cx,
             &mut self.piggyback,
@@ -147,7 +163,7 @@ impl Subsystems {
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ack.sender, &ack.gossip);
-        self.route_ack(cx, &probe.purpose, ack.sender.member);
+        self.route_ack(cx, &probe);
     }
 
     fn on_probe_acked(&mut self, cx: &mut Context, ack: &Ack, probe: &Probe) {
@@ -171,7 +187,8 @@ impl Subsystems {
     }
 
     /// Passes an ack to the subsystem that requested the probe.
-    fn route_ack(&mut self, cx: &mut Context, purpose: &Purpose, member: NameHash) {
+    fn route_ack(&mut self, cx: &mut Context, probe: &Probe) {
+        let member = probe.target.member;
         let Self {
             piggyback,
             prober,
@@ -179,10 +196,11 @@ impl Subsystems {
             lifecycle,
             ..
         } = self;
-        match *purpose {
+        match probe.purpose {
             Purpose::Relay { requester, seq, .. } => {
                 probe::forward_ack(cx, requester, seq);
             }
+            Purpose::TcpRelay { .. } => prober.answer_tcp_ping_req(cx, probe, Punctuality::OnTime),
             Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
             Purpose::Leave => {
                 lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Leave)
@@ -226,6 +244,23 @@ impl Subsystems {
         self.prober
             .record_indirect_ack(cx, probe.target.member, probe.sent_at);
         self.on_alive(cx, probe.target.member, probe.sent_at);
+    }
+
+    /// Like [`Self::on_nack`], for a reply over TCP, which says nothing about packet loss.
+    pub(super) fn on_tcp_nack(&mut self, cx: &mut Context, nack: &Nack) {
+        if let Some(probe) = self.prober.accept_nack(cx, nack) {
+            self.on_relay_reply(cx, &nack.sender, &probe, ProbeOutcome::Nacked);
+            self.membership
+                .on_tcp_nack(cx, &mut self.piggyback, &mut self.prober, &probe, nack);
+        }
+    }
+
+    /// Like [`Self::on_relayed_ack`], for a reply over TCP.
+    pub(super) fn on_tcp_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) {
+        if let Some((probe, _)) = self.prober.accept_relayed_ack(cx, ack) {
+            self.on_relay_reply(cx, &ack.sender, &probe, ProbeOutcome::Acked);
+            self.on_alive(cx, probe.target.member, probe.sent_at);
+        }
     }
 
     /// Treats any reply from a relay as proof that the relay is alive and reachable.
@@ -289,6 +324,10 @@ impl Subsystems {
             // the address would stay listed forever.
             Purpose::Relay { requester, seq, .. } => {
                 probe::send_nack(cx, requester, seq, probe.target.member);
+            }
+            Purpose::TcpRelay { .. } => {
+                self.prober
+                    .answer_tcp_ping_req(cx, &probe, Punctuality::OnTime)
             }
             _ => {}
         }

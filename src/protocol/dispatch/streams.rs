@@ -47,6 +47,7 @@ impl Subsystems {
             message if cx.is_silent() && !self.lifecycle.serves_while_silent(cx, &message) => {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             }
+            Message::PingReq(request) => self.on_tcp_ping_req(cx, stream, &request),
             Message::Join(join) => {
                 situation::note_if("silent-node-serves-a-join", || cx.is_silent());
                 if let Some(join) = self.lifecycle.hold_join(cx, stream, join) {
@@ -101,6 +102,8 @@ impl Subsystems {
             (Exchange::Ping | Exchange::AskHolder { .. }, Message::WrongTarget(answer)) => {
                 self.on_wrong_target(cx, &answer);
             }
+            (Exchange::PingReq, Message::Nack(nack)) => self.on_tcp_nack(cx, &nack),
+            (Exchange::PingReq, Message::RelayedAck(ack)) => self.on_tcp_relayed_ack(cx, &ack),
             (Exchange::Join { address, asked }, message) => {
                 self.on_join_reply(cx, exchange, (address, asked), message);
             }
@@ -214,6 +217,7 @@ impl Subsystems {
                 Exchange::EventHeads { .. }
                 | Exchange::Announce
                 | Exchange::Ping
+                | Exchange::PingReq
                 | Exchange::AskHolder { .. },
             )
             | None => {}

@@ -37,7 +37,7 @@ const MAINTENANCE_ROUND: Duration = Duration::from_secs(10);
 /// The relays per round during the pause tolerance.
 const ROUND_RELAYS: usize = 2;
 /// The stage of the first TCP ping, and the rounds between later ones, in case only UDP is blocked.
-const STREAM_STAGE: usize = 2;
+pub(super) const STREAM_STAGE: usize = 2;
 const STREAM_ROUNDS: u32 = 4;
 /// The number of quick rounds after the pause tolerance, and the maximum relays per round.
 const QUICK_FINAL_ROUNDS: u32 = 3;
@@ -93,6 +93,7 @@ impl Membership {
                 self.final_round(cx, piggyback, prober, member)
             }
         }
+        self.run_tcp_round(cx, piggyback, prober, member);
         self.evaluate_isolated(cx, member);
     }
 
@@ -319,7 +320,12 @@ impl Membership {
     }
 
     /// Whether `other` is a relay for `member` that is neither restarting nor itself under suspicion.
-    fn is_eligible_relay(&self, cx: &Context, other: NameHash, member: NameHash) -> bool {
+    pub(super) fn is_eligible_relay(
+        &self,
+        cx: &Context,
+        other: NameHash,
+        member: NameHash,
+    ) -> bool {
         let absent = cx.is_suspect(other) || cx.is_restarting(other);
         other != member && !absent && !self.suspicions.contains_key(&other)
     }

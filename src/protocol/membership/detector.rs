@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Membership;
-use super::confirmation::round_interval;
+use super::confirmation::{STREAM_STAGE, round_interval};
 use super::deferred::Absence;
 use super::eviction::was_evicted;
 use super::loss_test::ClosedSuspicion;
@@ -47,7 +47,11 @@ impl Membership {
                 self.count_probe(cx, probe, outcome);
                 self.on_miss(cx, piggyback, prober, probe);
             }
-            Purpose::Relayed { .. } | Purpose::Stream(_) => {
+            Purpose::Stream(_) => {
+                self.count_probe(cx, probe, outcome);
+                self.on_tcp_miss(cx, piggyback, prober, probe);
+            }
+            Purpose::Relayed { .. } => {
                 self.count_probe(cx, probe, outcome);
                 self.record_silent_relay(probe);
                 self.ping_silent_relay(cx, piggyback, prober, probe);
@@ -107,9 +111,7 @@ impl Membership {
 
     /// Counts a relay that sent neither an ack nor a nack.
     fn record_silent_relay(&mut self, probe: &Probe) {
-        if let Purpose::Relayed { .. } = probe.purpose
-            && let Some(suspicion) = self.suspicions.get_mut(&probe.target.member)
-        {
+        if let Some(suspicion) = self.suspicions.get_mut(&probe.target.member) {
             suspicion.note_silent_relay();
         }
     }
@@ -360,6 +362,13 @@ impl Membership {
             suspicion.suspect(cx.now, cx.health.awake(cx.now));
         }
         self.announce_when_due(cx, piggyback, prober, member);
+
+        // One witness can be enough before any TCP ping has shown that only UDP is blocked.
+        let lacks_tcp_ping =
+            |suspicion: &Suspicion| suspicion.stages < STREAM_STAGE && !suspicion.is_announced;
+        if self.suspicions.get(&member).is_some_and(lacks_tcp_ping) {
+            prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
+        }
 
         if is_first {
             self.start_loss_test(cx, prober, member);

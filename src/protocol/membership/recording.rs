@@ -28,7 +28,7 @@ impl Membership {
             Purpose::Diagnosis(_) | Purpose::CallBack { .. } => return,
             Purpose::Relayed { relay, .. } => (ProbeWay::Relayed, relay),
             Purpose::Relay { asker, .. } => (ProbeWay::AskedFor, asker),
-            Purpose::Stream(_) => (ProbeWay::Stream, cx.local.hash),
+            Purpose::Stream(_) | Purpose::TcpRelay { .. } => (ProbeWay::Stream, cx.local.hash),
             _ => (ProbeWay::Direct, cx.local.hash),
         };
         // A probe can outlast the generation at which it was aimed.

@@ -103,6 +103,8 @@ pub struct Suspicion {
     pub is_reported: bool,
     /// The member's longest recent stall, according to the witnesses that know it.
     pub witnessed_stall: Option<Duration>,
+    /// The time of the latest round over TCP, once the suspicion needs those.
+    pub tcp_round_at: Option<Instant>,
     suspected_at: Option<Instant>,
     phi: f64,
     late_phi: f64,
@@ -135,6 +137,7 @@ impl Suspicion {
             is_gone: false,
             is_reported: false,
             witnessed_stall: None,
+            tcp_round_at: None,
             suspected_at: None,
             phi: 0.0,
             late_phi: 0.0,

@@ -4,6 +4,7 @@
 //! limited rate. It cannot be used to reach arbitrary addresses or to amplify traffic.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::pending::{Probe, Purpose};
 use super::ping::build_ping;
@@ -29,18 +30,33 @@ impl Prober {
         member: NameHash,
         priority: Priority,
     ) -> bool {
-        let (Some(to), Some(target)) = (cx.address_of(relay), cx.target(member)) else {
-            return false;
-        };
+        let timeout = relay_timeout(cx, member);
+        let opened = self.open_ping_req(cx, piggyback, relay, member, priority, timeout);
+        if let Some((to, request)) = &opened {
+            cx.send(*to, request);
+        }
+        opened.is_some()
+    }
+
+    /// Registers an indirect probe. Returns the relay's address and the request, which must be sent.
+    pub(super) fn open_ping_req(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        relay: NameHash,
+        member: NameHash,
+        priority: Priority,
+        timeout: Duration,
+    ) -> Option<(SocketAddr, Message)> {
+        let to = cx.address_of(relay)?;
+        let target = cx.target(member)?;
         let purpose = Purpose::Relayed {
             relay,
             denied: false,
         };
-        let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
-            return false;
-        };
-        cx.timers
-            .set(Timer::Probe(seq), cx.now, relay_timeout(cx, member));
+        let seq = self.open_probe(cx, target, purpose, priority)?;
+        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+
         let flags = Flags {
             quiet: cx.is_quiet(),
         };
@@ -51,8 +67,7 @@ impl Prober {
             target,
             gossip,
         };
-        cx.send(to, &Message::PingReq(request));
-        true
+        Some((to, Message::PingReq(request)))
     }
 
     /// Matches a nack to its indirect probe. Returns `None` if it is unsolicited or part of a
@@ -184,28 +199,32 @@ fn requester_of(request: &PingReq) -> Target {
 
 /// Informs `requester` that its target has answered.
 pub fn forward_ack(cx: &mut Context, requester: SocketAddr, seq: ProbeSeq) {
-    let ack = RelayedAck {
+    let ack = build_relayed_ack(cx, seq);
+    cx.send(requester, &Message::RelayedAck(ack));
+}
+
+pub(super) fn build_relayed_ack(cx: &Context, seq: ProbeSeq) -> RelayedAck {
+    RelayedAck {
         sender: cx.sender(),
         seq,
         extensions: List::default(),
-    };
-    cx.send(requester, &Message::RelayedAck(ack));
+    }
 }
 
 /// Informs `requester` that `member` has not answered, unless it has announced a restart.
 pub fn send_nack(cx: &mut Context, requester: SocketAddr, asked: ProbeSeq, member: NameHash) {
     if !cx.is_restarting(member) {
-        let nack = build_nack(cx, asked, member);
+        let miss_rate = cx.loss.share().max(cx.health.miss_floor(cx.now));
+        let nack = build_nack(cx, asked, member, miss_rate);
         cx.send(requester, &Message::Nack(nack));
     }
 }
 
-fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash) -> Nack {
+pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rate: f64) -> Nack {
     let answered = match cx.answered_at(member) {
         Some(at) => Centiseconds::from_duration(cx.now.since(at)),
         None => Centiseconds::UNKNOWN,
     };
-    let miss_rate = cx.loss.share().max(cx.health.miss_floor(cx.now));
     Nack {
         sender: cx.sender(),
         seq,

@@ -278,6 +278,14 @@ impl Paths {
         self.watched.get(&member).is_some_and(run)
     }
 
+    /// The members that have answered over TCP since they stopped answering over UDP.
+    pub fn tcp_only(&self) -> impl Iterator<Item = NameHash> {
+        self.watched.iter().filter_map(|(&member, watched)| {
+            let [datagrams, _, streams] = &watched.runs;
+            (datagrams.misses > 0 && streams.answered >= Some(datagrams.first)).then_some(member)
+        })
+    }
+
     /// Probes `member` for the time `length`, so that it can determine which direction is blocked.
     pub fn want(&mut self, now: Instant, member: NameHash, length: Duration) {
         if let Some(watched) = self.watch(member) {

@@ -40,7 +40,13 @@ pub enum Purpose {
         /// Whether the wait was prolonged because this node was late.
         prolonged: bool,
     },
-    /// A check whether a dead member has returned, or one to be forgotten is running.
+    /// A TCP ping on behalf of a ping-req that arrived on `stream`.
+    TcpRelay {
+        stream: StreamId,
+        /// The sequence number of the request.
+        seq: ProbeSeq,
+    },
+    /// A check whether a member is running, for example a dead one. A miss has no consequence.
     Contact,
     /// A ping to a cached address.
     Remembered { address: SocketAddr },
@@ -89,6 +95,7 @@ impl Purpose {
             | Purpose::Remembered { .. }
             | Purpose::Recovery => Priority::Detection,
             Purpose::Relay { .. }
+            | Purpose::TcpRelay { .. }
             | Purpose::CallBack { .. }
             | Purpose::Admission(_)
             | Purpose::Diagnosis(_)
@@ -218,8 +225,12 @@ impl PendingProbes {
     /// The number of pings in flight on behalf of other members.
     #[must_use]
     pub fn relaying(&self) -> usize {
-        let relayed =
-            |probe: &&Probe| matches!(probe.purpose, Purpose::Relay { .. }) && !probe.timed_out;
+        let relayed = |probe: &&Probe| {
+            matches!(
+                probe.purpose,
+                Purpose::Relay { .. } | Purpose::TcpRelay { .. }
+            ) && !probe.timed_out
+        };
         let probes = self.open.iter().map(|(_, probe)| probe);
         probes.filter(relayed).count()
     }

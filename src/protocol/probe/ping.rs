@@ -24,7 +24,7 @@ const CLOCK_PINGS: u32 = 4;
 /// The number of open streams at which TCP pings are skipped. Other streams have their own limits.
 pub const STREAMS_MAX: usize = 512;
 /// The timeout of a TCP ping.
-const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Prober {
     /// Pings `member` over UDP. Does nothing if its address is unknown or the budget sheds the
@@ -330,6 +330,7 @@ pub fn probe_kind(purpose: Purpose) -> ProbeKind {
         Purpose::Relayed { .. } => ProbeKind::Relayed,
         Purpose::Stream(_)
         | Purpose::Diagnosis(Inquiry::Stream | Inquiry::FullStream)
+        | Purpose::TcpRelay { .. }
         | Purpose::CallBack { .. } => ProbeKind::Stream,
         _ => ProbeKind::Direct,
     }

@@ -35,6 +35,13 @@ impl Prober {
         punctuality: Punctuality,
     ) -> Option<(Probe, ProbeOutcome)> {
         let probe = *self.pending.get(seq)?;
+        if let Purpose::TcpRelay { .. } = probe.purpose {
+            // The stream takes only one reply, so a late ack is of no use.
+            self.close_probe(cx, seq);
+            self.answer_tcp_ping_req(cx, &probe, punctuality);
+            return None;
+        }
+
         match punctuality {
             Punctuality::Late => self
                 .void_probe(cx, seq, &probe)

@@ -158,7 +158,7 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
     let table = reader.wait_for("the forwarded attribute", |table| {
         member(table, short_name.as_str())["full_name"] == full_name
     });
-    assert_eq!(member(&table, short_name.as_str())["wire_version"], 4);
+    assert_eq!(member(&table, short_name.as_str())["wire_version"], 5);
     assert_eq!(member(&table, "old")["wire_version"], 1);
 }
 
