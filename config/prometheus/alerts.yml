@@ -388,7 +388,7 @@ groups:
           runbook: "`rumord doctor` names it, and `rumord history --member NAME` shows when."
 
       - alert: RumordHostImpaired
-        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing"}) > 0 unless on (job, kind) (rumord_problems{kind="udp-sends-failing"} and on (job) rumord:partitioned)
+        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing|packet-loss"}) > 0 unless on (job, kind) (rumord_problems{kind="udp-sends-failing"} and on (job) rumord:partitioned)
         for: 1m
         labels:
           severity: warning

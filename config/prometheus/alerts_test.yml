@@ -399,6 +399,21 @@ tests:
 
   - interval: 30s
     input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="packet-loss"}', values: 0 1 0 0 1x30}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordHostImpaired
+      - eval_time: 14m
+        alertname: RumordHostImpaired
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a, kind: packet-loss}
+            exp_annotations:
+              summary: "The host of a impairs its agent (packet-loss)"
+              description: "Other members may suspect it or declare it dead."
+              runbook: "`rumord doctor` on the host shows the error and what to check."
+
+  - interval: 30s
+    input_series:
       - {series: 'rumord_problems{job="rumord", instance="a", kind="certificate-expiring"}', values: 0 1 0 0 1x4}
     alert_rule_test:
       - eval_time: 90s

@@ -75,6 +75,7 @@ kinds! {
         ClockSkew = "clock-skew",
         AgentStalling = "agent-stalling",
         UdpSendsFailing = "udp-sends-failing",
+        PacketLoss = "packet-loss",
         AddressUnreachable = "address-unreachable",
         MemberUnhealthy = "member-unhealthy",
         ServiceFlapping = "service-flapping",

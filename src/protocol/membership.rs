@@ -24,6 +24,7 @@ mod eviction;
 mod exits;
 mod explain;
 mod flaps;
+mod host_loss;
 mod isolation;
 mod ledger;
 mod loss_test;
@@ -49,6 +50,7 @@ use crate::time::Instant;
 use deferred::DeferredVerdicts;
 use exits::Exits;
 use flaps::FlapHistory;
+use host_loss::HostLoss;
 use ledger::Ledgers;
 use loss_test::{ClosedSuspicion, LossTest};
 use quarantine::Quarantine;
@@ -62,7 +64,7 @@ pub use updates::{Source, set_own_standing};
 #[cfg(test)]
 pub use {
     deferred::KEPT_MAX, detector::MAINTENANCE_SUSPICIONS_MAX, detector::SUSPICIONS_MAX,
-    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX,
+    host_loss::SAMPLES_MAX, ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX,
 };
 
 /// Decides the status of members from probe results and gossip.
@@ -88,6 +90,7 @@ pub struct Membership {
     /// When conflicting metadata was last sent to its owner.
     conflict_sent_at: Instant,
     ledgers: Ledgers,
+    host_loss: HostLoss,
 }
 
 impl Membership {
@@ -108,6 +111,7 @@ impl Membership {
             tombstone_sent_at: Instant::ORIGIN,
             conflict_sent_at: Instant::ORIGIN,
             ledgers: Ledgers::default(),
+            host_loss: HostLoss::default(),
         }
     }
 
@@ -118,6 +122,7 @@ impl Membership {
         self.suspicions.clear();
         self.loss_tests.clear();
         self.recently_closed.clear();
+        self.host_loss = HostLoss::default();
         self.deferred = DeferredVerdicts::new(cx.local.hash);
     }
 
@@ -129,6 +134,11 @@ impl Membership {
     /// The time of the latest reply from any member.
     pub fn last_contact(&self) -> Instant {
         self.contact_at
+    }
+
+    /// The share of recent probes that were lost, if this node's own host is the likely cause.
+    pub fn host_loss(&self, cx: &Context) -> Option<f64> {
+        self.host_loss.share(cx)
     }
 
     /// The number of open suspicions.

@@ -452,6 +452,13 @@ impl Node {
         Some(self.subsystems.membership.allowance(&self.cx, name.hash()))
     }
 
+    /// The share of recent probes that were lost, if this node's own host is the likely cause. That needs
+    /// lasting loss towards most of its peers, at least two, and within its own zone.
+    #[must_use]
+    pub fn host_loss(&self) -> Option<f64> {
+        self.subsystems.membership.host_loss(&self.cx)
+    }
+
     /// The members whose [decision](Self::decision) says that their process has exited.
     pub fn exited_members(&self) -> impl Iterator<Item = NodeName> {
         self.cx

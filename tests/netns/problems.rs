@@ -47,6 +47,22 @@ pub fn a_broken_path_and_its_repair_are_in_the_history() {
     await_entry("path-repaired");
 }
 
+pub fn only_a_lossy_host_reports_packet_loss() {
+    let lab = cluster(3);
+    let (lossy, healthy) = lab.hosts.split_first().unwrap();
+    let quarter = "meta l4proto udp numgen random mod 4 == 0 drop";
+    lossy.filter(quarter);
+    for host in healthy {
+        host.filter(&format!("ip saddr {} {quarter}", v4(1)));
+    }
+
+    lossy.ask(|agent| await_problem(agent, "packet-loss", "loses packets"));
+    assert!(lossy.ask(failed_checks).contains("went unanswered"));
+    for host in healthy {
+        assert!(!host.ask(|agent| has_problem(agent, "packet-loss")));
+    }
+}
+
 pub fn failed_udp_sends_are_a_problem() {
     let lab = cluster(3);
     lab.hosts[0].nft(

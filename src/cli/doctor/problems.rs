@@ -55,7 +55,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         }
         Kind::MemberCrashing | Kind::MemberFlapping => ("member", kind.as_str()),
         Kind::CertificateExpired | Kind::CertificateExpiring => ("tls", kind.as_str()),
-        Kind::AgentStalling | Kind::UdpSendsFailing => ("host", kind.as_str()),
+        Kind::AgentStalling | Kind::UdpSendsFailing | Kind::PacketLoss => ("host", kind.as_str()),
         Kind::ServiceDown | Kind::ServiceFlapping => ("service", kind.as_str()),
         Kind::RestartOverdue | Kind::MemberUnhealthy => return ("member", None),
         Kind::ServiceDegraded => return ("service", None),

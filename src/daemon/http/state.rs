@@ -78,6 +78,10 @@ pub trait Membership: Send + Sync + 'static {
     fn allowance(&self, _name: NodeName) -> Pending<Result<Option<Allowance>, Stopped>> {
         Box::pin(async { Ok(None) })
     }
+    /// The share of probes that this host loses, if that is a problem. The default has none.
+    fn host_loss(&self) -> Pending<Result<Option<f64>, Stopped>> {
+        Box::pin(async { Ok(None) })
+    }
     /// The suspect and dead members whose process was seen to exit. The default has none.
     fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
@@ -207,6 +211,11 @@ impl Membership for Node {
     fn allowance(&self, name: NodeName) -> Pending<Result<Option<Allowance>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.allowance(name).await })
+    }
+
+    fn host_loss(&self) -> Pending<Result<Option<f64>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.host_loss().await })
     }
 
     fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {

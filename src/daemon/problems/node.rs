@@ -42,6 +42,19 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
     all
 }
 
+/// The problem of a host that loses this `share` of its probes.
+pub(in crate::daemon) fn packet_loss(share: f64) -> Finding {
+    Finding::new(
+        Kind::PacketLoss,
+        "This host loses packets",
+        format!(
+            "{:.0} % of its recent UDP probes of running members went unanswered",
+            100.0 * share
+        ),
+        "check its network card, link and firewall, or the network if many agents report this",
+    )
+}
+
 fn key_mismatch(stranger: &RejectedSource) -> Finding {
     let address = stranger.address.to_string();
     let (detail, remedy) = match stranger.reason.as_str() {

@@ -232,6 +232,11 @@ impl Node {
     }
 
     #[cfg(feature = "status")]
+    pub(crate) async fn host_loss(&self) -> Result<Option<f64>, Stopped> {
+        self.call(|driver| driver.core().host_loss()).await
+    }
+
+    #[cfg(feature = "status")]
     pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().exited_members().collect())
             .await

@@ -268,6 +268,8 @@ impl Membership {
         member: NameHash,
         asked_at: Instant,
     ) {
+        self.host_loss.on_alive(cx, member);
+
         let stale = cx.now.since(asked_at) > STALE_PROOF;
         let suspicion = self.suspicions.get(&member);
         if suspicion.is_some_and(|suspicion| suspicion.is_disproved_by(asked_at, stale)) {

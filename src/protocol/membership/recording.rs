@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::explain::phi_by_source;
+use super::host_loss::HostLoss;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
 use super::{Membership, origins};
 use crate::member::{NameHash, Standing, Status};
@@ -16,6 +17,7 @@ impl Membership {
     /// Counts a finished probe and records it.
     pub fn count_probe(&mut self, cx: &mut Context, probe: &Probe, outcome: ProbeOutcome) {
         cx.stats.probes.add((probe_kind(probe.purpose), outcome), 1);
+        self.host_loss.record(probe, outcome);
         self.record_probe(cx, probe, outcome);
     }
 
@@ -253,5 +255,6 @@ impl Membership {
     /// Discards all recorded evidence.
     pub fn clear_ledger(&mut self) {
         self.ledgers = Ledgers::default();
+        self.host_loss = HostLoss::default();
     }
 }

@@ -85,6 +85,7 @@ pub(crate) fn list_doc() -> Operation {
 /// The problems that are known without asking other members, which is all but those of locks.
 pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let stalls = app.node.event_stalls().await.unwrap_or_default();
+    let host_loss = app.node.host_loss().await.unwrap_or_default();
     let recent = app.metrics.incidents().clone();
     let own = api::AgentInfo::new(snapshot, &app.process);
     let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
@@ -110,6 +111,7 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     };
     all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
+    all.extend(host_loss.map(node::packet_loss));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
     all
