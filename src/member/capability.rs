@@ -30,6 +30,8 @@ pub enum Capability {
     Zones,
     /// The peer accepts requests for indirect probes over TCP.
     TcpRelay,
+    /// The peer reports its stalls.
+    Stalls,
 }
 
 impl Capability {
@@ -46,7 +48,7 @@ impl Capability {
             | Capability::KeyedState
             | Capability::Checkpoints => 3,
             Capability::Zones => 4,
-            Capability::TcpRelay => 5,
+            Capability::TcpRelay | Capability::Stalls => 5,
         }
     }
 }

@@ -141,6 +141,11 @@ impl Membership {
         self.host_loss.share(cx)
     }
 
+    /// Records that UDP has shown `member` to be running, directly or through a relay.
+    pub fn note_udp_from(&mut self, cx: &Context, member: NameHash) {
+        self.host_loss.on_heard(cx, member);
+    }
+
     /// The number of open suspicions.
     pub fn suspicion_count(&self) -> usize {
         self.suspicions.len()

@@ -171,7 +171,8 @@ impl Prober {
 
     /// Drops probes too old for even a late ack.
     pub fn expire_probes(&mut self, cx: &Context) {
-        self.pending.expire(cx.now, 2 * cx.config.pause_tolerance);
+        let lifetime = 2 * cx.config.pause_tolerance.max(ping::STREAM_PING_TIMEOUT);
+        self.pending.expire(cx.now, lifetime);
     }
 
     /// Allocates a sequence number for a ping that is neither tracked nor budgeted.

@@ -177,8 +177,12 @@ fn assert_last_dies(lab: &Lab, signal: Signal) {
     failed.ask(|agent| agent.signal(signal));
 
     for host in survivors {
-        host.wait_for("the death", |table| status(table, &name) == "dead");
-        assert!(host.events("member-dead") <= 1, "{:#}", host.table());
+        // A verdict of an isolated agent is no event.
+        poll("the death", || {
+            (host.events("member-dead") > 0).then_some(())
+        });
+        let table = host.wait_for("the status", |table| status(table, &name) == "dead");
+        assert_eq!(host.events("member-dead"), 1, "{table:#}");
     }
 }
 

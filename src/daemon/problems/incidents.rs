@@ -1,21 +1,23 @@
 //! Problems that come and go: pauses, crashes and failed sends.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::named;
 use super::planned::{Plans, Symptom};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::telemetry::incidents::{Incident, Incidents, WINDOW};
+use crate::daemon::telemetry::incidents::{Incident, Incidents, STALLS_WINDOW, WINDOW};
 use crate::member::Status;
 use crate::node::{MemberView, Snapshot};
 
 /// The number of equal incidents that make a problem.
 const REPEATS_MIN: usize = 3;
-/// The same for brief stalls. Peers learn to tolerate them, so only this agent can report them.
-const BRIEF_STALLS_MIN: usize = 10;
 /// Failed sends are a problem from this number and this percentage.
 const FAILED_SENDS_MIN: u64 = 5;
 const FAILED_PERCENT_MIN: u64 = 5;
+/// Shorter stalls are a problem once they add up to this.
+const STALLED_MIN: Duration = Duration::from_secs(5);
+const STALL_TITLE: &str = "This agent keeps stalling";
 const STALL_REMEDY: &str = "check the host for CPU limits, swapping and VM pauses";
 
 pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec<Finding> {
@@ -27,12 +29,28 @@ pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec
         frequent.filter_map(|(incident, count)| repeated(incident, count, incidents, snapshot));
     let (flapping, mut all): (Vec<_>, Vec<_>) =
         repeated.partition(|it| it.kind() == Some(Kind::MemberFlapping));
-    // Long stalls come first, and make a finding about brief ones redundant.
-    all.dedup_by(|one, other| one.title == other.title);
+
+    let is_stalling = |finding: &Finding| finding.kind() == Some(Kind::AgentStalling);
+    if !all.iter().any(is_stalling) {
+        all.extend(frequent_stalls(incidents));
+    }
     all.extend(merge_flapping(flapping));
     all.extend(overdue_restarts(incidents, snapshot));
     all.extend(failed_sends(incidents, snapshot));
     all
+}
+
+/// Peers learn to tolerate short stalls, so only this agent can report them.
+fn frequent_stalls(incidents: &Incidents) -> Option<Finding> {
+    let stalled = incidents.stalled_for();
+    (stalled >= STALLED_MIN).then(|| {
+        let detail = format!(
+            "it was paused for at least {} s of the last {} s",
+            stalled.as_secs(),
+            STALLS_WINDOW.as_secs()
+        );
+        Finding::new(Kind::AgentStalling, STALL_TITLE, detail, STALL_REMEDY)
+    })
 }
 
 /// Several members that flap probably have a common cause.
@@ -64,22 +82,13 @@ fn repeated(
         WINDOW.as_secs() / 60
     );
     let history = |name| format!("`rumord history --member {name}` shows when");
-    let stalling = |length| {
-        Finding::new(
-            Kind::AgentStalling,
-            "This agent keeps stalling",
-            format!("it was paused for over {length} {often}"),
-            STALL_REMEDY,
-        )
-    };
-
     Some(match incident {
-        Incident::Stall => Finding {
-            remedy: format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
-            ..stalling("a second")
-        },
-        Incident::BriefStall if count < BRIEF_STALLS_MIN => return None,
-        Incident::BriefStall => stalling("half a second"),
+        Incident::Stall => Finding::new(
+            Kind::AgentStalling,
+            STALL_TITLE,
+            format!("it was paused for over a second {often}"),
+            format!("{STALL_REMEDY}; {}", history(&snapshot.local)),
+        ),
         Incident::Pause(name) | Incident::Crash(name)
             if !snapshot
                 .member(name.as_str())
@@ -151,4 +160,29 @@ fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
             "check this host's firewall, routes and conntrack table",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_frequent_long_stalls_add_up_to_a_problem() {
+        for (count, millis, is_problem) in [
+            (17, 300, true),
+            (16, 300, false),
+            (500, 200, false),
+            (1, 30_000, false),
+        ] {
+            let mut incidents = Incidents::default();
+            for _ in 0..count {
+                incidents.on_late_timer(Duration::from_millis(millis));
+            }
+            assert_eq!(
+                frequent_stalls(&incidents).is_some(),
+                is_problem,
+                "{count} of {millis} ms"
+            );
+        }
+    }
 }

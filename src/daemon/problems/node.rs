@@ -51,7 +51,7 @@ pub(in crate::daemon) fn packet_loss(share: f64) -> Finding {
             "{:.0} % of its recent UDP probes of running members went unanswered",
             100.0 * share
         ),
-        "check its network card, link and firewall, or the network if many agents report this",
+        "check its network card and link; if several agents report this, start with the highest share",
     )
 }
 

@@ -14,12 +14,12 @@ const SENDS_WINDOW: Duration = Duration::from_secs(30);
 /// The time after a leave or an announcement for which a member counts as restarting.
 #[cfg(feature = "status")]
 pub(in crate::daemon) const RESTART_TIME: Duration = Duration::from_secs(60);
+/// The time over which the agent's own stalls are added up.
+pub(in crate::daemon) const STALLS_WINDOW: Duration = Duration::from_secs(2 * 60);
 /// A running member refutes a suspicion sooner than this.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The lateness of timers from which the agent counts as stalled.
 const STALL_MIN: Duration = Duration::from_secs(1);
-/// The lateness from which shorter stalls count if they are frequent.
-const BRIEF_STALL_MIN: Duration = Duration::from_millis(500);
 /// Maximum incidents kept; the oldest are dropped.
 const INCIDENTS_MAX: usize = 4096;
 
@@ -31,8 +31,6 @@ pub(in crate::daemon) enum Incident {
     Crash(NodeName),
     /// This process did not run.
     Stall,
-    /// This process did not run, possibly for less than a [`Stall`](Self::Stall).
-    BriefStall,
 }
 
 /// A leave or an announced restart.
@@ -50,6 +48,7 @@ pub(in crate::daemon) struct Incidents {
     /// The member whose next event is a refutation.
     refuting: Option<NodeName>,
     sends: VecDeque<(Instant, SendFailures)>,
+    stalls: VecDeque<(Instant, Duration)>,
 }
 
 /// The length of the stall that `event` reveals.
@@ -62,17 +61,19 @@ pub(super) fn stall(event: &Event) -> Option<Duration> {
     }
 }
 
-/// Whether `event` reveals at least a brief stall.
-pub(super) fn is_brief_stall(event: &Event) -> bool {
-    matches!(*event, Event::Late(length) if length >= BRIEF_STALL_MIN)
-}
-
 impl Incidents {
     pub(in crate::daemon) fn add(&mut self, at: Instant, incident: Incident) {
         if self.recent.len() >= INCIDENTS_MAX {
             self.recent.pop_front();
         }
         self.recent.push_back((at, incident));
+    }
+
+    pub(in crate::daemon) fn on_late_timer(&mut self, lateness: Duration) {
+        if lateness >= PAUSE_MIN {
+            self.stalls
+                .push_back((Instant::now(), lateness.min(STALL_MIN)));
+        }
     }
 
     pub(super) fn on_refutation(&mut self, member: &NodeName, lasted: Duration) {
@@ -135,6 +136,7 @@ impl Incidents {
     pub(super) fn expire(&mut self) {
         self.recent.retain(|(at, _)| at.elapsed() < WINDOW);
         self.sends.retain(|(at, _)| at.elapsed() < SENDS_WINDOW);
+        self.stalls.retain(|(at, _)| at.elapsed() < STALLS_WINDOW);
         self.departures.retain(|_, it| it.at.elapsed() < WINDOW);
     }
 }
@@ -157,6 +159,12 @@ impl Incidents {
             .is_some_and(|it| it.at.elapsed() < RESTART_TIME)
     }
 
+    /// The sum of the agent's recent stalls. Each counts for at most a second, so that only frequent ones
+    /// add up.
+    pub(in crate::daemon) fn stalled_for(&self) -> Duration {
+        self.stalls.iter().map(|&(_, length)| length).sum()
+    }
+
     /// The recent intervals with failed sends.
     pub(in crate::daemon) fn send_failures(&self) -> impl Iterator<Item = &SendFailures> {
         self.sends.iter().map(|(_, it)| it)
@@ -167,7 +175,7 @@ impl Incidents {
     pub(in crate::daemon) fn excuse(&mut self, is_excused: impl Fn(&NodeName) -> bool) {
         self.recent.retain(|(_, incident)| match incident {
             Incident::Pause(member) | Incident::Crash(member) => !is_excused(member),
-            Incident::Stall | Incident::BriefStall => true,
+            Incident::Stall => true,
         });
     }
 }

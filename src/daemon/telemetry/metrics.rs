@@ -158,13 +158,12 @@ impl Metrics {
             self.incidents().add(Instant::now(), Incident::Stall);
             self.stalls.send_replace(length);
         }
-        if incidents::is_brief_stall(event) {
-            self.incidents().add(Instant::now(), Incident::BriefStall);
-        }
-
         match event {
             Event::ProbeAnswered(rtt) => self.probe_rtt.record(rtt.as_secs_f64()),
-            Event::Late(lateness) => self.lateness.record(lateness.as_secs_f64()),
+            Event::Late(lateness) => {
+                self.lateness.record(lateness.as_secs_f64());
+                self.incidents().on_late_timer(*lateness);
+            }
             Event::Mistake {
                 member,
                 status,

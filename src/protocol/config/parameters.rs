@@ -32,7 +32,7 @@ macro_rules! with_parameters {
                 "Number of indirect probes after a missed ack, 1 to 16. Later rounds use more";
             late_threshold: duration;
             phi_suspect: decimal => DETECTION, "PHI",
-                "Phi threshold for marking a member suspect, 1 to 50";
+                "Phi at which a member is suspect, 1 to 50; raise it to allow longer stalls";
             phi_late: decimal => DETECTION, "PHI",
                 "Phi that must accrue after the pause tolerance before a member is declared dead, \
                  0.1 to 50";

@@ -12,8 +12,6 @@ use crate::wire::{Ack, Extension};
 
 /// The time after which a stall counts half.
 const HALF_LIFE: Duration = Duration::from_secs(30 * 60);
-/// The lifetime of a peer's report in probe periods. Regular observers refresh it every eight.
-const REPORT_PERIODS: u32 = 32;
 
 /// The length of a stall, and the time at which this node learned of it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,13 +76,11 @@ impl Context {
         }
     }
 
-    /// The longest recent stall of `member`, which is zero if it is steady. `None` without a recent ack.
+    /// The longest recent stall of `member`, which is zero if it is steady. `None` before its first ack.
     pub fn stall_of(&self, member: NameHash) -> Option<Duration> {
         if member == self.local.hash {
             return Some(self.own_stall().unwrap_or_default());
         }
-        let stall = self.contact(member)?.stall?;
-        let lifetime = REPORT_PERIODS * self.config.probe_period;
-        (self.now.since(stall.at) <= lifetime).then_some(stall.length)
+        Some(self.contact(member)?.stall?.faded(self.now))
     }
 }

@@ -241,6 +241,7 @@ impl Subsystems {
         self.on_relay_reply(cx, &ack.sender, &probe, outcome);
         self.membership
             .sample_indirect_ack(cx, probe.target.member, ack, denied);
+        self.membership.note_udp_from(cx, probe.target.member);
         self.prober
             .record_indirect_ack(cx, probe.target.member, probe.sent_at);
         self.on_alive(cx, probe.target.member, probe.sent_at);

@@ -226,11 +226,18 @@ impl Subsystems {
 
     /// Handles an outgoing stream that the peer's host refused.
     pub(super) fn on_exchange_refused(&mut self, cx: &mut Context, exchange: ExchangeId) {
-        if self.watches.enabled
-            && let Some(target) = self.prober.tcp_ping_target(exchange)
+        if let Some(target) = self.prober.tcp_ping_target(exchange)
+            && cx.target(target.member) == Some(target)
         {
-            self.membership
-                .on_ping_refused(cx, &mut self.piggyback, &mut self.prober, target);
+            let member = target.member;
+            if self.watches.enabled {
+                self.membership.on_ping_refused(member);
+            }
+            // A firewall that rejects TCP does so whether or not the member is running.
+            if !self.prober.is_tcp_failing(member) {
+                self.membership
+                    .waive_allowance(cx, &mut self.piggyback, &mut self.prober, member);
+            }
         }
         self.on_exchange_ended(cx, exchange);
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::Membership;
 use super::suspicion::{Phase, Suspicion};
-use crate::member::{NameHash, Status};
+use crate::member::{Capability, NameHash, Status};
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::{Allowance, AllowanceBasis};
@@ -32,9 +32,13 @@ const PHI_OF_LONGEST_STALL: f64 = 2.0;
 impl Membership {
     /// The silence that `member` is allowed before this node announces a suspicion.
     pub fn allowance(&self, cx: &Context, member: NameHash) -> Allowance {
+        // This node's own report may be old, but the first witnesses are the member's regular observers.
         let suspicion = self.suspicions.get(&member);
         let witnessed = suspicion.and_then(|suspicion| suspicion.witnessed_stall);
-        let stall = cx.stall_of(member).max(witnessed);
+        let stall = match cx.supports(member, Capability::Stalls) {
+            Some(false) => Some(Duration::ZERO),
+            _ => cx.stall_of(member).max(witnessed),
+        };
 
         let minimum = silence_explained_by(cx, cx.assumed_stall());
         let (basis, silence) = match (suspicion, stall) {
@@ -48,7 +52,7 @@ impl Membership {
         Allowance {
             silence,
             basis,
-            longest_stall: stall.filter(|stall| !stall.is_zero()),
+            longest_stall: stall.filter(|&stall| stall > cx.assumed_stall()),
         }
     }
 
@@ -69,7 +73,7 @@ impl Membership {
     }
 
     /// Ends the allowance of a silent member whose process is no longer at its address.
-    pub(super) fn waive_allowance(
+    pub fn waive_allowance(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -91,14 +95,17 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        if self.allowance_left(cx, member) > Some(Duration::ZERO) {
-            prober.ping(cx, piggyback, member, Purpose::Suspicion);
+        match self.allowance_left(cx, member) {
+            None => {}
+            Some(Duration::ZERO) => self.announce(cx, piggyback, prober, member),
+            Some(_) => {
+                prober.ping(cx, piggyback, member, Purpose::Suspicion);
+                self.announce_when_due(cx, piggyback, prober, member);
+            }
         }
-        self.announce_when_due(cx, piggyback, prober, member);
     }
 
-    /// Makes `member` suspect if neither loss nor a stall explains its silence. If only a stall does, sets
-    /// the timer.
+    /// Once loss is ruled out, makes `member` suspect now or at the end of its allowance.
     pub(super) fn announce_when_due(
         &mut self,
         cx: &mut Context,
@@ -109,8 +116,14 @@ impl Membership {
         let Some(left) = self.allowance_left(cx, member) else {
             return;
         };
-        if left.is_zero() || cx.is_suspect(member) {
+        if self.allowance(cx, member).silence.is_zero() || cx.is_suspect(member) {
             return self.announce(cx, piggyback, prober, member);
+        }
+
+        // Only the timer ends an allowance. If this node has stalled, the member's ack may still be queued.
+        let deadline = cx.timers.deadline(Timer::Allowance(member));
+        if deadline.is_some_and(|deadline| deadline <= cx.now) {
+            return;
         }
 
         situation::note("suspicion-waits-for-the-allowance");

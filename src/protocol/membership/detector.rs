@@ -19,7 +19,7 @@ use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::situation;
 use crate::time::Instant;
-use crate::wire::{Extension, Nack, Target};
+use crate::wire::{Extension, Nack};
 
 /// The maximum number of open suspicions. Further misses are ignored until the next probe.
 pub const SUSPICIONS_MAX: usize = 64;
@@ -185,19 +185,10 @@ impl Membership {
         }
     }
 
-    /// Records that the host of `target` refused a TCP ping. That adds no phi.
-    pub fn on_ping_refused(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        target: Target,
-    ) {
-        if cx.target(target.member) == Some(target)
-            && let Some(suspicion) = self.suspicions.get_mut(&target.member)
-        {
+    /// Records that the host of `member` refused a TCP ping. That adds no phi.
+    pub fn on_ping_refused(&mut self, member: NameHash) {
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
             suspicion.is_refused = true;
-            self.waive_allowance(cx, piggyback, prober, target.member);
         }
     }
 
@@ -268,8 +259,6 @@ impl Membership {
         member: NameHash,
         asked_at: Instant,
     ) {
-        self.host_loss.on_alive(cx, member);
-
         let stale = cx.now.since(asked_at) > STALE_PROOF;
         let suspicion = self.suspicions.get(&member);
         if suspicion.is_some_and(|suspicion| suspicion.is_disproved_by(asked_at, stale)) {

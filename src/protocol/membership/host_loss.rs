@@ -1,8 +1,8 @@
 //! Finds out whether this node's own host loses packets. The result is for operators and changes no status.
 //!
-//! A scheduled probe counts as lost if its ack never arrives, although the member soon answers another probe.
-//! A failed member answers none, and a stalled one answers all of them late. The host is to blame if the
-//! loss lasts and affects most peers, including those of its own site.
+//! A scheduled probe counts as lost if its ack never arrives, although UDP soon shows that the member runs.
+//! A failed or firewalled member shows nothing, and a stalled one answers all probes late. The host is to blame
+//! if the loss lasts and affects most peers, including those of its own site.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,9 +13,11 @@ use crate::protocol::stats::ProbeOutcome;
 use crate::time::{Instant, nanos};
 use crate::wire::Target;
 
-/// The number of probes kept, which the schedule sends in about 120 periods.
+/// The probe periods for which a sample counts.
+const WINDOW_PERIODS: u32 = 120;
+/// The number of probes kept, which the schedule sends in about that time.
 pub const SAMPLES_MAX: usize = 136;
-/// The probe periods within which a member must answer for a miss to count as a loss.
+/// The probe periods within which a member must be heard for a miss to count as a loss.
 const PROOF_PERIODS: u32 = 5;
 /// The probe periods that must have a loss, and that the losses of each lossy path must span. The end of
 /// one cut reaches neither.
@@ -78,8 +80,8 @@ impl HostLoss {
         });
     }
 
-    /// Counts the recent misses of `member` as lost, because it has just answered.
-    pub fn on_alive(&mut self, cx: &Context, member: NameHash) {
+    /// Counts the recent misses of `member` as lost, because it is running.
+    pub fn on_heard(&mut self, cx: &Context, member: NameHash) {
         let since = cx.now.before(PROOF_PERIODS * cx.config.probe_period);
         let latest_first = self.0.iter_mut().rev();
         for sample in latest_first.take_while(|sample| sample.sent_at >= since) {
@@ -91,11 +93,14 @@ impl HostLoss {
 
     /// The share of lost probes, if this host is their likely cause.
     pub fn share(&self, cx: &Context) -> Option<f64> {
+        let since = cx.now.before(WINDOW_PERIODS * cx.config.probe_period);
+        let counts = |sample: &&Sample| sample.fate != Fate::Missed && sample.sent_at >= since;
+
         let own_site = cx.site_of(cx.local.hash);
         let mut all = Tally::default();
         let mut nearby = Tally::default();
         let mut peers = BTreeMap::<NameHash, Tally>::new();
-        for sample in self.0.iter().filter(|sample| sample.fate != Fate::Missed) {
+        for sample in self.0.iter().filter(counts) {
             let member = sample.target.member;
             all.add(sample);
             peers.entry(member).or_default().add(sample);

@@ -227,7 +227,7 @@ fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
 }
 
 /// The time for which a member may still be paused, as seen from this node. The silence that another site
-/// has counted may be that of the link. A suspect was silent for up to a probe period before it became one.
+/// has counted may be that of the link. A suspect is taken to have been silent for a probe period already.
 fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
     let silence = match entry.record.standing.status {
         Status::Suspect => cx.now.since(entry.since) + cx.config.probe_period,

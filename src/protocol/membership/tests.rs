@@ -29,6 +29,9 @@ fn probe_until(
             Timer::Suspicion(member) => {
                 membership.on_suspicion_timer(cx, piggyback, &mut prober, member, on_time)
             }
+            Timer::Allowance(member) => {
+                membership.on_allowance_timer(cx, piggyback, &mut prober, member)
+            }
             _ => {}
         }
     }

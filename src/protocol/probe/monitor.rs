@@ -27,6 +27,11 @@ impl Prober {
         self.paths.is_blocked(member)
     }
 
+    /// Whether a TCP ping of `member` has failed while it was running, and none has succeeded since.
+    pub fn is_tcp_failing(&self, member: NameHash) -> bool {
+        self.paths.has_missed(member, Way::Streams)
+    }
+
     /// Records a probe that timed out while this node was on time.
     pub(super) fn record_path_miss(
         &mut self,
@@ -48,7 +53,7 @@ impl Prober {
         if way == Way::Streams {
             // An ack over UDP distinguishes blocked TCP from a dead member.
             self.ping(cx, piggyback, member, Purpose::Path { large: false });
-        } else if way == Way::Datagrams && self.paths.has_missed(member) {
+        } else if way == Way::Datagrams && self.paths.has_missed(member, way) {
             self.paths.want_large(cx.now, member);
         }
     }

@@ -264,10 +264,10 @@ impl Paths {
         self.watched.contains_key(&member)
     }
 
-    /// Whether `member` has a validated UDP miss since its last ack.
+    /// Whether `member` has a validated miss on this `way` since its last ack there.
     #[must_use]
-    pub fn has_missed(&self, member: NameHash) -> bool {
-        let run = |watched: &Watched| watched.runs[Way::Datagrams as usize].misses > 0;
+    pub fn has_missed(&self, member: NameHash, way: Way) -> bool {
+        let run = |watched: &Watched| watched.runs[way as usize].misses > 0;
         self.watched.get(&member).is_some_and(run)
     }
 

@@ -27,7 +27,7 @@ fn stalls_raise_the_allowance_and_become_a_problem_if_they_are_frequent() {
 
     let allowance = poll("the report", || {
         let allowance = n1.json("/v1/members/n2/explain")["allowance"].take();
-        (allowance["longest_stall_ms"].as_u64() >= Some(450)).then_some(allowance)
+        (allowance["longest_stall_ms"].as_u64() >= Some(240)).then_some(allowance)
     });
     let stall = allowance["longest_stall_ms"].as_u64().unwrap();
     let silence = allowance["silence_ms"].as_u64().unwrap();

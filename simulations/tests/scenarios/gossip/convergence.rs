@@ -158,12 +158,20 @@ fn evicted_members_detect_convergence() {
     let (mut world, nodes) = settled(4, 30);
     evict(&mut world, &[nodes[3], nodes[17]]);
     for subject in [nodes[5], nodes[8], nodes[11]] {
+        let before = world.process(subject).node.fingerprint();
         world.accuse(nodes[0], subject);
         for &id in &nodes {
             world.await_agreement(id, seconds(10.0), PAUSE);
         }
-        times(&mut world, &nodes, seconds(10.0));
+        // An evicted member gets no push, so it is converged on the previous table at first.
+        world.run_until(seconds(10.0), |world| {
+            let table = |id| world.process(id).node.fingerprint();
+            nodes
+                .iter()
+                .all(|&id| table(id) != before && complete(world, id))
+        });
         for &id in &nodes {
+            assert_ne!(world.process(id).node.fingerprint(), before, "{id}");
             assert_eq!(counted(&world, id), (28, 28, true), "{id}");
         }
     }

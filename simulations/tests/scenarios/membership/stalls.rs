@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rumord::member::Status;
 use rumord::protocol::{AllowanceBasis, Config, EventKind, SuspicionOutcome};
-use rumord_sim::{Latency, Link, Options, ProcessId, Restart, World};
+use rumord_sim::{Latency, Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{quiet_cluster, seconds, settled, settled_with_watches};
 
@@ -243,4 +243,45 @@ fn witnesses_supply_the_report_that_a_node_lacks() {
     let is_alive = |&&id: &&ProcessId| world.status(nodes[0], id) == Some(Status::Alive);
     // The regular probes alone would have missed a quarter of them.
     assert!(failed.iter().filter(is_alive).count() <= 3);
+}
+
+#[test]
+fn a_stall_of_the_observer_does_not_use_up_the_allowance() {
+    let (mut world, nodes) = settled(1, 3);
+    stall(&mut world, &nodes[..1], 1.5..2.4, 10);
+    let since = world.now();
+
+    // The observer stalls at every point of its exchange with the relay.
+    for millis in 20..200 {
+        world.pause(nodes[1], seconds(0.2));
+        world.report_traffic(nodes[0], nodes[1], 0, 1);
+        world.run_for(Duration::from_millis(millis));
+        world.pause(nodes[0], seconds(1.0));
+        world.run_for(seconds(8.0));
+    }
+    assert_eq!(
+        world
+            .news_of(nodes[1], EventKind::MemberSuspect, since)
+            .count(),
+        0
+    );
+}
+
+#[test]
+fn a_closed_port_or_another_process_ends_the_allowance_without_watches() {
+    for is_replaced in [false, true] {
+        let (mut world, nodes) = settled(1, 5);
+        stall(&mut world, &nodes[1..2], 1.5..2.4, 10);
+        world.run_for(seconds(60.0));
+
+        world.exit(nodes[1]);
+        if is_replaced {
+            let address = Some(world.address(nodes[1]));
+            world.start(Start {
+                address,
+                ..Start::named("other")
+            });
+        }
+        assert!(time_until(&mut world, nodes[1], Status::Suspect) < 1.5);
+    }
 }

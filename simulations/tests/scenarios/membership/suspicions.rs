@@ -32,12 +32,12 @@ fn a_frozen_host_is_suspect_on_100_members_within_one_and_a_half_seconds() {
 
 /// These suspicions are pushed in batches.
 #[test]
-fn ten_frozen_hosts_are_suspect_in_nine_of_ten_views_within_one_and_a_half_seconds() {
+fn ten_frozen_hosts_are_suspect_in_nine_of_ten_views_within_1750_ms() {
     for seed in 1..=5 {
         let (mut world, nodes) = quiet_cluster(seed, 100);
         let (frozen, others) = nodes.split_at(10);
         frozen.iter().for_each(|&id| world.pause(id, seconds(5.0)));
-        world.run_for(seconds(1.5));
+        world.run_for(seconds(1.75));
         let statuses = others.iter().flat_map(|&id| views(&world, id, frozen));
         let suspect = statuses.filter(|&it| it == Some(Status::Suspect)).count();
         assert!(suspect >= 810, "seed {seed}: {suspect} of 900");

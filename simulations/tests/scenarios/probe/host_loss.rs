@@ -121,3 +121,15 @@ fn stalls_a_cut_failures_and_slight_loss_blame_no_host() {
         assert_eq!(reporters(&mut world, 130), [], "failures");
     }
 }
+
+#[test]
+fn blocked_udp_is_no_packet_loss() {
+    for blocked in 1..=3 {
+        let (mut world, nodes) = settled(1, 4);
+        for &id in &nodes[..blocked] {
+            world.deafen(id, Carried::Datagrams);
+            world.mute(id, Carried::Datagrams);
+        }
+        assert_eq!(reporters(&mut world, 150), []);
+    }
+}

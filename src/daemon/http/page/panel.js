@@ -239,7 +239,7 @@ function named(name) {
 }
 
 function facts(answer, member) {
-  const { thresholds: needed, heartbeats: beats, own } = answer;
+  const { thresholds: needed, heartbeats: beats, allowance, own } = answer;
   const source = SOURCES[answer.rule] ?? answer.rule;
   const rule = answer.rule_time ? `${source}, at ${exactly(answer.rule_time)}` : source;
   const rows = [
@@ -252,6 +252,8 @@ function facts(answer, member) {
     needed && ["Thresholds", `suspect at ${phi(needed.phi_suspect)}; dead at `
       + `${phi(needed.phi_dead)}, of which ${phi(needed.phi_late)} after `
       + seconds(needed.pause_tolerance_ms)],
+    allowance && ["Allowance", `${seconds(allowance.silence_ms)} of silence, because `
+      + visible(allowance.reason)],
     beats && ["Heartbeats", `last ${exactly(beats.last)}, every ${seconds(beats.mean_ms)} `
       + `(± ${seconds(beats.deviation_ms)})`],
     own && ["This node", ownState(own)],

@@ -168,10 +168,14 @@ impl api::Allowance {
     fn new(allowance: Allowance) -> Self {
         let stall = allowance.longest_stall.unwrap_or_default().as_secs_f64();
         let reason = match allowance.basis {
-            AllowanceBasis::Steady => "it reports no stalls",
-            AllowanceBasis::Stalls => &format!("its longest recent stall counts as {stall:.2} s"),
+            AllowanceBasis::Steady => "it has reported no recent stall",
+            AllowanceBasis::Stalls => &format!(
+                "its longest recent stall ({stall:.2} s) is multiplied by half of phi_suspect, \
+                 up to half the pause tolerance"
+            ),
             AllowanceBasis::Unknown => {
-                "this node has no recent report of its stalls; its regular observers may allow less"
+                "this node has no report of its stalls; this is the maximum, and the member's \
+                 own agent shows what its observers allow"
             }
             AllowanceBasis::Reported => "a request or a connection to it has failed too",
             AllowanceBasis::Gone => "its port is closed or belongs to another process",

@@ -257,7 +257,7 @@ fn decided(
         let tolerance = what.thresholds.pause_tolerance.as_secs_f64();
         let _ = write!(
             text,
-            " It will be declared dead if its probes keep failing for {tolerance:.1} s in all."
+            " It will be declared dead if it is still silent {tolerance:.1} s after its first missed probe."
         );
     }
     text
