@@ -276,7 +276,7 @@ impl Cell<'_> {
         let declared = self.declared();
         writeln!(
             out,
-            "{:<8} {:<11} {:>4} {:>5} {:>6} {:>8} {:>12} {:>8} {:>8.3} {:>7.3} {:>7.3} {:>6} \
+            "{:<8} {:<11} {:>4} {:>5} {:>6} {:>8} {:>12} {:>8} {:>8.3} {:>7.3} {:>7} {:>6} \
              {:>12.2} {:>6.0}",
             self.experiment.anomaly.as_str(),
             self.detector(),
@@ -288,7 +288,7 @@ impl Cell<'_> {
             self.sum(|finding| finding.suspected_healthy),
             declared.mean(),
             declared.quantile(0.5),
-            declared.quantile(0.99),
+            declared.format_tail(0.99, 3),
             self.missed(),
             datagrams / seconds,
             bytes / seconds

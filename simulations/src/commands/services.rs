@@ -107,12 +107,12 @@ impl Measurement for ServicesArguments {
         for row in &rows {
             writeln!(
                 output.text,
-                "{:>7} {:>4}% {:>7.1} {:>7.1} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
+                "{:>7} {:>4}% {:>7.1} {:>7} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
                  {:>6} {:>6}",
                 row.nodes,
                 short(row.loss * 100.0),
                 row.p50_ms,
-                row.p99_ms,
+                row.times.format_tail(0.99, 1),
                 row.max_ms,
                 row.within_500_ms * 100.0,
                 row.lost,
@@ -179,6 +179,8 @@ struct Row {
     fetches: u64,
     syncs: u64,
     false_deaths: usize,
+    #[serde(skip)]
+    times: Sample,
 }
 
 fn rows(found: &[(Trial, Outcome)]) -> Vec<Row> {
@@ -214,5 +216,6 @@ fn row(runs: &[(Trial, Outcome)]) -> Row {
         fetches: outcomes().map(|it| it.fetches).sum(),
         syncs: outcomes().map(|it| it.syncs).sum(),
         false_deaths: outcomes().map(|it| it.false_deaths).sum(),
+        times,
     }
 }

@@ -86,7 +86,8 @@ fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<V
         let (count, median, p99) = (delays.len(), delays.quantile(0.5), delays.quantile(0.99));
         writeln!(
             out,
-            "{from:width$} {to:width$} {count:>7} {median:>7.1} {p99:>7.1}"
+            "{from:width$} {to:width$} {count:>7} {median:>7.1} {:>7}",
+            delays.format_tail(0.99, 1)
         )?;
         records.push(json!({
             "nodes": nodes, "loss": loss, "from": from, "to": to, "changes": count,

@@ -47,6 +47,15 @@ impl Sample {
         let place = rank.clamp(1, self.sorted.len().max(1)) - 1;
         self.sorted.get(place).copied().unwrap_or(0.0)
     }
+
+    /// Formats a high quantile, or a dash if the sample is so small that it would be the maximum.
+    pub(crate) fn format_tail(&self, share: f64, decimals: usize) -> String {
+        let count = self.len() as f64;
+        match libm::ceil(share * count) < count {
+            true => format!("{:.decimals$}", self.quantile(share)),
+            false => "-".to_owned(),
+        }
+    }
 }
 
 /// A least-squares line.
@@ -128,6 +137,18 @@ fn student(freedom: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_percentile_is_shown_only_with_enough_values() {
+        let tail = |count: u32, share| {
+            Sample::new((1..=count).map(f64::from).collect()).format_tail(share, 0)
+        };
+        assert_eq!(
+            [0, 99, 100].map(|count| tail(count, 0.99)),
+            ["-", "-", "99"]
+        );
+        assert_eq!([999, 1000].map(|count| tail(count, 0.999)), ["-", "999"]);
+    }
 
     #[test]
     fn quantiles_are_values_of_the_sample() {

@@ -40,11 +40,11 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             Shape::Points(means),
         );
         if metric == Metric::Time {
-            let tail = group.points(metric, |sample| sample.quantile(0.999));
+            let maxima = group.points(metric, |sample| sample.quantile(1.0));
             add(
-                format!("{}: p99.9", group.label()),
+                format!("{}: max", group.label()),
                 groups.len() + colour + 1,
-                Shape::Points(tail),
+                Shape::Points(maxima),
             );
         }
     }

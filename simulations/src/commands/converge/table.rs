@@ -25,14 +25,15 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
         bytes,
         ..
     } = row;
-    let [p50, p999, max] = [0.5, 0.999, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
+    let p999 = row.sample(Metric::Time).format_tail(0.999, 3);
+    let [p50, max] = [0.5, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
     let (mean, hops, rounds) = (row.mean(Metric::Time), row.mean(Metric::Hops), row.rounds());
     let predicted = row
         .predicted_median
         .map_or("-".to_owned(), |it| format!("{it:.3}"));
     writeln!(
         out,
-        "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9.3} {max:>9.3} {lost:>5} \
+        "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9} {max:>9.3} {lost:>5} \
          {datagrams:>9.1} {bytes:>6.0} {hops:>5.1} {rounds:>7} {predicted:>9}"
     )
 }

@@ -93,7 +93,7 @@ fn grouped<'a>(
     groups
 }
 
-/// Means as dots on lines, and the 99.9th percentiles above them.
+/// Means as dots on lines, and the maxima above them.
 fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
     let across = |nodes: usize| libm::log2(nodes as f64);
     let mut series = Vec::new();
@@ -106,15 +106,12 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
             let point = |cell: &&Cell| (across(cell.trial.nodes), of(&declared(cell)));
             found.map(point).collect()
         };
-        let (mean, tail) = (
-            points(Sample::mean),
-            points(|sample| sample.quantile(0.999)),
-        );
+        let (mean, max) = (points(Sample::mean), points(|sample| sample.quantile(1.0)));
         series.extend(
             [
                 (format!("{name}: mean"), Shape::Points(mean.clone())),
                 (String::new(), Shape::Line(mean)),
-                (format!("{name}: p99.9"), Shape::Line(tail)),
+                (format!("{name}: max"), Shape::Line(max)),
             ]
             .map(|(name, shape)| Series {
                 name,
