@@ -37,6 +37,7 @@ mod script;
 mod shrink;
 mod sites;
 mod snapshot;
+mod stalls;
 mod steps;
 mod storage;
 mod subscribers;

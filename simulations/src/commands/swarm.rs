@@ -17,6 +17,7 @@
 //!   Afterwards, every running member is ready, and alive everywhere.
 //! - **Cloned and reverted hosts, changing seeds, differing settings.** Afterwards, every running
 //!   member is ready, and alive everywhere. A new clone does not get its original's name.
+//! - **Recurring stalls of a few members.** They are pauses that overlap the other faults.
 //! - **Exit watches, with forged resets.** No healthy member is declared dead. Afterwards, no
 //!   stopped member is watched.
 //! - **User events and key changes.** Events arrive once and in order. Afterwards, every member has

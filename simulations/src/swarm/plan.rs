@@ -17,7 +17,7 @@ use super::metadata::{Saying, draw_metadata_changes};
 use super::operations::{Operation, draw_operations};
 use super::reports::{Reporting, draw_reports};
 use super::script::Statement;
-use super::{crash_loop, storage, turnover};
+use super::{crash_loop, stalls, storage, turnover};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
 
@@ -77,11 +77,17 @@ impl Plan {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut plan = Self::draw_without_turnover(seed);
+
+        let tolerance = plan.config.pause_tolerance;
+        let pauses = stalls::draw(seed, plan.starts.len(), tolerance, plan.ends);
+        plan.faults.extend(pauses);
+        plan.faults.sort_by_key(|planned| planned.at);
+
         turnover::append(&mut plan);
         plan
     }
 
-    /// The plan of `seed` without a final departure or late join.
+    /// The plan of `seed` without recurring stalls, a final departure or a late join.
     #[must_use]
     pub fn draw_without_turnover(seed: u64) -> Self {
         let mut plan = Self::draw_base(seed);
