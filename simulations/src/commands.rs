@@ -18,6 +18,7 @@ mod scale;
 mod scenario;
 mod services;
 mod shard;
+mod stalls;
 mod swarm;
 mod sweep;
 mod textbook;

@@ -23,6 +23,9 @@ const WAN_FROM: Duration = Duration::from_millis(5);
 /// Maximum jitter as a multiple of the latency. Beyond it the lognormal tail becomes unrealistic.
 const JITTER_MAX: f64 = 3.0;
 
+/// The highest `phi_suspect` that the agent accepts.
+pub const PHI_MAX: f64 = 50.0;
+
 /// A validated [`Spec`].
 #[derive(Clone, Debug)]
 pub struct Environment {
@@ -67,6 +70,14 @@ impl Environment {
             },
             latencies: self.latencies.clone(),
         })
+    }
+
+    /// The same environment with another suspect threshold. `phi_dead` is raised to it if necessary.
+    pub fn with_phi_suspect(&self, phi: f64) -> Self {
+        let mut changed = self.clone();
+        changed.config.phi_suspect = phi;
+        changed.config.phi_dead = self.config.phi_dead.max(phi);
+        changed
     }
 
     /// Whether the protocol and the network are those of the profile.

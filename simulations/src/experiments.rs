@@ -9,6 +9,7 @@ pub mod interval;
 pub mod scale;
 pub(crate) mod services;
 mod settled;
+pub(crate) mod stalls;
 pub mod sync_cost;
 pub(crate) mod textbook;
 pub(crate) mod traffic;

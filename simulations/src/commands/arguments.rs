@@ -152,6 +152,14 @@ pub fn positive_seconds(text: &str) -> Result<f64, String> {
     })
 }
 
+/// Like [`positive_seconds`], but also accepts 0.
+pub fn seconds(text: &str) -> Result<f64, String> {
+    match text.parse() == Ok(0.0) {
+        true => Ok(0.0),
+        false => positive_seconds(text),
+    }
+}
+
 /// Numbers of faults, as `3,7,9`; `none` for no fault.
 pub fn fault_numbers(text: &str) -> Result<BTreeSet<usize>, String> {
     if text == "none" {

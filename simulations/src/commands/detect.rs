@@ -12,17 +12,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::cell::Cell;
-use super::arguments::{Running, Seeded, detector, detectors, positive_seconds};
+use super::arguments::{Running, Seeded, detector, detectors, positive_seconds, seconds};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
+use super::stalls::StallArguments;
 use super::{Trouble, files};
 use crate::experiments::compare::contender::Profile;
-use crate::experiments::detect::{Course, Failure, Finding, Method, Watchfulness, detect_in};
+use crate::experiments::detect::{
+    Course, Failure, Method, Observation, Victim, Watchfulness, detect_in,
+};
 use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("128", "0")))]
-pub struct DetectArguments {
+pub(crate) struct DetectArguments {
     /// Mean length of loss bursts in seconds; each link direction loses 90 % of packets during a
     /// burst and 1 % otherwise [default: independent loss]
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
@@ -41,15 +44,25 @@ pub struct DetectArguments {
     #[arg(long, value_enum, default_value_t)]
     #[serde(default)]
     failure: Failure,
+    /// Kind of member that fails
+    #[arg(long, value_enum, default_value_t, requires = "stalls")]
+    #[serde(default)]
+    victim: Victim,
+    /// Seconds to run before anything is counted [default: 0, or about 20 stalls with --stalls]
+    #[arg(long, value_parser = seconds, value_name = "SECONDS")]
+    warm_up: Option<f64>,
     /// Run for this many seconds without crashes and count false positives
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
-    #[arg(conflicts_with_all = ["crashes", "together", "failure"])]
+    #[arg(conflicts_with_all = ["crashes", "together", "failure", "victim"])]
     healthy: Option<f64>,
     /// Comma-separated detectors: rumord (or slots), round-robin (rumord with SWIM's probe order),
     /// lifeguard, swim, or foca (reports no suspicions)
     #[arg(long, visible_alias = "schedule", value_parser = detector, value_delimiter = ',')]
     #[arg(default_value = "rumord")]
     detector: Vec<String>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    stalls: StallArguments,
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
@@ -61,7 +74,7 @@ pub struct DetectArguments {
 impl Measurement for DetectArguments {
     const NAME: &'static str = "detect";
     type Run = Watchfulness;
-    type Finding = Finding;
+    type Finding = Observation;
 
     fn running(&self) -> &Running {
         &self.seeded.running
@@ -102,30 +115,38 @@ impl Measurement for DetectArguments {
         trial.nodes as u64
     }
 
-    fn measure(&self, trial: &Watchfulness) -> Finding {
-        let method = Method {
-            failure: self.failure,
-            ..Method::default()
-        };
-        detect_in(&self.conditions.environment, trial, method)
+    fn measure(&self, trial: &Watchfulness) -> Observation {
+        detect_in(&self.conditions.environment, trial, self.method())
     }
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
         let cells = Cell::all(found);
+        let method = self.method();
         for cell in &cells {
-            table::print(cell, self.failure, output.text)?;
+            table::print(cell, method, output.text)?;
         }
-        let with_failure = |mut record: Value| {
+
+        let with_method = |mut record: Value| {
             record["failure"] = json!(self.healthy.is_none().then_some(self.failure));
+            record["warm_up_seconds"] = json!(method.warm_up.as_secs_f64());
+            if let Some(stalls) = method.stalls {
+                record["victim"] = json!(self.healthy.is_none().then_some(self.victim));
+                record["stalls"] = json!({
+                    "shortest_seconds": stalls.shortest.as_secs_f64(),
+                    "longest_seconds": stalls.longest.as_secs_f64(),
+                    "every_seconds": stalls.gap.as_secs_f64(),
+                    "members": stalls.members,
+                });
+            }
             record
         };
         let records: Vec<Value> = found
             .iter()
             .map(cell::run_record)
-            .map(with_failure)
+            .map(with_method)
             .collect();
         files::export(output.directory, "detect", &records)?;
-        let records: Vec<Value> = cells.iter().map(Cell::record).map(with_failure).collect();
+        let records: Vec<Value> = cells.iter().map(Cell::record).map(with_method).collect();
         files::export(output.directory, "detect-cells", &records)?;
         for (name, chart) in chart::charts(&cells) {
             files::write(output.directory, name, &chart.draw())?;
@@ -143,13 +164,26 @@ impl Measurement for DetectArguments {
 }
 
 /// A run and its result.
-pub type Run = (Watchfulness, Finding);
+pub type Run = (Watchfulness, Observation);
 
 impl DetectArguments {
     fn check(&self) -> Result<(), Trouble> {
         let reason = "no member would survive to detect the crash";
         self.conditions
             .require_nodes(self.together as usize + 1, reason)?;
+
+        self.stalls.check(&self.conditions)?;
+        for &nodes in &self.conditions.nodes {
+            let candidates = self.victim.candidates(nodes, self.stalls.get());
+            if candidates < self.together as usize {
+                return Err(Trouble::Usage(format!(
+                    "{candidates} of {nodes} members match --victim, but {} must fail; change \
+                     --stalling or --victim",
+                    self.together
+                )));
+            }
+        }
+
         let mild = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
         if let (Some(_), Some(loss)) = (self.burst, self.conditions.loss.iter().find(mild)) {
             let text = format!(
@@ -159,6 +193,20 @@ impl DetectArguments {
             return Err(Trouble::Usage(text));
         }
         Ok(())
+    }
+
+    fn method(&self) -> Method {
+        let stalls = self.stalls.get();
+        let default_warm_up = stalls.map_or(Duration::ZERO, |stalls| stalls.warm_up());
+        Method {
+            failure: self.failure,
+            victim: self.victim,
+            unchecked: false,
+            warm_up: self
+                .warm_up
+                .map_or(default_warm_up, Duration::from_secs_f64),
+            stalls,
+        }
     }
 
     fn course(&self) -> Course {

@@ -2,12 +2,14 @@
 
 mod page;
 mod summary;
+mod thresholds;
 
 use std::cmp::Reverse;
 use std::path::Path;
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use self::summary::{Job, Outcome, Summary};
 use super::arguments::{Running, Seeded};
@@ -15,23 +17,35 @@ use super::conditions::{Conditions, defaults};
 use super::converge::summary::Metric;
 use super::converge::workload::{CHANGES, Workload};
 use super::measurement::{Measurement, Output};
+use super::stalls::StallArguments;
 use super::{Trouble, converge, files};
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::converge::{Spreader, converge_in};
 use crate::experiments::detect::{CRASH_ONE_IN, Course, Method, Watchfulness, detect_in};
 use crate::experiments::idle::idle;
+use crate::experiments::stalls::Portion;
 use crate::report::svg::short;
 
 const HEAD: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
+const STALLS_HELP: &str = "Length of the recurring stalls under which thresholds are compared";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..512", "0")))]
 #[command(mut_arg("out", |out| out.help("An .html file, or a directory for the page and data")))]
+#[command(mut_arg("stalls", |stalls| stalls.default_value("100ms..400ms").help(STALLS_HELP)))]
 pub struct ReportArguments {
     /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     runs: Option<u64>,
+    /// Comma-separated values of phi_suspect to compare
+    #[arg(long, value_parser = thresholds::parse, value_delimiter = ',', value_name = "PHI")]
+    #[arg(default_value = "1,1.5,2,4,8")]
+    #[serde(default)]
+    thresholds: Vec<f64>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    stalls: StallArguments,
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
@@ -60,6 +74,8 @@ impl Measurement for ReportArguments {
     fn runs(&self) -> Result<Vec<Job>, Trouble> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
+        self.stalls.check(&self.conditions)?;
+
         let mut grid: Vec<_> = self.conditions.grid().collect();
         grid.sort_by_key(|&(nodes, _)| Reverse(nodes));
         let workload = Workload {
@@ -87,26 +103,46 @@ impl Measurement for ReportArguments {
             }
             jobs.push(Job::Idle { nodes, loss });
         }
+
+        if let Some(experiment) = self.threshold_experiment() {
+            jobs.extend(
+                self.thresholds
+                    .iter()
+                    .map(|&phi| Job::Threshold(experiment, phi)),
+            );
+        }
         Ok(jobs)
     }
 
     fn row(&self, job: &Job) -> Option<impl Ord> {
         let (nodes, loss) = job.place();
         Some((
+            // Thresholds come last, so that they do not delay the table.
+            matches!(job, Job::Threshold(..)),
             nodes,
             self.conditions.loss.iter().position(|&it| it == loss),
         ))
     }
 
     fn cost(&self, job: &Job) -> u64 {
-        job.place().0 as u64
+        let runs = match job {
+            // Each kind of host has its failures, in runs about three times as long as the others.
+            Job::Threshold(experiment, _) => 2 * 3 * experiment.failures,
+            _ => 1,
+        };
+        runs * job.place().0 as u64
     }
 
     fn measure(&self, job: &Job) -> Outcome {
         let environment = &self.conditions.environment;
         match job {
             Job::Converge(trial) => Outcome::Converge(converge_in(environment, trial)),
-            Job::Detect(trial) => Outcome::Detect(detect_in(environment, trial, Method::default())),
+            Job::Detect(trial) => {
+                Outcome::Detect(detect_in(environment, trial, Method::default()).finding)
+            }
+            Job::Threshold(experiment, phi) => {
+                Outcome::Threshold(experiment.measure(environment, *phi))
+            }
             &Job::Idle { nodes, loss } => {
                 Outcome::Idle(idle(environment, nodes, loss, self.seeded.seed))
             }
@@ -114,12 +150,18 @@ impl Measurement for ReportArguments {
     }
 
     fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
-        let (nodes, loss) = found[found.len() - 1].0.place();
+        let (nodes, loss) = match &found[found.len() - 1].0 {
+            Job::Threshold(..) => return Ok(()),
+            job => job.place(),
+        };
+
         let first = found.partition_point(|(job, _)| job.place() != (nodes, loss));
         if first == 0 {
             writeln!(output.text, "{HEAD}")?;
         }
-        let Summary { convergence, cells } = Summary::new(&self.conditions, &found[first..]);
+        let Summary {
+            convergence, cells, ..
+        } = Summary::new(&self.conditions, &found[first..]);
         if let (Some(rumord), Some(cell)) = (convergence.first(), cells.first()) {
             writeln!(
                 output.text,
@@ -155,6 +197,9 @@ impl Measurement for ReportArguments {
         )?;
         converge::export(&summary.convergence, output)?;
         files::export(output.directory, "report", &summary.records())?;
+        let points = Vec::from_iter(summary.thresholds.iter().map(|(_, point)| json!(point)));
+        files::export(output.directory, "report-thresholds", &points)?;
+
         writeln!(output.text)?;
         for (topic, text) in page::headlines(&summary) {
             writeln!(output.text, "{topic:<12} {text}")?;
@@ -174,11 +219,36 @@ impl Measurement for ReportArguments {
 }
 
 impl ReportArguments {
+    /// The comparison of thresholds, which shards of earlier releases lack.
+    fn threshold_experiment(&self) -> Option<thresholds::Experiment> {
+        let stalls = self.stalls.get()?;
+        let smallest = *self.conditions.nodes.iter().min()?;
+        let nodes = match stalls.members {
+            // A count would be another share of a smaller cluster.
+            Portion::Count(_) => smallest,
+            Portion::Percent(_) => smallest.min(thresholds::NODES_MAX),
+        };
+
+        Some(thresholds::Experiment {
+            nodes,
+            loss: *self.conditions.loss.first()?,
+            stalls,
+            failures: self.runs.unwrap_or(u64::MAX).min(thresholds::FAILURES_MAX),
+            seed: self.seeded.seed,
+        })
+    }
+
     /// The shell command that reproduces the report.
     fn command(&self) -> String {
         let mut flags = self.conditions.to_flags();
         flags.extend(self.runs.map(|runs| ("--runs", runs.to_string())));
+        flags.extend(self.stalls.to_flags());
+        if !self.thresholds.is_empty() {
+            let thresholds = Vec::from_iter(self.thresholds.iter().map(f64::to_string));
+            flags.push(("--thresholds", thresholds.join(",")));
+        }
         flags.push(("--seed", self.seeded.seed.to_string()));
+
         let mut command = "rumord-sim report".to_owned();
         for (flag, value) in flags {
             let plain = value

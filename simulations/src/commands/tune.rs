@@ -16,11 +16,14 @@ use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::detect::cell::Cell;
 use super::measurement::{Found, Measurement, Output, conclude, measure};
+use super::stalls::StallArguments;
 use super::{Trouble, files};
 use crate::environment::Environment;
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
-use crate::experiments::detect::{CRASH_ONE_IN, Course, Finding, Method, Watchfulness, detect_in};
+use crate::experiments::detect::{
+    CRASH_ONE_IN, Course, Method, Observation, WARM_UP, Watchfulness, detect_in,
+};
 use crate::report::number::significant;
 use crate::report::svg::short;
 
@@ -39,7 +42,7 @@ const HEAD: &str = concat!(
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("50", "0.01")))]
-pub struct TuneArguments {
+pub(crate) struct TuneArguments {
     /// Host failures per candidate, size and loss rate
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=10_000))]
     failures: u32,
@@ -47,6 +50,9 @@ pub struct TuneArguments {
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..=10_000))]
     #[arg(value_name = "HOURS")]
     member_hours: u32,
+    #[command(flatten)]
+    #[serde(flatten)]
+    stalls: StallArguments,
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
@@ -76,7 +82,10 @@ pub fn tune(arguments: &TuneArguments, out: &mut impl Write) -> Result<(), Troub
         text += "\n";
     }
     if let Some(choice) = choose(&scores(&found), arguments.limits()) {
-        text += &to_toml(&arguments.candidates()[choice.index]);
+        text += &to_toml(
+            &arguments.candidates()[choice.index],
+            &arguments.conditions.environment,
+        );
     }
     out.write_all(text.as_bytes())?;
     files::write(directory, "tune.toml", &text)?;
@@ -89,7 +98,7 @@ type Job = (usize, Watchfulness);
 impl Measurement for TuneArguments {
     const NAME: &'static str = "tune";
     type Run = Job;
-    type Finding = Finding;
+    type Finding = Observation;
 
     fn running(&self) -> &Running {
         &self.seeded.running
@@ -108,6 +117,8 @@ impl Measurement for TuneArguments {
     fn runs(&self) -> Result<Vec<Job>, Trouble> {
         self.conditions
             .require_nodes(2, "no member would survive to detect a failure")?;
+        self.stalls.check(&self.conditions)?;
+
         let candidates = self.candidates();
         let kinds = candidates.len() * self.conditions.grid().count();
         let mut jobs = Vec::new();
@@ -143,10 +154,18 @@ impl Measurement for TuneArguments {
         trial.nodes as u64 * length.as_secs()
     }
 
-    fn measure(&self, (index, trial): &Job) -> Finding {
+    fn measure(&self, (index, trial): &Job) -> Observation {
+        let stalls = self.stalls.get();
+        let warm_up = match (stalls, trial.course) {
+            (Some(stalls), _) => stalls.warm_up(),
+            (None, Course::Healthy(_)) => WARM_UP,
+            (None, Course::Crashes { .. }) => Duration::ZERO,
+        };
+
         let method = Method {
             unchecked: true,
-            warm: matches!(trial.course, Course::Healthy(_)),
+            warm_up,
+            stalls,
             ..Method::default()
         };
         detect_in(&self.candidates()[*index], trial, method)
@@ -160,6 +179,13 @@ impl Measurement for TuneArguments {
             1 => "",
             _ => "; each figure is the worst of these",
         };
+        if let Some(stalls) = self.stalls.get() {
+            writeln!(
+                output.text,
+                "Stalls of {stalls}, measured after a warm-up of {:?}",
+                stalls.warm_up()
+            )?;
+        }
         writeln!(
             output.text,
             "{} members at {} % loss{worst}\n{} host failures and at least {} healthy member-hours \
@@ -172,9 +198,14 @@ impl Measurement for TuneArguments {
         let mut records: Vec<Value> = Vec::new();
         for (index, (candidate, score)) in self.candidates().iter().zip(scores(found)).enumerate() {
             let exceeded = self.limits().exceeded(&score);
+            let phi = candidate.config.phi_suspect;
+            let threshold = match phi == self.conditions.environment.config.phi_suspect {
+                true => String::new(),
+                false => format!("(phi_suspect {phi}) "),
+            };
             writeln!(
                 output.text,
-                "{} {}",
+                "{} {threshold}{}",
                 row(index, candidate, &score),
                 exceeded.join(", ")
             )?;
@@ -233,7 +264,7 @@ impl Measurement for TuneArguments {
 
 impl TuneArguments {
     fn candidates(&self) -> Vec<Environment> {
-        candidates(&self.conditions.environment)
+        candidates(&self.conditions.environment, self.stalls.get().is_some())
     }
 
     fn limits(&self) -> Resolved {
@@ -243,8 +274,8 @@ impl TuneArguments {
 }
 
 /// The score of each candidate.
-fn scores(found: &[(Job, Finding)]) -> Vec<Score> {
-    let score = |runs: &[(Job, Finding)]| {
+fn scores(found: &[(Job, Observation)]) -> Vec<Score> {
+    let score = |runs: &[(Job, Observation)]| {
         let runs: Vec<_> = runs
             .iter()
             .map(|((_, trial), it)| (*trial, it.clone()))

@@ -16,13 +16,14 @@ use crate::experiments::compare::contender::{
 };
 use crate::experiments::compare::measure::Protocol;
 pub use crate::experiments::compare::mistakes;
+use crate::experiments::stalls::{StallSchedule, Stalls};
 use crate::net::link::{Bursts, Link, Loss};
 use crate::rng::{Consumer, fork};
 
 /// If one member in this many crashes at a time, large clusters get enough samples in few runs.
 pub(crate) const CRASH_ONE_IN: usize = 128;
 /// The warm-up before the first crash.
-const WARM_UP: Duration = Duration::from_secs(30);
+pub(crate) const WARM_UP: Duration = Duration::from_secs(30);
 /// Members that crash together do so within this time.
 const TOGETHER: Duration = Duration::from_secs(1);
 /// The minimum time from a restart to the next crash. Up to a second is added at random.
@@ -67,14 +68,41 @@ pub(crate) enum Failure {
     Process,
 }
 
+/// The members among which a failing one is chosen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Victim {
+    /// Any member
+    #[default]
+    Any,
+    /// A member that never stalls
+    Steady,
+    /// A member with recurring stalls
+    Stalling,
+}
+
+impl Victim {
+    /// The number of such members in a cluster of `nodes`.
+    pub fn candidates(self, nodes: usize, stalls: Option<Stalls>) -> usize {
+        let stalling = stalls.map_or(0, |stalls| stalls.members.of(nodes));
+        match self {
+            Victim::Any => nodes,
+            Victim::Steady => nodes.saturating_sub(stalling),
+            Victim::Stalling => stalling,
+        }
+    }
+}
+
 /// The choices for a run that [`Watchfulness`] has no field for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Method {
     pub failure: Failure,
+    pub victim: Victim,
     /// Skips the invariant checks, which take most of the time in small clusters.
     pub unchecked: bool,
-    /// Starts counting mistakes and traffic only after a warm-up.
-    pub warm: bool,
+    /// Starts counting mistakes and traffic only after this time.
+    pub warm_up: Duration,
+    pub stalls: Option<Stalls>,
 }
 
 /// The parameters of one run.
@@ -158,19 +186,43 @@ pub struct Finding {
     pub bytes: u64,
 }
 
+/// A [`Finding`], and the results that it has no field for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Observation {
+    #[serde(flatten)]
+    pub finding: Finding,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stalling: Option<StallingTotals>,
+}
+
+/// Totals over the members that stall.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct StallingTotals {
+    pub false_suspicions: usize,
+    pub member_seconds: f64,
+}
+
+impl StallingTotals {
+    /// False suspicions per stalling member and hour.
+    pub fn per_hour(self) -> f64 {
+        self.false_suspicions as f64 / self.member_seconds * 3600.0
+    }
+}
+
 /// Runs one trial in a cluster with full tables. Crashes are silent host failures.
 #[must_use]
 pub fn detect(trial: &Watchfulness) -> Finding {
-    detect_in(&trial.profile.environment(), trial, Method::default())
+    detect_in(&trial.profile.environment(), trial, Method::default()).finding
 }
 
 pub(crate) fn detect_in(
     environment: &Environment,
     trial: &Watchfulness,
     method: Method,
-) -> Finding {
+) -> Observation {
     let mut watch = Watch::begin(environment, trial, method);
-    if method.warm {
+    if !method.warm_up.is_zero() {
         watch.warm_up();
     }
     match trial.course {
@@ -184,6 +236,8 @@ pub(crate) fn detect_in(
 struct Down {
     member: Member,
     since: Instant,
+    /// Whether it was already suspect when it crashed.
+    was_suspected: bool,
     /// The time until all members marked it dead.
     known: Option<f64>,
 }
@@ -196,9 +250,10 @@ struct Watch {
     rng: Xoshiro256PlusPlus,
     ledger: Ledger,
     crashes: Vec<Crash>,
-    /// Seconds that members were down.
-    down: f64,
-    failure: Failure,
+    /// Seconds that each member was down.
+    down: Vec<f64>,
+    method: Method,
+    stalls: Option<StallSchedule>,
     /// The start of the measurement, and the traffic before it.
     start: (Instant, Sent),
 }
@@ -206,8 +261,12 @@ struct Watch {
 impl Watch {
     fn begin(environment: &Environment, trial: &Watchfulness, method: Method) -> Self {
         let mut contender = trial.settled(environment, method);
+        let members = contender.start_full(trial.nodes);
+        let schedule = |stalls| StallSchedule::new(stalls, &members, contender.now(), trial.seed);
+
         Watch {
-            members: contender.start_full(trial.nodes),
+            stalls: method.stalls.map(schedule),
+            members,
             contender,
             tolerance: match trial.protocol {
                 Protocol::Rumord | Protocol::RoundRobin => environment.config.pause_tolerance,
@@ -216,15 +275,28 @@ impl Watch {
             rng: fork(trial.seed, Consumer::Scenario),
             ledger: Ledger::default(),
             crashes: Vec::new(),
-            down: 0.0,
-            failure: method.failure,
+            down: vec![0.0; trial.nodes],
+            method,
             start: (Instant::ORIGIN, Sent::default()),
         }
     }
 
-    /// Lets the members measure their round trips, and discards what happened meanwhile.
+    fn run_for(&mut self, length: Duration) {
+        match &mut self.stalls {
+            Some(stalls) => stalls.run_for(&mut *self.contender, length),
+            None => self.contender.run_for(length),
+        }
+    }
+
+    fn is_stalling(&self, member: Member) -> bool {
+        self.stalls
+            .as_ref()
+            .is_some_and(|stalls| stalls.includes(member))
+    }
+
+    /// Lets the members measure their round trips and stalls, and discards what happened meanwhile.
     fn warm_up(&mut self) {
-        self.gather_for(WARM_UP);
+        self.gather_for(self.method.warm_up);
         self.ledger = Ledger::default();
         self.start = (self.contender.now(), self.contender.sent());
     }
@@ -243,7 +315,7 @@ impl Watch {
         let end = self.contender.now() + length;
         while self.contender.now() < end {
             let left = end.since(self.contender.now());
-            self.contender.run_for(left.min(GATHER));
+            self.run_for(left.min(GATHER));
             self.gather();
         }
     }
@@ -255,17 +327,22 @@ impl Watch {
     fn crashes(&mut self, times: usize, together: usize) {
         let moment = self.moment(Duration::from_secs(2));
         self.gather_for(WARM_UP + moment);
+
+        let mut victims = Vec::new();
         for time in 1..=times {
-            let victims = self.crash(together);
+            victims = self.crash(together);
             if time < times {
                 self.bring_back(&victims);
                 let rest = SETTLE + self.moment(Duration::from_secs(1));
                 self.gather_for(rest);
             }
         }
+
         let rest = self.tolerance + REST;
         self.gather_for(rest);
-        self.down += rest.as_secs_f64() * together as f64;
+        for victim in victims {
+            self.down[victim.0] += rest.as_secs_f64();
+        }
     }
 
     /// Crashes `together` members and waits until all detect it.
@@ -276,12 +353,13 @@ impl Watch {
         while down.len() < together {
             if !down.is_empty() {
                 let pause = self.moment(TOGETHER / together as u32);
-                self.contender.run_for(pause);
+                self.run_for(pause);
                 changes.extend(self.gather());
             }
             let member = self.another(&down);
             let since = self.contender.now();
-            match self.failure {
+            let was_suspected = self.ledger.is_suspected(member);
+            match self.method.failure {
                 Failure::Host => self.contender.crash(member),
                 Failure::Process => self.contender.kill(member),
             }
@@ -289,6 +367,7 @@ impl Watch {
             down.push(Down {
                 member,
                 since,
+                was_suspected,
                 known: None,
             });
         }
@@ -296,17 +375,22 @@ impl Watch {
         let now = self.contender.now();
         changes.extend(self.gather());
         for victim in &down {
-            self.down += now.since(victim.since).as_secs_f64();
+            self.down[victim.member.0] += now.since(victim.since).as_secs_f64();
             self.crashes.push(found(victim, &changes));
         }
         down.into_iter().map(|victim| victim.member).collect()
     }
 
-    /// Picks a random running member.
+    /// Picks a random running member of the kind that should fail.
     fn another(&mut self, down: &[Down]) -> Member {
         loop {
             let member = self.members[self.rng.random_range(0..self.members.len())];
-            if down.iter().all(|victim| victim.member != member) {
+            let is_eligible = match self.method.victim {
+                Victim::Any => true,
+                Victim::Steady => !self.is_stalling(member),
+                Victim::Stalling => self.is_stalling(member),
+            };
+            if is_eligible && down.iter().all(|victim| victim.member != member) {
                 return member;
             }
         }
@@ -319,7 +403,7 @@ impl Watch {
         let (since, latest) = (first.since, last.since + MISSED_TOLERANCES * self.tolerance);
         // No verdict can come earlier, so skip polling until then.
         let sure = since + self.tolerance.mul_f64(0.8);
-        self.contender.run_for(sure.since(self.contender.now()));
+        self.run_for(sure.since(self.contender.now()));
         loop {
             let now = self.contender.now();
             for victim in down.iter_mut().filter(|victim| victim.known.is_none()) {
@@ -329,7 +413,7 @@ impl Watch {
             if now >= latest || down.iter().all(|victim| victim.known.is_some()) {
                 return;
             }
-            self.contender.run_for(POLL_INTERVAL);
+            self.run_for(POLL_INTERVAL);
         }
     }
 
@@ -344,28 +428,46 @@ impl Watch {
             victims.all(|&victim| contender.is_shown_alive(victim))
         };
         while self.contender.now() < bound && !shown(&*self.contender) {
-            self.contender.run_for(RESTART_POLL);
+            self.run_for(RESTART_POLL);
         }
         self.gather();
         self.ledger.returned();
     }
 
-    fn end(mut self) -> Finding {
+    fn stalling_totals(&self, seconds: f64) -> StallingTotals {
+        let members = || {
+            self.members
+                .iter()
+                .filter(|&&member| self.is_stalling(member))
+        };
+        StallingTotals {
+            false_suspicions: members()
+                .map(|&member| self.ledger.suspicions_of(member))
+                .sum(),
+            member_seconds: members().map(|member| seconds - self.down[member.0]).sum(),
+        }
+    }
+
+    fn end(mut self) -> Observation {
         self.gather();
         let now = self.contender.now();
         let (start, before) = self.start;
-        let lived = now.since(start).as_secs_f64() * self.members.len() as f64;
+        let seconds = now.since(start).as_secs_f64();
+        let stalling = self.stalls.is_some().then(|| self.stalling_totals(seconds));
+
+        let lived = seconds * self.members.len() as f64;
         let sent = self.contender.sent();
         let (suspicions, deaths, told) = self.ledger.close(now);
-        Finding {
+        let finding = Finding {
             crashes: self.crashes,
             suspicions,
             deaths,
             told,
-            member_seconds: lived - self.down,
+            member_seconds: lived - self.down.iter().sum::<f64>(),
             datagrams: sent.datagrams - before.datagrams,
             bytes: sent.bytes - before.bytes,
-        }
+        };
+        Observation { finding, stalling }
     }
 }
 
@@ -379,7 +481,10 @@ fn found(victim: &Down, changes: &[Change]) -> Crash {
         Some(first.at.since(victim.since).as_secs_f64())
     };
     Crash {
-        suspected: first(View::Suspect),
+        suspected: match victim.was_suspected {
+            true => Some(0.0),
+            false => first(View::Suspect),
+        },
         declared: first(View::Dead),
         known: victim.known,
     }

@@ -12,6 +12,7 @@ mod report;
 mod scenario_files;
 mod services;
 mod sizes;
+mod stalls;
 mod sweep;
 mod tune;
 mod workspace;

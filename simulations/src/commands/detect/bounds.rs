@@ -18,7 +18,7 @@ const MANY: usize = 20;
 /// mean and 99.9th percentile, in probe periods.
 const VERDICTS: [(f64, f64, f64); 2] = [(0.1, 0.62, 1.2), (0.3, 0.75, 2.0)];
 
-/// Describes every violated bound. Time bounds apply only to unmodified profiles.
+/// Describes every violated bound. Time bounds apply only to unmodified profiles without stalls.
 pub fn broken(cell: &Cell, environment: &Environment) -> Vec<String> {
     let periods = match (cell.trial.protocol, cell.trial.profile) {
         // Each round of probes takes a large part of a period.
@@ -40,16 +40,18 @@ pub fn broken(cell: &Cell, environment: &Environment) -> Vec<String> {
         let count = deaths.mistakes();
         broken.push(format!("{count} false deaths"));
     }
+
+    let is_timed = environment.is_preset() && cell.stalling().is_none();
     let config = cell.trial.profile.config();
     let (latest, bound) = (
         known.quantile(1.0),
         config.pause_tolerance + periods * config.probe_period,
     );
-    if environment.is_preset() && cell.trial.loss == 0.0 && latest > bound.as_secs_f64() {
+    if is_timed && cell.trial.loss == 0.0 && latest > bound.as_secs_f64() {
         broken.push(format!("a crash was detected only after {latest:.3} s"));
     }
     let fast = cell.trial.profile != Profile::Wan && cell.trial.burst.is_none();
-    if cell.trial.protocol == Protocol::Rumord && fast && environment.is_preset() {
+    if cell.trial.protocol == Protocol::Rumord && fast && is_timed {
         let declared = cell.times(|crash| crash.declared);
         let (tolerance, period) = (config.pause_tolerance, config.probe_period);
         broken.extend(late(cell, &declared, tolerance, period));

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Run;
-use crate::experiments::detect::{Course, Crash, Finding, Mistakes, Watchfulness};
+use crate::experiments::detect::{Course, Crash, Finding, Mistakes, StallingTotals, Watchfulness};
 use crate::report::fit::Sample;
 use crate::report::svg::short;
 
@@ -72,7 +72,21 @@ impl<'a> Cell<'a> {
     }
 
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
-        self.runs.iter().map(|(_, finding)| finding)
+        self.runs
+            .iter()
+            .map(|(_, observation)| &observation.finding)
+    }
+
+    /// The totals of the stalling members, if there are any.
+    pub fn stalling(&self) -> Option<StallingTotals> {
+        let runs = self
+            .runs
+            .iter()
+            .filter_map(|(_, observation)| observation.stalling);
+        runs.reduce(|sum, run| StallingTotals {
+            false_suspicions: sum.false_suspicions + run.false_suspicions,
+            member_seconds: sum.member_seconds + run.member_seconds,
+        })
     }
 
     /// Crashes, found or not.
@@ -152,15 +166,20 @@ impl<'a> Cell<'a> {
             "bytes_per_member_second": bytes,
         });
         extend(&mut record, figures);
+
+        if let Some(stalling) = self.stalling() {
+            record["stalling"] = json!(stalling);
+            record["stalling"]["false_suspicions_per_member_hour"] = json!(stalling.per_hour());
+        }
         record
     }
 }
 
 /// One run as a line of JSON.
-pub fn run_record((trial, finding): &Run) -> Value {
+pub fn run_record((trial, observation): &Run) -> Value {
     let mut record = place(trial);
     extend(&mut record, json!({"seed": trial.seed}));
-    extend(&mut record, json!(finding));
+    extend(&mut record, json!(observation));
     record
 }
 

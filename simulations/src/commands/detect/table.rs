@@ -6,7 +6,7 @@ use rumord::wire::SEALING_BYTES;
 
 use super::cell::{Cell, Quality};
 use crate::commands::Trouble;
-use crate::experiments::detect::{Course, Failure};
+use crate::experiments::detect::{Course, Failure, Method, Victim};
 use crate::report::fit::Sample;
 use crate::report::number::{percent, significant};
 use crate::report::svg::short;
@@ -15,24 +15,29 @@ use crate::report::svg::short;
 const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
-pub fn print(cell: &Cell, failure: Failure, out: &mut dyn Write) -> Result<(), Trouble> {
+pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
     let (nodes, detector, loss) = (cell.trial.nodes, cell.detector(), cell.loss());
     write!(out, "{detector}, {nodes} members, {loss}: ")?;
     match cell.trial.course {
         Course::Healthy(_) => writeln!(out, "no failures")?,
-        Course::Crashes { together, .. } => {
-            match (failure, together) {
-                (Failure::Host, 1) => writeln!(out, "one host fails silently")?,
-                (Failure::Host, many) => writeln!(out, "{many} hosts fail silently within 1 s")?,
-                (Failure::Process, 1) => writeln!(out, "one process is killed")?,
-                (Failure::Process, many) => {
-                    writeln!(out, "{many} processes are killed within 1 s")?
-                }
-            }
-            print_crashes(cell, out)?;
-        }
+        Course::Crashes { together, .. } => match (method.failure, together) {
+            (Failure::Host, 1) => writeln!(out, "one host fails silently")?,
+            (Failure::Host, many) => writeln!(out, "{many} hosts fail silently within 1 s")?,
+            (Failure::Process, 1) => writeln!(out, "one process is killed")?,
+            (Failure::Process, many) => writeln!(out, "{many} processes are killed within 1 s")?,
+        },
+    }
+    print_method(method, out)?;
+
+    if cell.crashes() > 0 {
+        print_crashes(cell, out)?;
     }
     print_mistakes(cell, out)?;
+    if let Some(stalling) = cell.stalling() {
+        let rate = significant(stalling.per_hour());
+        writeln!(out, "false suspicions per stalling member and hour: {rate}")?;
+    }
+
     let (datagrams, bytes) = cell.load();
     let sealed = bytes + datagrams * SEALING_BYTES as f64;
     writeln!(
@@ -42,6 +47,21 @@ pub fn print(cell: &Cell, failure: Failure, out: &mut dyn Write) -> Result<(), T
     )?;
     print_false_positives(cell, out)?;
     Ok(writeln!(out)?)
+}
+
+fn print_method(method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
+    if let Some(stalls) = method.stalls {
+        let victims = match method.victim {
+            Victim::Any => "",
+            Victim::Steady => "; only steady members fail",
+            Victim::Stalling => "; only stalling members fail",
+        };
+        writeln!(out, "stalls of {stalls}{victims}")?;
+    }
+    if !method.warm_up.is_zero() {
+        writeln!(out, "measured after a warm-up of {:?}", method.warm_up)?;
+    }
+    Ok(())
 }
 
 fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
@@ -59,9 +79,9 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
 }
 
 fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
-    let [p50, p99, p999, max] = [0.5, 0.99, 0.999, 1.0].map(|share| times.quantile(share));
-    let [mean, p50, p99, p999, max] =
-        [times.mean(), p50, p99, p999, max].map(|value| seconds(times, value));
+    let [p99, p999] = [0.99, 0.999].map(|share| times.format_tail(share, 3));
+    let [mean, p50, max] =
+        [times.mean(), times.quantile(0.5), times.quantile(1.0)].map(|value| seconds(times, value));
     let count = times.len();
     writeln!(
         out,
@@ -95,12 +115,8 @@ fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<
     let (verdicts, mistakes) = (quality.accusations, quality.mistakes());
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
     let lengths = &quality.lengths;
-    let [mean, p99, max] = [
-        lengths.mean(),
-        lengths.quantile(0.99),
-        lengths.quantile(1.0),
-    ]
-    .map(|value| seconds(lengths, value));
+    let p99 = lengths.format_tail(0.99, 3);
+    let [mean, max] = [lengths.mean(), lengths.quantile(1.0)].map(|value| seconds(lengths, value));
     let (rate, error) = (significant(quality.per_hour()), percent(quality.error));
     writeln!(
         out,
@@ -111,9 +127,13 @@ fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<
 }
 
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
-    let told = cell.runs.iter().flat_map(|(trial, finding)| {
+    let told = cell.runs.iter().flat_map(|(trial, observation)| {
         let seed = trial.seed;
-        finding.told.iter().map(move |wrong| (seed, wrong))
+        observation
+            .finding
+            .told
+            .iter()
+            .map(move |wrong| (seed, wrong))
     });
     let mut told: Vec<_> = told.collect();
     told.sort_by_key(|(_, wrong)| !wrong.dead);

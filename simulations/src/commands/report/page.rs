@@ -1,6 +1,7 @@
 //! The contents of the HTML report.
 
 use super::summary::{Cell, Summary};
+use super::thresholds;
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, Metric};
 use crate::commands::converge::{chart, conclusion};
@@ -39,6 +40,7 @@ pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &s
     convergence(&mut page, conditions, &summary.convergence);
     textbook_case(&mut page, conditions, seed);
     detection(&mut page, conditions, &summary.cells);
+    thresholds::render(&mut page, &summary.thresholds);
     bandwidth(&mut page, conditions, &summary.cells);
     page.finish()
 }

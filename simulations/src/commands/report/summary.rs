@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::thresholds::{Experiment, Point};
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, groups};
 use crate::experiments::converge::{Dissemination, Trial};
@@ -16,6 +17,7 @@ pub enum Job {
     Converge(Trial),
     Detect(Watchfulness),
     Idle { nodes: usize, loss: f64 },
+    Threshold(Experiment, f64),
 }
 
 impl Job {
@@ -25,6 +27,7 @@ impl Job {
             Job::Converge(trial) => (trial.nodes, trial.loss),
             Job::Detect(trial) => (trial.nodes, trial.loss),
             Job::Idle { nodes, loss } => (*nodes, *loss),
+            Job::Threshold(experiment, _) => (experiment.nodes, experiment.loss),
         }
     }
 }
@@ -36,12 +39,14 @@ pub enum Outcome {
     Converge(Dissemination),
     Detect(Finding),
     Idle(Load),
+    Threshold(Point),
 }
 
 pub struct Summary {
     pub convergence: Vec<Group>,
     /// Ordered by size.
     pub cells: Vec<Cell>,
+    pub thresholds: Vec<(Experiment, Point)>,
 }
 
 /// Detection and idle traffic at one size and loss rate. Times are NaN without data.
@@ -61,16 +66,20 @@ pub struct Cell {
 impl Summary {
     pub fn new(conditions: &Conditions, found: &[(Job, Outcome)]) -> Self {
         let (mut changes, mut detections, mut cells) = (Vec::new(), Vec::new(), Vec::new());
+        let mut thresholds = Vec::new();
         for run in found {
             match run {
                 (Job::Converge(trial), Outcome::Converge(result)) => {
                     changes.push((*trial, result.clone()))
                 }
                 (_, Outcome::Detect(finding)) => detections.push(finding),
-                // The idle run is the last of its size and loss rate.
+                // The idle run follows the detections of its size and loss rate.
                 (Job::Idle { nodes, loss }, Outcome::Idle(idle)) => {
                     cells.push(Cell::new(*nodes, *loss, &detections, *idle));
                     detections.clear();
+                }
+                (Job::Threshold(experiment, _), Outcome::Threshold(point)) => {
+                    thresholds.push((*experiment, *point));
                 }
                 _ => {}
             }
@@ -78,6 +87,7 @@ impl Summary {
         Summary {
             convergence: groups(conditions, &changes),
             cells,
+            thresholds,
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use serde_json::json;
 
-use crate::environment::Environment;
+use crate::environment::{Environment, PHI_MAX};
 
 /// The settings in which candidates differ. The profile is not among them, because it also governs
 /// locks, events and gossip, which `tune` does not measure.
@@ -39,7 +39,8 @@ const ALTERNATIVES: [Alternative; 6] = [
 ];
 
 /// The given environment, followed by the valid and distinct alternatives on the same network.
-pub fn candidates(given: &Environment) -> Vec<Environment> {
+/// With stalls, the last one doubles the suspect threshold.
+pub fn candidates(given: &Environment, has_stalls: bool) -> Vec<Environment> {
     let mut candidates = vec![given.clone()];
     for (factor, overrides) in ALTERNATIVES {
         let tolerance: Duration = given.config.pause_tolerance * factor;
@@ -56,15 +57,43 @@ pub fn candidates(given: &Environment) -> Vec<Environment> {
             candidates.push(candidate);
         }
     }
+
+    let phi = given.config.phi_suspect;
+    if has_stalls && phi < PHI_MAX {
+        candidates.push(given.with_phi_suspect(PHI_MAX.min(2.0 * phi)));
+    }
     candidates
 }
 
 /// The candidate as lines of the agent's file. They include defaults, to override earlier files.
-pub fn to_toml(candidate: &Environment) -> String {
+pub fn to_toml(candidate: &Environment, given: &Environment) -> String {
+    let mut keys = TUNED.to_vec();
+    if candidate.config.phi_suspect != given.config.phi_suspect {
+        keys.extend(["phi_suspect", "phi_dead"]);
+    }
+
     let values = json!(candidate.config);
     let mut text = format!("profile = \"{}\"\n", candidate.spec.profile());
-    for key in TUNED {
+    for key in keys {
         text += &format!("{key} = {}\n", values[key]);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use rumord::protocol::Config;
+
+    use super::*;
+
+    #[test]
+    fn a_doubled_threshold_is_printed_as_valid_settings() {
+        for (phi, doubled) in [(4.0, 8.0), (8.0, 16.0), (30.0, PHI_MAX)] {
+            let given = Environment::default().with_phi_suspect(phi);
+            let last = candidates(&given, true).pop().unwrap();
+            let config: Config = toml::from_str(&to_toml(&last, &given)).unwrap();
+            assert_eq!(config.phi_suspect, doubled);
+            assert_eq!(config, last.config);
+        }
+    }
 }

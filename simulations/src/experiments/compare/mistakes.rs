@@ -51,6 +51,8 @@ struct Held {
     pairs: BTreeMap<(Member, Member), Instant>,
     /// The start time and number of mistaken observers for each subject.
     about: BTreeMap<Member, (Instant, usize)>,
+    /// The number of mistakes about each subject, including those that have ended.
+    counts: BTreeMap<Member, usize>,
 }
 
 impl Held {
@@ -59,6 +61,9 @@ impl Held {
             return;
         }
         self.pairs.insert((subject, observer), at);
+        if !self.about.contains_key(&subject) {
+            *self.counts.entry(subject).or_default() += 1;
+        }
         self.about.entry(subject).or_insert((at, 0)).1 += 1;
     }
 
@@ -144,6 +149,16 @@ impl Ledger {
             };
         }
         self.told.push(wrong);
+    }
+
+    /// Whether an observer wrongly suspects `member` at present.
+    pub(crate) fn is_suspected(&self, member: Member) -> bool {
+        self.suspicions.about.contains_key(&member)
+    }
+
+    /// The number of false suspicions of `member` so far.
+    pub(crate) fn suspicions_of(&self, member: Member) -> usize {
+        self.suspicions.counts.get(&member).copied().unwrap_or(0)
     }
 
     /// Records a crash, which ends the mistakes about and by that member.

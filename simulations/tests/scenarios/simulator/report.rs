@@ -8,10 +8,10 @@ fn the_page_is_self_contained_and_its_command_reproduces_it() {
     space.write("agent.toml", "pause_tolerance = '3s'");
     space.run(
         "report --nodes 4..16 --runs 2 --seed 9 --config agent.toml --zones \"<script>,it's\" \
-               --zone-latency 1500us --jitter 100us --threads 1",
+               --zone-latency 1500us --jitter 100us --stalling 100% --stall-every 1500ms --threads 1",
     );
     let page = space.read("report.html");
-    assert_eq!(page.matches("<svg").count(), 10);
+    assert_eq!(page.matches("<svg").count(), 11);
     for expected in [
         "lines predicted",
         "agrees with log2 N + ln N",
@@ -21,7 +21,7 @@ fn the_page_is_self_contained_and_its_command_reproduces_it() {
     ] {
         assert_contains(&page, expected);
     }
-    for unexpected in ["<script", "src=", "href=", "NaN"] {
+    for unexpected in ["<script", "src=", "href=", "NaN", "p99"] {
         assert!(!page.contains(unexpected), "{unexpected}");
     }
     let (_, rest) = page.split_once("<pre>rumord-sim ").unwrap();
