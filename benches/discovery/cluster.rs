@@ -28,6 +28,8 @@ pub struct Cluster {
     pub agents: Vec<Child>,
     /// The number of Consul's servers, which come first. Several need an IP address each.
     pub servers: usize,
+    /// Shifts the agents' ports and IP addresses, so that several clusters can run at once.
+    pub offset: usize,
     setup: Setup,
     /// Holds the data directories and the key file.
     dir: Dir,
@@ -50,6 +52,7 @@ impl Cluster {
             program: program.clone(),
             agents: Vec::new(),
             servers: 1,
+            offset: 0,
             setup,
             dir: Dir::within(parent),
         }
@@ -59,10 +62,11 @@ impl Cluster {
     pub fn grow(&mut self, size: usize) {
         for index in self.agents.len()..size {
             self.agents.push(self.spawn(index));
-            Http::new(0).await_list("/v1/catalog/nodes", index + 1);
+            self.http(0).await_list("/v1/catalog/nodes", index + 1);
         }
         for index in 0..self.agents.len() {
-            Http::new(index).await_list("/v1/catalog/nodes", self.agents.len());
+            self.http(index)
+                .await_list("/v1/catalog/nodes", self.agents.len());
         }
     }
 
@@ -71,7 +75,7 @@ impl Cluster {
         if let Program::Consul = self.program {
             poll("the promotion of the servers", || {
                 let raft: Value =
-                    serde_json::from_slice(Http::new(0).get("/v1/operator/raft/configuration")?)
+                    serde_json::from_slice(self.http(0).get("/v1/operator/raft/configuration")?)
                         .ok()?;
                 let voters = raft["Servers"]
                     .as_array()?
@@ -82,6 +86,10 @@ impl Cluster {
         }
     }
 
+    pub fn http(&self, index: usize) -> Http {
+        Http::new(self.offset + index)
+    }
+
     pub fn signal(&self, index: usize, signal: Signal) {
         kill_process(Pid::from_child(&self.agents[index]), signal).expect("the agent runs");
     }
@@ -90,7 +98,11 @@ impl Cluster {
     pub fn restart(&mut self, index: usize) {
         if let Program::Rumord(_) = self.program {
             let mut command = self.program.command(0);
-            command.args(["restart", "--http", &address(HTTP_PORT + index)]);
+            command.args([
+                "restart",
+                "--http",
+                &address(HTTP_PORT + self.offset + index),
+            ]);
             command.stdout(Stdio::null());
             if command.status().expect("the command starts").success() {
                 return;
@@ -124,14 +136,16 @@ impl Cluster {
     }
 
     pub fn host(&self, index: usize) -> String {
+        let number = self.offset + index;
         match self.setup {
             Setup::Plain => "127.0.0.1".into(),
-            Setup::Production(_) => format!("127.1.{}.{}", index / 250, index % 250 + 1),
+            Setup::Production(_) => format!("127.1.{}.{}", number / 250, number % 250 + 1),
         }
     }
 
     fn arguments(&self, index: usize) -> String {
-        let (gossip, http, dns) = (GOSSIP_PORT + index, HTTP_PORT + index, DNS_PORT + index);
+        let [gossip, http, dns] =
+            [GOSSIP_PORT, HTTP_PORT, DNS_PORT].map(|port| port + self.offset + index);
         let host = self.host(index);
         let identity = match self.program {
             Program::Rumord(_) => {
@@ -154,14 +168,13 @@ impl Cluster {
             (Program::Consul, Setup::Plain) => "-log-level err",
             (Program::Consul, Setup::Production(_)) => &format!("-log-level info -encrypt {KEY}"),
         };
+        let seed = format!("{}:{}", self.host(0), GOSSIP_PORT + self.offset);
         let role = match (&self.program, index) {
             (Program::Rumord(_), 0) => "",
             // `-dev` would shorten the gossip intervals and indent the JSON.
             (Program::Consul, 0) => " -server -bootstrap",
-            (Program::Consul, _) if index < self.servers => {
-                &format!(" -server --join {}:{GOSSIP_PORT}", self.host(0))
-            }
-            _ => &format!(" --join {}:{GOSSIP_PORT}", self.host(0)),
+            (Program::Consul, _) if index < self.servers => &format!(" -server --join {seed}"),
+            _ => &format!(" --join {seed}"),
         };
         format!("agent --data-dir n{index} {identity} {setup}{role}")
     }

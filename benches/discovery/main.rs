@@ -22,6 +22,9 @@
 //! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed |
 //! | `--outage-agents` | 100 | Cluster size for the time that a frozen host stays in discovery |
 //! | `--outage-trials` | 9 | Hosts to freeze for that, within 25 s; up to three for the proxies |
+//! | `--stalls` | | Measures only removals of hosts whose agents stall, and then frozen hosts, in about five minutes |
+//! | `--stall-seconds` | 180 | How long four of eight agents keep stalling |
+//! | `--stall-trials` | 7 | Freezes of hosts that stalled, and of steady ones |
 //! | `--programs` | `rumord,consul` | What to measure; any other entry is the path of a rumord binary |
 
 mod busy;
@@ -32,6 +35,7 @@ mod instance;
 mod nearby;
 mod outages;
 mod program;
+mod stalls;
 mod verdicts;
 
 use std::thread;
@@ -68,6 +72,9 @@ fn main() {
     }
     if flags.has("--outages") {
         return outages::compare(&programs, &flags);
+    }
+    if flags.has("--stalls") {
+        return stalls::compare(&programs, &flags);
     }
     if !flags.has("--busy") {
         quiet_clusters(&programs, &flags);

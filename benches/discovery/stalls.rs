@@ -1,0 +1,235 @@
+//! How often healthy hosts leave discovery because their agents stall, and how soon a frozen host
+//! leaves it afterwards. Each program has a cluster for each kind of stall, and all run at once.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use support::flags::Flags;
+use support::{BOUND, poll};
+
+use crate::clients::Http;
+use crate::cluster::Cluster;
+use crate::program::Program;
+use crate::verdicts::Verdicts;
+
+const AGENTS: usize = 8;
+/// The agent that answers the queries. It is never stopped, and neither is Consul's server, agent 0.
+const READER: usize = 1;
+const STEADY: Range<usize> = 2..4;
+const STALLING: Range<usize> = 4..AGENTS;
+
+/// Time for gossip to settle before the stalls.
+const SETTLING: Duration = Duration::from_secs(10);
+/// rumord would learn a shorter freeze as a stall, and the host would no longer be steady.
+const FREEZE_MIN: Duration = Duration::from_secs(4);
+
+struct Kind {
+    length_ms: Range<u64>,
+    mean_gap: Duration,
+}
+
+const KINDS: [Kind; 2] = [
+    Kind {
+        length_ms: 100..400,
+        mean_gap: Duration::from_secs(5),
+    },
+    Kind {
+        length_ms: 800..1500,
+        mean_gap: Duration::from_secs(15),
+    },
+];
+
+const ROWS: [&str; 5] = [
+    "Stalls",
+    "Healthy hosts removed in the first half",
+    "Healthy hosts removed in the second half",
+    "A steady host freezes: out of discovery, median (worst), s",
+    "A host that stalled freezes: out of discovery, median (worst), s",
+];
+
+/// The figures of one cluster.
+type Column = [String; ROWS.len()];
+
+/// Gives each program the same stalls, and prints a Markdown table for each kind.
+pub fn compare(programs: &[Program], flags: &Flags) {
+    let length = Duration::from_secs(flags.number("--stall-seconds", 180));
+    let trials = flags.number("--stall-trials", 7).max(1);
+
+    let mut clusters = Vec::new();
+    for kind in &KINDS {
+        for program in programs {
+            clusters.push((kind, start_cluster(program, clusters.len() * AGENTS)));
+        }
+    }
+    thread::sleep(SETTLING);
+
+    eprintln!("stalling agents for {length:?}, and then freezing them");
+    let columns: Vec<Column> = thread::scope(|scope| {
+        let threads: Vec<_> = clusters
+            .iter()
+            .map(|(kind, cluster)| scope.spawn(move || measure(cluster, kind, length, trials)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("the measurement succeeds"))
+            .collect()
+    });
+
+    let titles: Vec<_> = programs.iter().map(Program::to_string).collect();
+    for (kind, columns) in KINDS.iter().zip(columns.chunks(programs.len())) {
+        let Range { start, end } = kind.length_ms;
+        let gap = kind.mean_gap.as_secs();
+        println!(
+            "\n| {start} to {end} ms, about every {gap} s | {} |",
+            titles.join(" | ")
+        );
+        println!("|---|{}", "--:|".repeat(titles.len()));
+        for (row, label) in ROWS.iter().enumerate() {
+            let cells: Vec<_> = columns.iter().map(|column| column[row].as_str()).collect();
+            println!("| {label} | {} |", cells.join(" | "));
+        }
+    }
+}
+
+/// Starts agents that each offer an instance of one service, with their index as its ID.
+fn start_cluster(program: &Program, offset: usize) -> Cluster {
+    let (_, log) = Verdicts::listen();
+    let mut cluster = Cluster::production(program, log);
+    cluster.offset = offset;
+    cluster.grow(AGENTS);
+
+    for agent in 0..AGENTS {
+        let definition = json!({"Name": "web", "ID": agent.to_string(), "Port": 80});
+        cluster
+            .http(agent)
+            .put("/v1/agent/service/register", &definition.to_string());
+    }
+    Watcher::once_complete(&cluster);
+    cluster
+}
+
+fn measure(cluster: &Cluster, kind: &Kind, length: Duration, trials: usize) -> Column {
+    let mut watcher = Watcher::once_complete(cluster);
+    let mut stalls = 0;
+    let mut removals = [0; 2];
+    thread::scope(|scope| {
+        let start = Instant::now();
+        for agent in STALLING {
+            let schedule = draw_schedule(kind, agent, length);
+            stalls += schedule.len();
+            scope.spawn(move || stall(cluster, agent, &schedule));
+        }
+
+        // The extra second catches a removal for the last stall.
+        while start.elapsed() < length + Duration::from_secs(1) {
+            let removed = watcher.update();
+            removals[usize::from(start.elapsed() > length / 2)] += removed;
+        }
+    });
+
+    // The hosts that stalled come first, while their stalls are recent.
+    let stalled = time_freezes(cluster, STALLING, trials);
+    let steady = time_freezes(cluster, STEADY, trials);
+    let [first_half, second_half] = removals.map(|count| count.to_string());
+    [stalls.to_string(), first_half, second_half, steady, stalled]
+}
+
+/// The gap before each stall of an agent, and the length of that stall.
+fn draw_schedule(kind: &Kind, agent: usize, total: Duration) -> Vec<(Duration, Duration)> {
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(agent as u64);
+    let mut schedule = Vec::new();
+    let mut elapsed = Duration::ZERO;
+    loop {
+        let gap = kind.mean_gap.mul_f64(rng.random_range(0.2..1.8));
+        let length = Duration::from_millis(rng.random_range(kind.length_ms.clone()));
+        elapsed += gap + length;
+        if elapsed > total {
+            return schedule;
+        }
+        schedule.push((gap, length));
+    }
+}
+
+fn stall(cluster: &Cluster, agent: usize, schedule: &[(Duration, Duration)]) {
+    for &(gap, length) in schedule {
+        thread::sleep(gap);
+        cluster.signal(agent, Signal::STOP);
+        thread::sleep(length);
+        cluster.signal(agent, Signal::CONT);
+    }
+}
+
+/// Freezes `agents` in turn, and formats the median and the worst time until one left discovery.
+fn time_freezes(cluster: &Cluster, agents: Range<usize>, trials: usize) -> String {
+    let origin = Instant::now();
+    let mut times = Vec::new();
+    for (trial, agent) in agents.cycle().take(trials).enumerate() {
+        // The previous host returns first. The offset spreads the trials over the probe period.
+        Watcher::once_complete(cluster);
+        let offset = trial as f64 / trials as f64 - origin.elapsed().as_secs_f64();
+        thread::sleep(Duration::from_secs_f64(2.0 + offset.rem_euclid(1.0)));
+        let mut watcher = Watcher::once_complete(cluster);
+
+        let start = Instant::now();
+        cluster.signal(agent, Signal::STOP);
+        watcher.wait_until("the frozen host's removal", |offered| {
+            !offered.contains(&agent)
+        });
+        times.push(start.elapsed().as_secs_f64());
+
+        thread::sleep(FREEZE_MIN.saturating_sub(start.elapsed()));
+        cluster.signal(agent, Signal::CONT);
+    }
+
+    times.sort_by(f64::total_cmp);
+    format!("{:.2} ({:.2})", times[trials / 2], times[trials - 1])
+}
+
+/// Follows the service's healthy instances with blocking queries, as a proxy does.
+struct Watcher {
+    http: Http,
+    /// The agents whose instances were in the latest response.
+    offered: BTreeSet<usize>,
+}
+
+impl Watcher {
+    /// Starts watching, and waits until all hosts are in discovery.
+    fn once_complete(cluster: &Cluster) -> Self {
+        let mut watcher = Watcher {
+            http: cluster.http(READER),
+            offered: BTreeSet::new(),
+        };
+        watcher.wait_until("all hosts", |offered| offered.len() == AGENTS);
+        watcher
+    }
+
+    /// Waits up to a second for a change, and returns the number of hosts that it removed.
+    fn update(&mut self) -> usize {
+        let entries: Vec<Value> = poll("the healthy instances", || {
+            let body = self
+                .http
+                .get_next("/v1/health/service/web?passing", Duration::from_secs(1))?;
+            serde_json::from_slice(body).ok()
+        });
+        let owner = |entry: &Value| entry["Service"]["ID"].as_str()?.parse().ok();
+        let latest: BTreeSet<usize> = entries.iter().filter_map(owner).collect();
+
+        let removed = self.offered.difference(&latest).count();
+        self.offered = latest;
+        removed
+    }
+
+    fn wait_until(&mut self, what: &str, condition: impl Fn(&BTreeSet<usize>) -> bool) {
+        let start = Instant::now();
+        while !condition(&self.offered) {
+            assert!(start.elapsed() < BOUND, "timed out waiting for {what}");
+            self.update();
+        }
+    }
+}
