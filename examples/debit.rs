@@ -113,7 +113,9 @@ pub fn follow(agent: &str, database: &Path) -> Result<(), Box<dyn Error>> {
 fn page(agent: &str, cursor: u64) -> Result<(Vec<Value>, u64), Box<dyn Error>> {
     let wait = WAIT.as_secs();
     let url = format!("{agent}/v1/events?after={cursor}&limit={LIMIT}&wait={wait}s");
-    let text = ureq::get(url).call()?.body_mut().read_to_string()?;
+    // A proxy from the environment could not reach the local agent.
+    let request = ureq::get(url).config().proxy(None).build();
+    let text = request.call()?.body_mut().read_to_string()?;
     let mut page: Value = serde_json::from_str(&text)?;
     if let Some(reason) = page.get("reset").and_then(Value::as_str) {
         // Nothing is charged twice, but an operator should check for missed events.

@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use support::process::raise_descriptor_limit;
 use support::{Agent, BOUND, Dir, cpu, namespace, poll, tools};
 
 /// A connection that is kept alive.
@@ -89,7 +88,6 @@ fn pipelined_requests_are_answered_in_order_on_every_connection() {
 
 /// Returns the memory of each of `count` watchers, after a change has woken them all at once.
 fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn() -> S) -> u64 {
-    raise_descriptor_limit();
     let mut writer = Client::new(connect());
     writer.call("PUT /v1/self/tags", r#"{"v":"0"}"#);
     let (watch, before) = (writer.watch(), agent.peak_kib());
@@ -147,7 +145,6 @@ fn slow_tls_adds_only_its_own_state_to_a_watcher() {
 #[ignore = "slow"]
 fn slow_tls_connections_that_open_together_stay_open_for_their_first_request() {
     let _turn = cpu::exclusive();
-    raise_descriptor_limit();
     let (agent, connect) = start_with_tls();
     let mut streams = Vec::from_iter((0..800).map(|_| connect(&agent)));
     for stream in &mut streams {

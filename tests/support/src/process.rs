@@ -211,7 +211,7 @@ fn copy_log(label: &str, stderr: ChildStderr) {
 }
 
 /// Lets the test process open as many files as its hard limit allows.
-pub fn raise_descriptor_limit() {
+pub(crate) fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");

@@ -2,6 +2,8 @@
 //!
 //! The common fixtures call [`watch`], so tests rarely need to. The limit applies to the time since
 //! any watched test started or ended, so a test may queue behind others for any length of time.
+//!
+//! The first watched test also raises the limit on open files, which all tests of a process share.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +13,7 @@ use std::{env, process, thread};
 
 use rustix::process::{Pid, Signal, getpid, kill_process};
 
-use crate::process::children;
+use crate::process::{children, raise_descriptor_limit};
 
 /// Overrides [`IDLE_SECONDS_MAX`].
 const VARIABLE: &str = "RUMORD_TEST_WATCHDOG_SECONDS";
@@ -28,6 +30,8 @@ impl Watched {
     pub fn new(name: &str) -> Self {
         static START: Once = Once::new();
         START.call_once(|| {
+            raise_descriptor_limit();
+
             let limit =
                 env::var(VARIABLE).map_or(IDLE_SECONDS_MAX, |it| it.parse().expect(VARIABLE));
             thread::spawn(move || fail_when_idle(limit));

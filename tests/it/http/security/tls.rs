@@ -92,9 +92,17 @@ fn mismatched_tls_files_are_named() {
     }
     refused(&["--tls-cert", &certificate]);
     // A mismatched client key is reported before connecting.
-    let pair = ["--client-cert", &certificate, "--client-key", &other];
+    let ca = authority.file(&dir, "ca");
+    let flags = [
+        "--ca-file",
+        &ca,
+        "--client-cert",
+        &certificate,
+        "--client-key",
+        &other,
+    ];
     let said = failed(
-        &program(&at(&["members"], "https://127.0.0.1:1", &pair), &[]),
+        &program(&at(&["members"], "https://127.0.0.1:1", &flags), &[]),
         78,
     );
     assert!(said.contains("does not match"), "{said}");

@@ -5,7 +5,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
-use support::process::raise_descriptor_limit;
 use support::{Agent, BOUND, Dir, Starting, cpu, poll};
 
 use super::{find, get, pair, put};
@@ -200,7 +199,6 @@ fn consul_watch_runs_its_handler_only_for_its_own_service() {
 fn slow_thousands_of_queries_block_cheaply_while_other_clients_are_served() {
     let _turn = cpu::heavy();
     const WATCHERS: usize = 4200;
-    raise_descriptor_limit();
     // The agent must raise the customary soft limit itself.
     let limited = ["sh", "-c", r#"ulimit -Sn 1024 && exec "$@""#, "sh"];
     let agent = Starting::spawn_by(&limited, "n1", &[]).ready();
