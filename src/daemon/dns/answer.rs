@@ -134,17 +134,29 @@ fn fallback(
     catalog: Catalog<'_>,
     seed: u64,
 ) -> (Reply, DnsOutcome) {
-    match resolve(
-        cx,
-        catalog,
-        (&question.name, question.kind),
-        Reach::Zone,
-        seed,
-    ) {
-        Found::Data(data) if !is_negative(cx.zone, &data, question.kind) => {
-            (Reply { data, ..*reply }, DnsOutcome::Answered)
-        }
-        _ => (failure(OptRcode::SERVFAIL, cx), DnsOutcome::ForwardFailed),
+    let records = |kind| match resolve(cx, catalog, (&question.name, kind), Reach::Zone, seed) {
+        Found::Data(data) if !is_negative(cx.zone, &data, kind) => Some(data),
+        _ => None,
+    };
+
+    if let Some(data) = records(question.kind) {
+        (Reply { data, ..*reply }, DnsOutcome::Answered)
+    } else if records(other_family(question.kind)).is_some() {
+        let empty = Reply {
+            data: Vec::new(),
+            negative: true,
+            ..*reply
+        };
+        (empty, DnsOutcome::NoData)
+    } else {
+        (failure(OptRcode::SERVFAIL, cx), DnsOutcome::ForwardFailed)
+    }
+}
+
+fn other_family(kind: Rtype) -> Rtype {
+    match kind {
+        Rtype::A => Rtype::AAAA,
+        _ => Rtype::A,
     }
 }
 
@@ -169,6 +181,21 @@ impl Draft {
             _ => Need::Alias,
         };
         Some((need, &self.queries))
+    }
+
+    /// The query for the alias's other address type, if a failure of the recursors would mean SERVFAIL.
+    pub(super) fn other_family(&self) -> Option<Query> {
+        let (_, outcome) = self.fallback.as_ref()?;
+        let query = self.queries.first()?;
+        (*outcome == DnsOutcome::ForwardFailed)
+            .then(|| Query::host(&query.name, other_family(query.kind)))
+    }
+
+    /// Answers with the bare alias instead of SERVFAIL, because it has addresses of the other type.
+    /// Clients such as nginx ask for both types, and fail if either query does.
+    pub(super) fn keep_alias(&mut self) {
+        self.fallback = None;
+        self.reply.ttl = Ttl::ZERO;
     }
 
     /// The number of answers that it holds.

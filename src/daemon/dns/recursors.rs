@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::failover::{DEADLINE, Failover};
 use self::lookups::{Lookups, Ticket};
 use super::answer::{Draft, Need};
-use super::upstream::Response;
+use super::upstream::{Query, Response};
 use crate::daemon::descriptors;
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::RecursorOutcome;
@@ -31,6 +31,8 @@ const WAITING_MAX: usize = 1024;
 const RECORDS_PER_QUERY: usize = 16;
 /// How long an SRV response waits for the addresses of its targets, which are optional.
 const TARGETS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the lookup of an alias may take before its other address type is looked up too.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 pub(super) struct Recursors {
     forwarded: Budget,
@@ -40,13 +42,16 @@ pub(super) struct Recursors {
 }
 
 struct Budget {
-    lookups: Lookups,
+    lookups: Arc<Lookups>,
     waiting: Arc<Semaphore>,
 }
 
 /// The lookups that one response waits for.
 pub(super) struct Waiting {
     tickets: Vec<Ticket>,
+    /// See [`Draft::other_family`].
+    other_family: Option<Query>,
+    lookups: Arc<Lookups>,
     deadline: Instant,
     permit: OwnedSemaphorePermit,
 }
@@ -54,6 +59,8 @@ pub(super) struct Waiting {
 /// The responses that arrived in time. They count against the budget until they are dropped.
 pub(super) struct Responses {
     pub(super) received: Vec<Arc<Response>>,
+    /// Whether an alias without a response has addresses of the other type.
+    pub(super) has_other_family: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -62,7 +69,7 @@ impl Recursors {
         let failover = Arc::new(Failover::new(addresses, Arc::clone(metrics)));
         let capacity = (descriptors::shares().recursors / 2).min(LOOKUPS_MAX);
         let budget = || Budget {
-            lookups: Lookups::new(Arc::clone(&failover), capacity),
+            lookups: Arc::new(Lookups::new(Arc::clone(&failover), capacity)),
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),
         };
         Recursors {
@@ -93,6 +100,8 @@ impl Recursors {
         }
         (!tickets.is_empty()).then(|| Waiting {
             tickets,
+            other_family: draft.other_family(),
+            lookups: Arc::clone(&budget.lookups),
             deadline: Instant::now() + timeout,
             permit,
         })
@@ -111,15 +120,38 @@ impl Recursors {
 
 impl Waiting {
     pub(super) async fn responses(self) -> Responses {
+        let other_family = self.start_other_family().await;
+
         let mut received = Vec::new();
         for ticket in self.tickets {
             if let Ok(response) = timeout_at(self.deadline, ticket.response()).await {
                 received.extend(response);
             }
         }
+
+        let mut has_other_family = false;
+        if let Some(ticket) = other_family.filter(|_| received.is_empty())
+            && let Ok(Some(response)) = timeout_at(self.deadline, ticket.response()).await
+        {
+            has_other_family = response
+                .addresses()
+                .is_some_and(|found| !found.ips.is_empty());
+        }
+
         Responses {
             received,
+            has_other_family,
             _permit: self.permit,
+        }
+    }
+
+    /// Starts the second lookup of an alias if the first one fails or is slow. A timeout could leave no
+    /// time for it.
+    async fn start_other_family(&self) -> Option<Ticket> {
+        let query = self.other_family.as_ref()?;
+        match timeout(HEAD_START, self.tickets.first()?.response()).await {
+            Ok(Some(_)) => None,
+            _ => self.lookups.join(query),
         }
     }
 }

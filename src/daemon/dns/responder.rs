@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use domain::base::iana::Rtype;
 use tokio::sync::watch;
 
 use super::answer::{Answer, Draft, Need, prepare};
@@ -109,11 +110,18 @@ impl Responder {
         Step::Done(self.counted(answer))
     }
 
-    pub(super) fn finish(&self, Resumed(draft, responses): Resumed) -> Option<Vec<u8>> {
+    pub(super) fn finish(&self, Resumed(mut draft, responses): Resumed) -> Option<Vec<u8>> {
         if let Some((Need::Alias, [query])) = draft.need() {
+            // Many networks refuse AAAA queries on purpose.
+            let is_ipv4_only = query.kind == Rtype::AAAA && responses.has_other_family;
+            let has_failed = responses.received.is_empty() && !is_ipv4_only;
             self.options
                 .unresolved
-                .record(&query.name, query.kind, responses.received.is_empty());
+                .record(&query.name, query.kind, has_failed);
+        }
+
+        if responses.has_other_family {
+            draft.keep_alias();
         }
         self.counted(draft.finish(&self.served.zone, &responses.received))
     }

@@ -105,7 +105,7 @@ impl Drop for Lookup {
 
 impl Ticket {
     /// Waits for the response. Returns `None` if the lookup fails or is evicted.
-    pub(super) async fn response(self) -> Option<Arc<Response>> {
+    pub(super) async fn response(&self) -> Option<Arc<Response>> {
         let mut results = watch::Receiver::clone(&self.0);
         let finished = results.wait_for(Option::is_some).await.ok()?;
         finished.as_ref()?.response.clone()

@@ -120,6 +120,36 @@ async fn an_outside_alias_gets_its_chain_and_addresses() {
 }
 
 #[tokio::test]
+async fn a_failure_of_one_address_type_is_an_error_only_if_the_other_has_no_addresses() {
+    for (failing, working, code) in [
+        (Rtype::AAAA, Rtype::A, Some(Rcode::REFUSED)),
+        (Rtype::AAAA, Rtype::A, None),
+        (Rtype::A, Rtype::AAAA, Some(Rcode::SERVFAIL)),
+    ] {
+        let mock = Mock::start(
+            move |query, transport| match query.qtype() == Some(failing) {
+                true => Vec::from_iter(code.map(|code| reply(query, code, &[]))),
+                false => mock::usual(query, transport),
+            },
+        )
+        .await;
+        let server = start(&[mock.address]).await;
+
+        let bare = server.ask("db.service.rumord", failing).await;
+        assert_eq!(bare.code(), OptRcode::NOERROR);
+        assert_eq!(answers(&bare), ["db.service db.example."]);
+        assert_eq!(
+            answers(&server.ask("db.service.rumord", working).await).len(),
+            3
+        );
+
+        for name in ["empty.service.rumord", "broken.service.rumord"] {
+            assert_eq!(server.ask(name, failing).await.code(), OptRcode::SERVFAIL);
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_alias_without_addresses_stays_bare() {
     let mock = Mock::usual().await;
     let server = start(&[mock.address]).await;
@@ -173,6 +203,10 @@ async fn an_instance_that_needs_no_recursor_is_answered_when_they_fail() {
     for name in ["named.service.rumord", "numbered.service.rumord"].repeat(32) {
         let found = answers(&server.ask(name, Rtype::A).await);
         assert!(found.last().unwrap().ends_with(" 10.0.0.2"), "{found:?}");
+        assert_eq!(
+            server.ask(name, Rtype::AAAA).await.code(),
+            OptRcode::NOERROR
+        );
     }
     assert!(!mock.queries().is_empty());
 }
