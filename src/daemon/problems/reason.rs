@@ -28,16 +28,31 @@ pub(crate) fn brief(reason: &str, id: &str) -> String {
     }
 }
 
-/// Cuts off an error page. A body of plain text or JSON stays, because it often names the cause.
+/// Cuts off an HTML document. Any other output stays, because it often names the cause.
 pub(crate) fn without_markup(reason: &str) -> &str {
-    let body = reason.split_once(BODY_MARK).filter(|(_, body)| {
-        let first = body.trim_start().chars().next();
-        first.is_none_or(|it| it == '<')
-    });
     let folded = reason.to_ascii_lowercase();
-    let page = ["<!doctype", "<html"].iter().find_map(|it| folded.find(it));
-    match body.map(|(head, _)| head.len()).or(page) {
-        Some(end) => reason[..end].trim_end_matches([' ', ':']),
+    let starts_page = |&at: &usize| {
+        let rest = &folded[at + 1..];
+        let is_tag = |name: &str| {
+            rest.strip_prefix(name)
+                .is_some_and(|end| end.starts_with(['>', ' ', '\r', '\n']))
+        };
+
+        // A body may omit the outer tags. Elsewhere, a single tag is part of a message.
+        let is_body = reason[..at].trim_end().ends_with(BODY_MARK);
+        is_tag("!doctype html")
+            || (is_tag("html") && rest.contains('<'))
+            || (is_body && ["html", "head", "body", "h1"].into_iter().any(is_tag))
+    };
+
+    let page = folded
+        .match_indices('<')
+        .map(|(at, _)| at)
+        .find(starts_page);
+    let head = reason[..page.unwrap_or(reason.len())].trim_end();
+    match head.strip_suffix(BODY_MARK) {
+        Some(status) => status,
+        None if page.is_some() => head.trim_end_matches(':'),
         None => reason,
     }
 }
@@ -57,6 +72,7 @@ mod tests {
                 "up: 502 Bad Gateway",
             ),
             ("up: 502 Bad Gateway Output:", "up: 502 Bad Gateway"),
+            ("curl: <html lang=en>\n<head>", "curl"),
             ("curl: é <!DOCTYPE html><html>", "curl: é"),
         ] {
             assert_eq!(brief(reason, "a: b"), expected);
@@ -67,6 +83,10 @@ mod tests {
     fn other_reasons_stay_whole() {
         for reason in [
             r#"up: 503 Service Unavailable Output: {"db": "down"}"#,
+            "backup failed. Output: <none> for volume 3",
+            "up: 503 Output: <error>disk full</error>",
+            "up: 503 Output: <header> is missing",
+            "expected JSON, but got <html> from the proxy",
             "disk: free space <5 %",
             "_node_maintenance_script: failed",
             "",

@@ -1,5 +1,8 @@
 // Rewords the `reason` of an instance for people, as the agent's `problems/reason.rs` does.
 
+const PAGE_AS_BODY = / Output:\s*(<(!doctype html|html|head|body|h1)[>\s].*|$)/is;
+const PAGE = /:?\s*<(!doctype html[>\s]|html[>\s].*<).*/is;
+
 /** The operator's note, if the `reason` of the instance `id` is a drain. It may be empty. */
 export function drainNote(reason, id) {
   const check = ["_node_maintenance", `_service_maintenance:${id}`]
@@ -9,5 +12,5 @@ export function drainNote(reason, id) {
 
 /** The note of a drain, or else the reason without an error page. */
 export function brief(reason, id) {
-  return drainNote(reason, id) ?? reason.replace(/ Output:\s*(<.*|$)|:? ?<(!doctype|html).*/is, "");
+  return drainNote(reason, id) ?? reason.replace(PAGE_AS_BODY, "").replace(PAGE, "");
 }
