@@ -1,25 +1,20 @@
 //! Notes on the changes of hosts that affect traffic, as far as the event log does not describe them.
 
+mod conditions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
+use self::conditions::Conditions;
 use super::Recorder;
 use crate::api::{self, Note};
-use crate::daemon::problems::reason::without_markup;
-use crate::member::{Check, NodeName, ServiceIndex};
+use crate::member::{NodeName, ServiceIndex};
 use crate::node::{MemberView, Snapshot, Unlogged};
 
 /// Maximum changes recorded at a time, which bounds the work after a mass failure.
 const CHANGES_MAX: usize = 2000;
-
-/// The conditions that keep all instances of a running host out of discovery.
-#[derive(Default)]
-struct Conditions {
-    in_maintenance: bool,
-    failed_checks: Vec<Check>,
-}
 
 pub(super) struct Hosts {
     recorder: Arc<Recorder>,
@@ -34,9 +29,9 @@ impl Hosts {
         recorder.node.report_unlogged(sender).await;
         let snapshot = recorder.node.snapshot();
         let mut hosts = Hosts {
+            conditions: Conditions::restore(recorder.store.notes()),
             recorder,
             changes,
-            conditions: BTreeMap::new(),
         };
         for member in &snapshot.members {
             hosts.review_conditions(&member.name, &snapshot);
@@ -92,42 +87,30 @@ impl Hosts {
     }
 
     fn review_conditions(&mut self, name: &NodeName, snapshot: &Snapshot) {
-        let old = self.conditions.remove(name).unwrap_or_default();
-        let Some(member) = snapshot.member(name.as_str()) else {
-            return;
-        };
-        let services = self.services(member);
-        let window = member.maintenance_until.and(services.lease());
-        let maintenance = window.map(|it| &*it.reason).or(services.node_drain());
-        let new = Conditions {
-            in_maintenance: maintenance.is_some(),
-            failed_checks: services.failed_node_checks().cloned().collect(),
-        };
-        if old.in_maintenance != new.in_maintenance {
-            self.record_maintenance(name, maintenance, &services);
+        let member = snapshot.member(name.as_str());
+        let mut conditions = self.conditions.remove(name).unwrap_or_default();
+
+        if let Some(member) = member.filter(|member| member.metadata.is_some()) {
+            conditions.is_restored = false;
+            let services = self.services(member);
+
+            let window = member.maintenance_until.and(services.lease());
+            let reason = window.map(|lease| &*lease.reason).or(services.node_drain());
+            if let Some(detail) = conditions.set_maintenance(reason) {
+                self.record_maintenance(name, detail, &services);
+            }
+            for detail in conditions.set_failures(services.failed_node_checks()) {
+                self.recorder
+                    .append(self.note(api::NODE_CHECK, name, detail));
+            }
         }
-        let failed = new
-            .failed_checks
-            .iter()
-            .filter(|it| !old.failed_checks.contains(it));
-        let failed = failed.map(|it| format!("fails the check {}", describe(it)));
-        let is_over = |check: &&Check| new.failed_checks.iter().all(|it| it.id != check.id);
-        let over = old.failed_checks.iter().filter(is_over);
-        for detail in failed.chain(over.map(|it| format!("no longer fails the check {}", it.id))) {
-            self.recorder
-                .append(self.note(api::NODE_CHECK, name, detail));
-        }
-        if new.in_maintenance || !new.failed_checks.is_empty() {
-            self.conditions.insert(name.clone(), new);
+
+        if !conditions.is_empty() && (member.is_some() || conditions.is_restored) {
+            self.conditions.insert(name.clone(), conditions);
         }
     }
 
-    fn record_maintenance(&self, member: &NodeName, reason: Option<&str>, services: &ServiceIndex) {
-        let detail = match reason {
-            Some("") => "is drained for maintenance".into(),
-            Some(reason) => format!("is drained for maintenance: {reason}"),
-            None => "is no longer in maintenance".into(),
-        };
+    fn record_maintenance(&self, member: &NodeName, detail: String, services: &ServiceIndex) {
         let names = BTreeSet::from_iter(services.instances().map(|it| it.name()));
         self.recorder.append(Note {
             services: names.into_iter().map(String::from).collect(),
@@ -150,12 +133,5 @@ impl Hosts {
             member: member.to_string(),
             ..self.recorder.note(kind, detail)
         }
-    }
-}
-
-fn describe(check: &Check) -> String {
-    match without_markup(&check.output) {
-        "" => check.id.clone(),
-        output => format!("{}: {output}", check.id),
     }
 }

@@ -273,3 +273,63 @@ fn a_former_host_keeps_its_arrival_and_its_leave_on_any_page() {
     let page = n1.json(&format!("/v1/history?service=db&after={cursor}"));
     assert_eq!(page["events"][0]["kind"], "member-left");
 }
+
+#[test]
+fn a_restart_repeats_no_note_and_records_what_changed_meanwhile() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents: [_; 2] = cluster.start();
+    let put = |agent: &Agent, path: &str, body| {
+        let answer = agent.put(&format!("/v1/agent/{path}"), body).unwrap();
+        assert_eq!(answer.status, 200);
+    };
+    let begin = |host: &Agent| {
+        put(host, "check/fail/disk?note=full", "");
+        put(host, "maintenance?enable=true", "");
+    };
+    let expect = |agent: &Agent, texts: [&str; 2], times| {
+        for text in texts {
+            await_history(agent, "", text, times);
+        }
+    };
+    let beginnings = ["n2 is drained", "n2 fails the check disk"];
+
+    put(
+        &agents[1],
+        "check/register",
+        r#"{"Name": "disk", "TTL": "1h", "Status": "passing"}"#,
+    );
+    begin(&agents[1]);
+    agents.iter().for_each(|agent| expect(agent, beginnings, 1));
+
+    for (index, signal) in [
+        (0, Signal::USR2),
+        (0, Signal::TERM),
+        (1, Signal::USR2),
+        (1, Signal::TERM),
+    ] {
+        agents[index].signal(signal);
+        agents[index].wait_for_end();
+        cluster.restart(&mut agents, index);
+        clean(&agents[index].command_line("wait --alive 2 --converged"));
+    }
+
+    agents[0].signal(Signal::TERM);
+    agents[0].wait_for_end();
+    put(&agents[1], "check/pass/disk", "");
+    put(&agents[1], "maintenance?enable=false", "");
+    cluster.restart(&mut agents, 0);
+    for agent in &agents {
+        expect(
+            agent,
+            [
+                "n2 is no longer in maintenance",
+                "n2 no longer fails the check disk",
+            ],
+            1,
+        );
+        expect(agent, beginnings, 1);
+    }
+
+    begin(&agents[1]);
+    agents.iter().for_each(|agent| expect(agent, beginnings, 2));
+}
