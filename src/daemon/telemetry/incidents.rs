@@ -45,6 +45,8 @@ struct Departure {
 pub(in crate::daemon) struct Incidents {
     recent: VecDeque<(Instant, Incident)>,
     departures: BTreeMap<NodeName, Departure>,
+    /// The members that have been alive during this run and are now suspect or dead, with the time.
+    failures: BTreeMap<NodeName, Instant>,
     /// The member whose next event is a refutation.
     refuting: Option<NodeName>,
     sends: VecDeque<(Instant, SendFailures)>,
@@ -84,6 +86,8 @@ impl Incidents {
     }
 
     pub(super) fn on_member(&mut self, event: &MemberEvent) {
+        self.track_failure(event);
+
         let member = &event.member;
         let is_refutation = self.refuting.take().as_ref() == Some(member);
         match (event.kind, event.from) {
@@ -102,6 +106,20 @@ impl Incidents {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn track_failure(&mut self, event: &MemberEvent) {
+        if matches!(event.to, Status::Alive | Status::Left) {
+            self.failures.remove(&event.member);
+        } else if event.from == Some(Status::Alive) {
+            self.failures.insert(event.member.clone(), Instant::now());
+        }
+
+        // The end of a dead member's retention has no event.
+        if self.failures.len() > INCIDENTS_MAX {
+            let oldest = self.failures.values().min().copied();
+            self.failures.retain(|_, at| Some(*at) != oldest);
         }
     }
 
@@ -150,6 +168,11 @@ impl Incidents {
             *counts.entry(incident).or_default() += 1;
         }
         counts
+    }
+
+    /// Whether this node saw `member` fail, instead of finding it failed when it joined.
+    pub(in crate::daemon) fn has_seen_failure(&self, member: &NodeName) -> bool {
+        self.failures.contains_key(member)
     }
 
     /// Whether `member` has just been stopped on purpose.

@@ -129,6 +129,36 @@ fn slow_processes_that_exit_together_are_no_partition_but_silent_ones_are() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn slow_deaths_found_at_a_restart_are_a_partition_only_if_they_are_half_of_the_cluster() {
+    for (size, is_partition) in [(5, false), (4, true)] {
+        let cluster = Cluster::new(&[]).persistent();
+        let mut agents = cluster.start_many(size);
+        run(&agents[0], "wait --converged");
+        agents[2..4].iter_mut().for_each(Agent::kill);
+
+        // The first restart finds the members suspect, and the second finds them dead.
+        for name in ["n3", "n4"] {
+            agents[0].wait_for("the exit", |table| member(table, name)["status"] != "alive");
+        }
+        for signal in [Signal::USR2, Signal::TERM] {
+            agents[1].signal(signal);
+            agents[1].wait_for_end();
+            cluster.restart(&mut agents, 1);
+            agents[1].wait_for_status("/v1/catalog/nodes", 200);
+
+            if is_partition {
+                await_problem(&agents[1], "partition", "2 members");
+            } else {
+                await_problem(&agents[1], "member-dead", "n3");
+                await_problem(&agents[1], "member-dead", "n4");
+                assert!(!has_problem(&agents[1], "partition"));
+            }
+        }
+    }
+}
+
+#[test]
 fn a_service_that_loses_all_of_its_ephemeral_hosts_is_down() {
     let cluster = Cluster::new(&["--profile", "local"]);
     let n1 = cluster.launch(0, &[]);

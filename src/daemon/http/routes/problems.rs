@@ -17,7 +17,7 @@ use crate::daemon::http::work::Lane;
 use crate::daemon::problems::planned::{Plans, Symptom};
 use crate::daemon::problems::{self, conditions, events, incidents, members, node, services};
 use crate::member::Status;
-use crate::node::{Snapshot, Store};
+use crate::node::{MemberView, Snapshot, Store};
 
 /// The time after a start for which a request waits for the join instead of reporting it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
@@ -124,9 +124,27 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
         .iter()
         .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
         .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
-    let failed = Vec::from_iter(failed.map(|it| api::Member::cached(it, Some(&app.views.cache))));
-    members::find_among(&failed, &exited, |site| {
-        let mut members = snapshot.members.iter();
-        members.any(|it| it.status == Status::Alive && it.site() == site)
-    })
+
+    // The failures that a node finds when it joins all bear the time of that join, and it knows nothing
+    // of their causes. They suggest a partition only if they make up half of the cluster.
+    let (mut related, mut unrelated): (Vec<_>, Vec<_>) =
+        failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
+    if unrelated.len() >= related.len() + snapshot.count(Status::Alive) {
+        related.append(&mut unrelated);
+    }
+
+    let find = |group: &[&MemberView]| {
+        let rows = group
+            .iter()
+            .map(|member| api::Member::cached(member, Some(&app.views.cache)));
+        members::find_among(&Vec::from_iter(rows), &exited, |site| {
+            let mut members = snapshot.members.iter();
+            members.any(|member| member.status == Status::Alive && member.site() == site)
+        })
+    };
+    unrelated
+        .chunks(1)
+        .chain([&related[..]])
+        .flat_map(find)
+        .collect()
 }

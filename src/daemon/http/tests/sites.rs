@@ -123,6 +123,10 @@ async fn a_partition_names_the_zone_only_if_it_is_exactly_one() {
             member.status = Status::Dead;
             place(member, site);
         }
+        // Deaths that the node has not seen happen must be half of the cluster.
+        snapshot.members[1].status = Status::Left;
+        snapshot.members.truncate(5);
+
         let body = Api::serve(snapshot).await.get("/v1/problems").await.json();
         let mut problems = body["problems"].as_array().unwrap().iter();
         let partition = problems.find(|it| it["kind"] == "partition").unwrap();
