@@ -1,5 +1,6 @@
 //! A blocking client of the agent's HTTP API.
 
+mod reread;
 mod tls;
 
 use std::io::{BufRead, BufReader};
@@ -7,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use clap::{Args, ValueHint};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::ClientConfig;
@@ -16,8 +18,9 @@ use ureq::http::{HeaderValue, Method, Response};
 use ureq::{Agent, Body};
 use zeroize::Zeroizing;
 
+use self::reread::Source;
 use super::auth::{Auth, HEADING};
-use super::local::LocalAgent;
+use super::local::{LocalAgent, Warn};
 use super::output::print_stderr;
 use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
@@ -58,10 +61,18 @@ pub(super) struct Target {
 /// A client for one agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
+    endpoint: Arc<ArcSwap<Endpoint>>,
+    /// Set if the endpoint is read again after a failure.
+    source: Option<Arc<Source>>,
+    patience: Patience,
+}
+
+/// An agent's address, with the credentials for it.
+#[derive(Debug)]
+struct Endpoint {
     base: String,
     agent: Agent,
-    token: Option<Arc<Secret>>,
-    patience: Patience,
+    token: Option<Secret>,
 }
 
 /// The retry policy for reads that a busy agent refuses, beyond [`BUSY_RETRIES`].
@@ -154,7 +165,22 @@ impl Target {
     /// # Errors
     /// The address is invalid, or a token, certificate or key file is unusable.
     pub(super) fn client(&self) -> Result<Client, Failure> {
-        let local = self.local_agent()?;
+        self.endpoint(print_stderr).map(Client::of)
+    }
+
+    /// Like [`Target::client`], for a command that may outlast its credentials. The client reads them
+    /// again after a failure.
+    pub(super) fn lasting_client(&self) -> Result<Client, Failure> {
+        Ok(Client {
+            source: self
+                .can_reread()
+                .then(|| Arc::new(Source::new(self.clone()))),
+            ..self.client()?
+        })
+    }
+
+    fn endpoint(&self, warn: Warn) -> Result<Endpoint, Failure> {
+        let local = self.local_agent(warn)?;
         let base = match (&self.http, &local) {
             (None, Some(local)) => local.url(),
             _ => select_base(self.url()?),
@@ -166,11 +192,7 @@ impl Target {
             true => Some(self.auth.tls(login)?),
             false => None,
         };
-        let token = self.auth.token(login)?.map(Arc::new);
-        Ok(Client {
-            token,
-            ..Client::with_tls(base, tls)
-        })
+        Ok(Endpoint::new(base, tls, self.auth.token(login)?))
     }
 
     /// Whether [`Target::client`] can be called again.
@@ -179,21 +201,21 @@ impl Target {
     }
 
     /// The local agent's token goes to another address only if `--config` asks for it.
-    fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
+    fn local_agent(&self, warn: Warn) -> Result<Option<LocalAgent>, Failure> {
         if !self.config.is_empty() {
             let url = self
                 .http
                 .as_ref()
                 .and_then(|_| self.url().ok()?.base.parse().ok());
             let port = url.and_then(|it: http::Uri| it.port_u16());
-            return LocalAgent::read(&self.config, port).map(Some);
+            return LocalAgent::read(&self.config, port, warn).map(Some);
         }
         let has_address = self.http.is_some()
             || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty());
         Ok(if has_address {
             None
         } else {
-            LocalAgent::find()
+            LocalAgent::find(warn)
         })
     }
 
@@ -237,25 +259,13 @@ fn select_base(AgentUrl { base, fallback }: AgentUrl) -> String {
 impl Client {
     /// An unauthenticated client for `base`, an `http://` URL without a trailing slash.
     pub(super) fn new(base: String) -> Self {
-        Self::with_tls(base, None)
+        Self::of(Endpoint::new(base, None, None))
     }
 
-    fn with_tls(base: String, tls: Option<ClientConfig>) -> Self {
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            // Ignore proxy variables: they are meant for internet traffic.
-            .proxy(None)
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")))
-            .build();
+    fn of(endpoint: Endpoint) -> Self {
         Client {
-            base,
-            agent: match tls {
-                Some(tls) => tls::agent(config, tls),
-                None => config.into(),
-            },
-            token: None,
+            endpoint: Arc::new(ArcSwap::from_pointee(endpoint)),
+            source: None,
             patience: Patience::None,
         }
     }
@@ -267,17 +277,17 @@ impl Client {
 
     /// The URL of `path` at this agent.
     pub(super) fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.base)
+        format!("{}{path}", self.endpoint.load().base)
     }
 
     /// The agent's URL for display, without credentials.
     pub(super) fn address(&self) -> String {
-        redact(&self.base)
+        redact(&self.endpoint.load().base)
     }
 
     /// The `Authorization` header line including its CRLF, or an empty string without a token.
     pub(super) fn authorization_line(&self) -> Zeroizing<String> {
-        let line = self.token.as_ref().map(|token| {
+        let line = self.endpoint.load().token.as_ref().map(|token| {
             let token = token.reveal();
             format!("Authorization: Bearer {token}\r\n")
         });
@@ -292,42 +302,11 @@ impl Client {
         self.read(self.call(&request))
     }
 
-    fn call(&self, request: &Request<'_>) -> Result<Response<Body>, ureq::Error> {
-        let mut head = http::Request::builder()
-            .method(&request.method)
-            .uri(self.url(request.path));
-        if let Some(token) = &self.token {
-            let text = Zeroizing::new(format!("Bearer {}", token.reveal()));
-            let mut value = HeaderValue::from_str(&text).map_err(http::Error::from)?;
-            value.set_sensitive(true);
-            head = head.header("Authorization", value);
+    fn call(&self, request: &Request<'_>) -> Result<Response<Body>, Failure> {
+        match &self.source {
+            Some(source) => source.call(self, request),
+            None => self.endpoint.load_full().call(request),
         }
-        if let Some((name, value)) = request.header {
-            head = head.header(name, value);
-        }
-        match &request.body {
-            Some(body) => self.run(
-                head.header("Content-Type", "application/json").body(body)?,
-                request.wait,
-            ),
-            None => self.run(head.body(())?, request.wait),
-        }
-    }
-
-    fn run(
-        &self,
-        request: http::Request<impl ureq::AsSendBody>,
-        wait: Duration,
-    ) -> Result<Response<Body>, ureq::Error> {
-        let config = self
-            .agent
-            .configure_request(request)
-            .timeout_recv_response(Some(wait));
-        self.agent.run(
-            config
-                .timeout_recv_body(Some(wait.max(RESPONSE_TIMEOUT)))
-                .build(),
-        )
     }
 
     /// Reads `path`.
@@ -409,9 +388,7 @@ impl Client {
     /// # Errors
     /// The agent is unreachable.
     pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
-        let mut response = self
-            .call(&Request::get(path, RESPONSE_TIMEOUT))
-            .map_err(|error| self.unreachable(&error))?;
+        let mut response = self.call(&Request::get(path, RESPONSE_TIMEOUT))?;
         let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
         body.read_to_string()
             .map_err(|error| self.unreachable(&error))
@@ -444,8 +421,8 @@ impl Client {
         Ok(())
     }
 
-    fn read(&self, result: Result<Response<Body>, ureq::Error>) -> Result<Answer, Failure> {
-        let mut response = result.map_err(|error| self.unreachable(&error))?;
+    fn read(&self, result: Result<Response<Body>, Failure>) -> Result<Answer, Failure> {
+        let mut response = result?;
         let status = response.status().as_u16();
         let etag = response.headers().get("ETag");
         let etag = etag.and_then(|tag| tag.to_str().ok()).map(str::to_owned);
@@ -459,8 +436,83 @@ impl Client {
             status,
             body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
             etag,
-            hint: url::port_hint(&self.base),
+            hint: url::port_hint(&self.endpoint.load().base),
         })
+    }
+
+    fn unreachable(&self, error: &ureq::Error) -> Failure {
+        self.endpoint.load().unreachable(error)
+    }
+
+    fn unexpected(&self, reason: &str) -> Failure {
+        let base = &self.endpoint.load().base;
+        let hint = url::port_hint(base).unwrap_or_else(|| "check --http".into());
+        let message = format!("unexpected response from {base} ({reason}); {hint}");
+        Failure::new(EXIT_FAILED, message)
+    }
+}
+
+impl Endpoint {
+    fn new(base: String, tls: Option<ClientConfig>, token: Option<Secret>) -> Self {
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .max_redirects(0)
+            // Ignore proxy variables: they are meant for internet traffic.
+            .proxy(None)
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")))
+            .build();
+        Endpoint {
+            base,
+            agent: match tls {
+                Some(tls) => tls::agent(config, tls),
+                None => config.into(),
+            },
+            token,
+        }
+    }
+
+    fn call(&self, request: &Request<'_>) -> Result<Response<Body>, Failure> {
+        self.try_call(request)
+            .map_err(|error| self.unreachable(&error))
+    }
+
+    fn try_call(&self, request: &Request<'_>) -> Result<Response<Body>, ureq::Error> {
+        let mut head = http::Request::builder()
+            .method(&request.method)
+            .uri(format!("{}{}", self.base, request.path));
+        if let Some(token) = &self.token {
+            let text = Zeroizing::new(format!("Bearer {}", token.reveal()));
+            let mut value = HeaderValue::from_str(&text).map_err(http::Error::from)?;
+            value.set_sensitive(true);
+            head = head.header("Authorization", value);
+        }
+        if let Some((name, value)) = request.header {
+            head = head.header(name, value);
+        }
+        match &request.body {
+            Some(body) => self.run(
+                head.header("Content-Type", "application/json").body(body)?,
+                request.wait,
+            ),
+            None => self.run(head.body(())?, request.wait),
+        }
+    }
+
+    fn run(
+        &self,
+        request: http::Request<impl ureq::AsSendBody>,
+        wait: Duration,
+    ) -> Result<Response<Body>, ureq::Error> {
+        let config = self
+            .agent
+            .configure_request(request)
+            .timeout_recv_response(Some(wait));
+        self.agent.run(
+            config
+                .timeout_recv_body(Some(wait.max(RESPONSE_TIMEOUT)))
+                .build(),
+        )
     }
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
@@ -491,13 +543,6 @@ impl Client {
         };
         let message = format!("cannot reach an agent at {base} ({reason}); {remedy}");
         Failure::new(EXIT_UNREACHABLE, message)
-    }
-
-    fn unexpected(&self, reason: &str) -> Failure {
-        let base = &self.base;
-        let hint = url::port_hint(base).unwrap_or_else(|| "check --http".into());
-        let message = format!("unexpected response from {base} ({reason}); {hint}");
-        Failure::new(EXIT_FAILED, message)
     }
 }
 

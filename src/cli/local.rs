@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use super::output::print_stderr;
 use super::unit::{Unit, are_same_files};
 use super::{EXIT_CONFIG, Failure};
 use crate::daemon::credentials::Login;
@@ -24,6 +23,9 @@ const PACKAGED: &str = "/etc/rumord/rumord.toml";
 /// Maximum wait for an agent's location. After that, its settings are used.
 const LOCATE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Receives the warnings about unusable settings.
+pub(super) type Warn = fn(&str);
+
 pub(super) struct LocalAgent {
     address: SocketAddr,
     pub(super) login: Login,
@@ -31,28 +33,28 @@ pub(super) struct LocalAgent {
 
 impl LocalAgent {
     /// The agent that `RUMORD_CONFIG` or the packaged file describes, if this user can read that.
-    pub(super) fn find() -> Option<Self> {
+    pub(super) fn find(warn: Warn) -> Option<Self> {
         let path = default_config();
         if !(path.is_file() || path.is_dir()) || File::open(&path).is_err() {
             return None;
         }
-        let warn = |failure: Failure| {
-            print_stderr(&format!(
+        let report = |failure: Failure| {
+            warn(&format!(
                 "warning: using the default address: {}",
                 failure.message
             ))
         };
-        Self::read(&[path], None).map_err(warn).ok()
+        Self::read(&[path], None, warn).map_err(report).ok()
     }
 
     /// The agent that runs with `paths`, or else the one that they describe. `port` is that of
     /// `--http`.
-    pub(super) fn read(paths: &[PathBuf], port: Option<u16>) -> Result<Self, Failure> {
+    pub(super) fn read(paths: &[PathBuf], port: Option<u16>, warn: Warn) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
         let (addresses, login) = match running(paths, port, &unit) {
             Some(location) => (location.http, location.login),
             None => {
-                let config = described(paths, &unit)?;
+                let config = described(paths, &unit, warn)?;
                 (
                     config.http.current().collect(),
                     Login::read(&unit.with_sources(config.http_security)),
@@ -122,22 +124,26 @@ fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location
 }
 
 /// Reads `paths`, with the flags and variables of the service if they are its files.
-fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
+fn described(paths: &[PathBuf], unit: &Unit, warn: Warn) -> Result<AgentConfig, Failure> {
     if unit.reads(paths) {
-        return load(&unit.flags(), |name| {
+        return load(&unit.flags(), warn, |name| {
             unit.variable(name).map(OsString::from)
         });
     }
     // In a command's environment, this variable is the address of some agent.
     let variable = |name: &str| env::var_os(name).filter(|_| name != "RUMORD_HTTP");
-    load(&Flags::of_config(paths), variable)
+    load(&Flags::of_config(paths), warn, variable)
 }
 
 /// The agent keeps running after a bad edit, so its commands must too.
-fn load(flags: &Flags, env: impl Fn(&str) -> Option<OsString>) -> Result<AgentConfig, Failure> {
+fn load(
+    flags: &Flags,
+    warn: Warn,
+    env: impl Fn(&str) -> Option<OsString>,
+) -> Result<AgentConfig, Failure> {
     AgentConfig::load(Phase::Startup, flags, &env).or_else(|error| {
         let config = AgentConfig::load_connection(flags, &env);
-        let config = config.inspect(|_| print_stderr(&format!("warning: {error}")));
+        let config = config.inspect(|_| warn(&format!("warning: {error}")));
         config.ok_or_else(|| error.into())
     })
 }

@@ -12,12 +12,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 #[derive(Default)]
 pub(super) struct Reconnect {
     was_connected: bool,
-    lost: bool,
+    /// The reason that was printed last, while the connection is lost.
+    lost: Option<String>,
 }
 
 impl Reconnect {
     /// Passes a result through, or returns `None` if the caller should retry because the connection
-    /// was lost. Each loss and recovery is reported once on stderr.
+    /// was lost. Each loss, change of its reason and recovery is reported once on stderr.
     ///
     /// # Errors
     /// The agent was never reached, or it returned an error.
@@ -25,14 +26,15 @@ impl Reconnect {
         match read {
             Ok(answer) => {
                 self.was_connected = true;
-                if std::mem::take(&mut self.lost) {
+                if self.lost.take().is_some() {
                     print_stderr("reconnected to the agent");
                 }
                 Ok(Some(answer))
             }
             Err(failure) if failure.code == EXIT_UNREACHABLE && self.was_connected => {
-                if !std::mem::replace(&mut self.lost, true) {
+                if self.lost.as_ref() != Some(&failure.message) {
                     print_stderr(&format!("{}; retrying", failure.message));
+                    self.lost = Some(failure.message);
                 }
                 thread::sleep(RETRY_PAUSE);
                 Ok(None)
@@ -53,9 +55,9 @@ mod tests {
         assert_eq!(reconnect.take::<u8>(Err(gone())), Err(gone()));
         assert_eq!(reconnect.take(Ok(1)), Ok(Some(1)));
         assert_eq!(reconnect.take::<u8>(Err(gone())), Ok(None));
-        assert!(reconnect.lost);
+        assert!(reconnect.lost.is_some());
         assert_eq!(reconnect.take(Ok(2)), Ok(Some(2)));
-        assert!(!reconnect.lost);
+        assert!(reconnect.lost.is_none());
         let wrong = Failure::new(1, "no");
         assert_eq!(reconnect.take::<u8>(Err(wrong.clone())), Err(wrong));
     }

@@ -6,4 +6,4 @@ mod idempotency;
 mod manual;
 mod metrics;
 mod proxy;
-mod security;
+pub mod security;

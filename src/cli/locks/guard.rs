@@ -275,8 +275,8 @@ impl StandIn {
         let (target, identity) = (self.target.clone(), self.identity.clone());
         let sender = self.sender.clone();
         let _ = thread::Builder::new().spawn(move || {
-            let holder = target.can_reread().then(|| Holder::new(target, identity));
-            let Some(Ok(mut holder)) = holder else {
+            let holder = target.can_reread().then(|| Holder::new(&target, identity));
+            let Some(Ok(holder)) = holder else {
                 return;
             };
             let renewals = holder.renewals(grant);

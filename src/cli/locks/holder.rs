@@ -36,16 +36,14 @@ pub(super) enum Renewal {
 
 #[derive(Clone)]
 pub(super) struct Holder {
-    target: Target,
     client: Client,
     pub(super) identity: Identity,
 }
 
 impl Holder {
-    pub(super) fn new(target: Target, identity: Identity) -> Result<Self, Failure> {
+    pub(super) fn new(target: &Target, identity: Identity) -> Result<Self, Failure> {
         Ok(Holder {
-            client: target.client()?,
-            target,
+            client: target.lasting_client()?,
             identity,
         })
     }
@@ -54,34 +52,13 @@ impl Holder {
         format!("/v1/locks/{}", self.identity.name)
     }
 
-    /// Sends a request. The credentials may have been rotated, so they are read again after a
-    /// failure, and a request that was not authorized is repeated with them.
-    fn send(
-        &mut self,
-        request: impl Fn(&Client) -> Result<Answer, Failure>,
-    ) -> Result<Answer, String> {
-        let answer = match request(&self.client) {
-            answer if !self.target.can_reread() => return answer.map_err(|it| it.message),
-            Ok(refusal) if matches!(refusal.status, 401 | 403) => {
-                self.client = self
-                    .target
-                    .client()
-                    .map_err(|failure| format!("{} ({})", refusal.problem(), failure.message))?;
-                request(&self.client)
-            }
-            answer => answer,
-        };
-        answer.map_err(|failure| {
-            if let Ok(client) = self.target.client() {
-                self.client = client;
-            }
-            failure.message
-        })
+    fn send(&self, request: Request<'_>) -> Result<Answer, String> {
+        self.client.send(request).map_err(|failure| failure.message)
     }
 
     /// Asks for the lock once. The agent queues the request for up to `wait`.
     pub(super) fn request(
-        &mut self,
+        &self,
         ttl: Duration,
         value: &str,
         wait: Duration,
@@ -92,7 +69,7 @@ impl Holder {
             0 => self.path(),
             wait => format!("{}?wait={wait}ms", self.path()),
         };
-        self.send(|client| client.send(Request::post(&path, &body, wait + REQUEST_TIMEOUT)))
+        self.send(Request::post(&path, &body, wait + REQUEST_TIMEOUT))
     }
 
     /// The lock's token, or 0 if it is free. Waits up to `wait` while that is `known`.
@@ -105,10 +82,10 @@ impl Holder {
         Ok(lock.map_or(0, |lock| lock.token))
     }
 
-    pub(super) fn renew(&mut self, token: u64) -> Renewal {
+    pub(super) fn renew(&self, token: u64) -> Renewal {
         let body = json!({"holder": self.identity.id, "token": token});
         let (path, sent) = (self.path(), now());
-        match self.send(|client| client.send(Request::put(&path, &body, REQUEST_TIMEOUT))) {
+        match self.send(Request::put(&path, &body, REQUEST_TIMEOUT)) {
             Ok(answer) if answer.status == 409 => Renewal::Lost,
             answer => match answer.and_then(|answer| parse_grant(answer, sent)) {
                 Ok(grant) => Renewal::Renewed(grant.lease),
@@ -118,7 +95,7 @@ impl Holder {
     }
 
     /// Renews on schedule until the lease is reported lost. Deadlines are left to the guard.
-    pub(super) fn renewals(&mut self, grant: Grant) -> impl Iterator<Item = Renewal> {
+    pub(super) fn renewals(&self, grant: Grant) -> impl Iterator<Item = Renewal> {
         let mut due = Some(grant.lease.renew_at());
         iter::from_fn(move || {
             sleep(due?.saturating_sub(now()));
@@ -133,13 +110,12 @@ impl Holder {
     }
 
     /// Prints a warning if this holder may still have the lock afterwards.
-    pub(super) fn release(&mut self, token: u64) {
+    pub(super) fn release(&self, token: u64) {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
-        let mut attempt =
-            || match self.send(|client| client.send(Request::delete(&path, REQUEST_TIMEOUT)))? {
-                answer if matches!(answer.status, 204 | 409) => Ok(()),
-                answer => Err(answer.problem()),
-            };
+        let attempt = || match self.send(Request::delete(&path, REQUEST_TIMEOUT))? {
+            answer if matches!(answer.status, 204 | 409) => Ok(()),
+            answer => Err(answer.problem()),
+        };
         let result =
             (1..RELEASE_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()));
         if let Err(cause) = result {

@@ -30,7 +30,7 @@ impl Refusal {
 }
 
 pub(super) struct Waiter<'a> {
-    holder: &'a mut Holder,
+    holder: &'a Holder,
     ttl: Duration,
     value: &'a str,
     /// The time to give up, if there is one.
@@ -46,7 +46,7 @@ pub(super) struct Waiter<'a> {
 
 impl<'a> Waiter<'a> {
     pub(super) fn new(
-        holder: &'a mut Holder,
+        holder: &'a Holder,
         ttl: Duration,
         value: &'a str,
         wait: Option<Duration>,

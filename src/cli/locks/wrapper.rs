@@ -133,7 +133,7 @@ struct Wrapper<'a> {
 
 impl Wrapper<'_> {
     fn run(&mut self) -> Result<(), Failure> {
-        let (mut holder, grant) = self.acquire()?;
+        let (holder, grant) = self.acquire()?;
         let acquired = now();
         let outcome = match self.supervise(&holder, grant) {
             Ok(Report::Exited { code }) => {
@@ -177,12 +177,12 @@ impl Wrapper<'_> {
             name: arguments.name.clone(),
             id: lease::new_holder().map_err(not_started)?,
         };
-        let mut holder = Box::new(Holder::new(arguments.target.clone(), identity)?);
+        let holder = Box::new(Holder::new(&arguments.target, identity)?);
         let (ttl, wait) = (arguments.ttl, arguments.wait);
         let value = arguments.value.clone().unwrap_or_default();
         let (sender, signal) = (self.sender.clone(), self.signal.clone());
         let waiting = thread::Builder::new().spawn(move || {
-            let result = Waiter::new(&mut holder, ttl, &value, wait, &signal).acquire();
+            let result = Waiter::new(&holder, ttl, &value, wait, &signal).acquire();
             let _ = sender.send(Event::Acquired(holder, result));
         });
         waiting.map_err(not_started)?;
@@ -238,7 +238,7 @@ impl Wrapper<'_> {
         report
     }
 
-    fn start_renewing(&self, mut holder: Holder, grant: Grant) -> io::Result<()> {
+    fn start_renewing(&self, holder: Holder, grant: Grant) -> io::Result<()> {
         let sender = self.sender.clone();
         thread::Builder::new().spawn(move || {
             for renewal in holder.renewals(grant) {

@@ -1,11 +1,12 @@
 //! HTTP security: tokens, certificates and slow clients.
 
 mod edits;
-mod files;
+pub mod files;
 #[cfg(feature = "follower-tls")]
 mod follower;
 mod local;
 mod networks;
+mod renewal;
 mod scopes;
 mod secrets;
 mod slow;

@@ -65,7 +65,8 @@ fn follow(
 ) -> Result<Infallible, Failure> {
     let (mut cursor, mut reconnect) = (Cursor::default(), Reconnect::default());
     let mut sent: Option<ServiceInstances<'static>> = None;
-    let (mut was_refused, mut hold) = (false, Hold::default());
+    let mut refusal = None;
+    let mut hold = Hold::default();
     loop {
         let wait = match &sent {
             Some(list) if !list.complete || hold.since.is_some() => INCOMPLETE_WAIT,
@@ -77,7 +78,7 @@ fn follow(
         }
         match lookup {
             Some(Lookup::Found(body, list)) => {
-                if std::mem::take(&mut was_refused) {
+                if refusal.take().is_some() {
                     print_stderr("the agent answers lookups again");
                 }
                 if sent.as_ref().is_none_or(|sent| is_change(sent, &list)) {
@@ -85,9 +86,9 @@ fn follow(
                     sent = Some(list);
                 }
             }
-            Some(Lookup::Refused(reason)) if !was_refused => {
+            Some(Lookup::Refused(reason)) if refusal.as_ref() != Some(&reason) => {
                 print_stderr(&format!("{reason}; retrying"));
-                was_refused = true;
+                refusal = Some(reason);
             }
             Some(Lookup::Refused(_)) | None => {}
         }

@@ -13,10 +13,10 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 pub(super) const EVENT: &str = r#"{"name": "charge", "payload": "5"}"#;
 
 /// A certificate authority.
-pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    pub(super) fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -25,7 +25,7 @@ impl Authority {
     }
 
     /// Its certificate, in a file.
-    pub(super) fn file(&self, dir: &Dir, name: &str) -> String {
+    pub fn file(&self, dir: &Dir, name: &str) -> String {
         dir.write(&format!("{name}.crt"), &self.0.pem())
     }
 
@@ -43,7 +43,7 @@ impl Authority {
         self.issue(dir, name, params, ExtendedKeyUsagePurpose::ClientAuth)
     }
 
-    pub(super) fn issue(
+    pub fn issue(
         &self,
         dir: &Dir,
         name: &str,
@@ -61,11 +61,16 @@ impl Authority {
 
     /// A client that trusts this CA.
     pub(super) fn trusting_client(&self) -> ureq::Agent {
+        http::config().tls_config(self.trust()).build().into()
+    }
+
+    /// The TLS settings of such a client.
+    pub fn trust(&self) -> TlsConfig {
         let root = Certificate::from_der(self.0.der()).to_owned();
         let tls = TlsConfig::builder()
             .root_certs(RootCerts::new_with_certs(&[root]))
             .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into());
-        http::config().tls_config(tls.build()).build().into()
+        tls.build()
     }
 }
 

@@ -1,0 +1,86 @@
+//! Lets a long-running command survive the renewal of certificates and tokens.
+
+use arc_swap::ArcSwapOption;
+use ureq::Body;
+use ureq::http::Response;
+
+use super::{Client, Endpoint, Request, Target};
+use crate::cli::{EXIT_UNREACHABLE, Failure};
+use crate::daemon::credentials::secret::Secret;
+
+/// The origin of a client's address and credentials.
+#[derive(Debug)]
+pub(super) struct Source {
+    target: Target,
+    /// The endpoint of the last request that the agent has authorized.
+    accepted: ArcSwapOption<Endpoint>,
+}
+
+impl Source {
+    pub(super) fn new(target: Target) -> Self {
+        Source {
+            target,
+            accepted: ArcSwapOption::empty(),
+        }
+    }
+
+    /// Sends `request`, and reads the files again if it fails. Only a request that was not authorized
+    /// is repeated, because any other may have had an effect.
+    ///
+    /// # Errors
+    /// The agent is unreachable, or it rejects credentials that may be half-written.
+    pub(super) fn call(
+        &self,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Result<Response<Body>, Failure> {
+        let response = match self.attempt(client, request) {
+            Ok(response) if !is_rejection(&response) => return Ok(response),
+            failed => failed,
+        };
+
+        // The command has printed any warnings about the settings at its start.
+        match self.target.endpoint(|_| {}) {
+            Ok(endpoint) => client.endpoint.store(endpoint.into()),
+            Err(unusable) => {
+                let cause = client
+                    .read(response)
+                    .map_or_else(|failure| failure.message, |answer| answer.problem());
+                return Err(Failure::new(
+                    EXIT_UNREACHABLE,
+                    format!("{cause} ({})", unusable.message),
+                ));
+            }
+        }
+
+        let response = response.and_then(|_| self.attempt(client, request))?;
+        if is_rejection(&response) && self.is_token_new(&client.endpoint.load()) {
+            return Err(Failure::new(
+                EXIT_UNREACHABLE,
+                client.read(Ok(response))?.problem(),
+            ));
+        }
+        Ok(response)
+    }
+
+    fn attempt(&self, client: &Client, request: &Request<'_>) -> Result<Response<Body>, Failure> {
+        let endpoint = client.endpoint.load_full();
+        let response = endpoint.call(request)?;
+        if !is_rejection(&response) {
+            self.accepted.store(Some(endpoint));
+        }
+        Ok(response)
+    }
+
+    /// Whether the token has replaced one that worked. It may be incomplete, or ahead of the agent's reload.
+    fn is_token_new(&self, endpoint: &Endpoint) -> bool {
+        let token = endpoint.token.as_ref().map(Secret::reveal);
+        self.accepted
+            .load_full()
+            .is_some_and(|accepted| accepted.token.as_ref().map(Secret::reveal) != token)
+    }
+}
+
+fn is_rejection(response: &Response<Body>) -> bool {
+    matches!(response.status().as_u16(), 401 | 403)
+}
