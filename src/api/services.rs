@@ -12,7 +12,8 @@ use crate::member::{Health, Tags};
 pub(crate) struct ServiceInstances<'a> {
     /// The index of the member table. Pass it as `index` to wait for a change.
     pub(crate) index: u64,
-    /// False while this node may not know the whole cluster.
+    /// False while this node may not know the whole cluster, or if its own leave has removed the last
+    /// healthy instance of a selected service.
     pub(crate) complete: bool,
     /// Sorted by service, member and ID.
     pub(crate) instances: Vec<ServiceInstance<'a>>,

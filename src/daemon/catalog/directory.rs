@@ -27,6 +27,7 @@ pub(crate) struct Directory {
     keep_suspects: bool,
     /// Whether a service or a member that is missing here may exist all the same.
     pub(super) is_partial: bool,
+    pub(super) withdrawn: Option<Arc<Withdrawn>>,
     cache: ServiceCache,
     /// This node's tags as of its last move. The rows' distances are measured from their site.
     origin: Tags,
@@ -40,6 +41,12 @@ pub(crate) struct Directory {
     floor: Change,
     /// The index of the table at the last update.
     table_index: u64,
+}
+
+/// A table of only this node, as it was before its leave.
+pub(super) struct Withdrawn {
+    pub(super) members: [MemberView; 1],
+    pub(super) directory: Directory,
 }
 
 /// When the directory saw a change. Both values increase with every change.
@@ -121,6 +128,16 @@ impl Directory {
             self.indexes.clear();
         }
         is_same
+    }
+
+    /// Remembers the `own` row that this node's leave withdraws.
+    pub(super) fn set_withdrawn(&mut self, own: MemberView) {
+        self.withdrawn.get_or_insert_with(|| {
+            let members = [own];
+            let mut directory = Directory::default();
+            directory.update(&members, None, 0);
+            Arc::new(Withdrawn { members, directory })
+        });
     }
 
     /// Returns whether this node is among `members` and has changed its site.

@@ -73,6 +73,12 @@ impl<'a> Catalog<'a> {
         }
     }
 
+    /// See [`ServiceTable::withdrawn`].
+    pub(crate) fn withdrawn(self) -> Option<Self> {
+        let table = self.table.withdrawn()?;
+        Some(Catalog { table, ..self })
+    }
+
     /// Finds a host by its name or full name, ignoring case.
     pub(crate) fn host(self, name: &str) -> Option<Host<'a>> {
         let name = NodeName::shorten(name).ok()?;

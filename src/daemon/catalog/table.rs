@@ -58,6 +58,28 @@ impl<'a> ServiceTable<'a> {
         !self.directory.is_partial
     }
 
+    /// The part of the table that this node's own leave removes, once that has begun.
+    ///
+    /// A result that is empty only without this part must be answered with an error. Local clients keep
+    /// their last result while the agent is away, and the instances may well keep running.
+    pub(crate) fn withdrawn(self) -> Option<Self> {
+        let withdrawn = self.directory.withdrawn.as_deref()?;
+        Some(ServiceTable {
+            members: &withdrawn.members,
+            directory: &withdrawn.directory,
+        })
+    }
+
+    /// Whether this node's leave has taken the last `wanted` instance of any service.
+    pub(crate) fn has_withdrawn_last(self, wanted: impl Fn(&Instance<'a>) -> bool) -> bool {
+        self.withdrawn().is_some_and(|withdrawn| {
+            let offers = |table: Self, name| table.instances(name).any(|one| wanted(&one));
+            withdrawn
+                .names()
+                .any(|name| offers(withdrawn, name) && !offers(self, name))
+        })
+    }
+
     pub(super) fn host_at(self, position: usize) -> Option<Host<'a>> {
         let (member, row) = (&self.members[position], &self.directory.rows[position]);
         Some(Host {
@@ -191,6 +213,11 @@ impl<'a> Instance<'a> {
         self.host.member.isolated_verdict
             && !self.host.is_in_maintenance()
             && self.check_health() != Health::Critical
+    }
+
+    /// Whether the instance can receive traffic, if only for lack of others.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.availability() != Availability::Unavailable
     }
 
     pub(crate) fn availability(&self) -> Availability {

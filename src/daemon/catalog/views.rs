@@ -76,6 +76,9 @@ impl Views {
             state.snapshot = Arc::downgrade(&snapshot);
             let replaced = state.cursor.advance(&snapshot);
             let directory = Arc::make_mut(&mut state.directory);
+            if let Some(own) = self.authority.withdrawn() {
+                directory.set_withdrawn(own);
+            }
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
             let is_same_view =
                 directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);

@@ -25,7 +25,7 @@ pub(super) enum Found {
     NoName,
     /// The name has no data of this type.
     NoData,
-    /// This node has no records, but members that it cannot reach may have some.
+    /// This node has no records, but members that it cannot reach may have some, or it has withdrawn its own.
     Isolated,
     /// One or more records.
     Data(Vec<Data>),
@@ -103,8 +103,29 @@ enum Location {
     Name(DnsName),
 }
 
-/// Looks `name` up in one table.
+/// Looks `name` up, but does not deny what only this node's own leave has removed.
 pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
+    let Some(withdrawn) = catalog.withdrawn() else {
+        return look_up_in(cx, catalog, name, kind);
+    };
+
+    // A name that still has other records may lack this type, and NXDOMAIN would deny all types.
+    let has_records = |catalog| {
+        [kind, Rtype::A, Rtype::AAAA, Rtype::SRV]
+            .into_iter()
+            .any(|kind| match look_up_in(cx, catalog, name, kind) {
+                Entry::Found(found) => matches!(found, Found::Data(_)),
+                Entry::Aliases(_) | Entry::Mixed(..) => true,
+            })
+    };
+    match has_records(withdrawn) && !has_records(catalog) {
+        true => Entry::Found(Found::Isolated),
+        false => look_up_in(cx, catalog, name, kind),
+    }
+}
+
+/// Looks `name` up in one table.
+fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
     let (zone, policy) = (cx.zone, cx.policy);
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));

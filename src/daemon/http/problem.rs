@@ -100,6 +100,13 @@ impl IntoResponse for Problem {
     }
 }
 
+/// A discovery response would be empty only because this node is leaving.
+pub(crate) fn withdrawn() -> Problem {
+    let detail = "this node is leaving, and has withdrawn itself and its instances; keep the \
+                  previous result, or ask another agent";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
 /// A discovery response would deny something that this node cannot know.
 pub(crate) fn isolated() -> Problem {
     let detail = "this node has lost contact with other members, awaits their restart or cannot \

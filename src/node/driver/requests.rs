@@ -35,6 +35,10 @@ impl Driver {
         self.waiters.await_leave(reply);
         self.is_metadata_final = true;
         self.expect_last_events();
+        self.publisher
+            .authority()
+            .begin_leave(&self.publisher.slot().load());
+
         let timeout = self.leave_timeout;
         self.execute(Input::Leave { timeout });
     }

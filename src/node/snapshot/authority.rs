@@ -5,7 +5,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[cfg(feature = "status")]
-use super::{Readiness, Snapshot};
+use super::Readiness;
+use super::{MemberView, Snapshot};
 use crate::node::error::StopCause;
 use crate::protocol::{ClusterView, Node};
 
@@ -20,6 +21,8 @@ struct State {
     /// The index of the last snapshot that lacked a restarting peer.
     partial_until: Option<u64>,
     ends_with_process: bool,
+    /// This node's row as it was before its leave.
+    withdrawn: Option<MemberView>,
 }
 
 impl Authority {
@@ -29,6 +32,13 @@ impl Authority {
         state.lookup_view = Some(core.lookup_view());
         if core.awaits_restarts() {
             state.partial_until = Some(index);
+        }
+    }
+
+    /// Must be called with the `latest` snapshot before a leave withdraws anything.
+    pub(in crate::node) fn begin_leave(&self, latest: &Snapshot) {
+        if let Some(own) = latest.members.iter().find(|member| member.local) {
+            self.lock().withdrawn.get_or_insert_with(|| own.clone());
         }
     }
 
@@ -69,6 +79,11 @@ impl Authority {
     /// Whether `snapshot` lacks a peer that may be restarting.
     pub(crate) fn awaits_restarts(&self, snapshot: &Snapshot) -> bool {
         Some(snapshot.index) <= self.lock().partial_until
+    }
+
+    /// This node's row as it was before its leave, once that has begun.
+    pub(crate) fn withdrawn(&self) -> Option<MemberView> {
+        self.lock().withdrawn.clone()
     }
 
     fn view(&self, snapshot: &Snapshot) -> ClusterView {

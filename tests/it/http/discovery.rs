@@ -4,12 +4,14 @@ mod consul;
 mod dig;
 mod haproxy;
 mod isolation;
+mod leaving;
 mod native;
 pub mod programs;
 mod prometheus;
 mod python;
 mod settings;
 mod sites;
+mod suspicion;
 mod victoria_metrics;
 
 use support::{Agent, count, member};

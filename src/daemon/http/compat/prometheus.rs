@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use crate::daemon::catalog::{Catalog, Instance, View, routable};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, strings};
-use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::problem::{Problem, isolated, withdrawn};
 use crate::daemon::http::render::Output;
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
@@ -97,6 +97,12 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
     if (targets.is_empty() || omits_services) && !catalog.may_deny() {
         return Err(isolated());
     }
+    if catalog.has_withdrawn_last(|one| {
+        filter.matches_service(one.indexed.name()) && one.is_usable() && wanted(one)
+    }) {
+        return Err(withdrawn());
+    }
+
     targets.sort_by_key(|one| &one.host.member.name);
     output.list(targets.into_iter().map(|one| Ok(Group::new(&catalog, one))))
 }

@@ -18,7 +18,7 @@ use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::problem::{Problem, isolated, withdrawn};
 use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
@@ -47,7 +47,8 @@ pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, 
     let read = caller.app.read_snapshot(&key, move |app, output| {
         let view = app.view();
         let index = latest_index(&view);
-        let complete = ServiceTable::of(&view).may_deny();
+        let table = ServiceTable::of(&view);
+        let complete = table.may_deny() && !selection.is_emptied_by_leave(table);
         // This is `api::ServiceInstances`, without holding all instances at once.
         output.text(&format!(
             r#"{{"index":{index},"complete":{complete},"instances":"#
@@ -211,6 +212,12 @@ impl Selection {
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
     }
 
+    fn is_emptied_by_leave(&self, table: ServiceTable<'_>) -> bool {
+        table.has_withdrawn_last(|one| {
+            self.filter.matches_service(one.indexed.name()) && one.is_usable() && self.matches(one)
+        })
+    }
+
     fn check(&self, view: &View) -> Result<(), Problem> {
         match self.passing && !view.is_serving {
             true => Err(not_ready(&view.snapshot)),
@@ -256,6 +263,10 @@ impl Selection {
         if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
         }
+        if self.passing && self.is_emptied_by_leave(table) {
+            return Err(withdrawn());
+        }
+
         let selected = names.into_iter().map(of_service).flat_map(|mut found| {
             found.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
             if let Some(nearby) = self.nearby {

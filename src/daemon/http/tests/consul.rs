@@ -197,7 +197,7 @@ async fn a_suspect_member_is_critical_only_while_another_instance_is_available()
     // n3 is alive, n4 suspect, n5 dead and n7 in maintenance.
     for (nodes, statuses) in [
         ("n[43]", &["warning", "critical"][..]),
-        ("n[457]", &["warning"]),
+        ("n[457]", &["passing"]),
     ] {
         let path = format!("/v1/health/service/web?filter=Node.Node+matches+%22{nodes}%22");
         let entries = api.get(&path).await.json();
@@ -206,6 +206,18 @@ async fn a_suspect_member_is_critical_only_while_another_instance_is_available()
             .position(|it| it == "n4");
         let checks = &entries[position.expect("n4 is listed")]["Checks"];
         assert_eq!(each(checks, "/Status"), statuses, "{nodes}");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_sees_the_checks_that_a_suspect_member_is_listed_with() {
+    let api = serve().await;
+    for (nodes, expected) in [("n[34]", "n3"), ("n4", "n4")] {
+        let filter = format!("Node.Node+matches+%22{nodes}%22+and+not+Checks.Status+==+warning");
+        let answer = api
+            .get(&format!("/v1/health/service/web?filter={filter}"))
+            .await;
+        assert_eq!(each(&answer.json(), "/Node/Node"), [expected]);
     }
 }
 

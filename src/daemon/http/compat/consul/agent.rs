@@ -84,7 +84,12 @@ fn peers_doc() -> Operation {
 /// serve it names itself.
 fn leader_address(app: &App) -> Option<String> {
     let view = app.view();
-    let own = Catalog::of(&view)?.hosts().find(|host| host.member.local)?;
+    let catalog = Catalog::of(&view)?;
+    let own = catalog
+        .withdrawn()
+        .unwrap_or(catalog)
+        .hosts()
+        .find(|host| host.member.local)?;
     Some(own.member.address?.to_string())
 }
 

@@ -9,10 +9,10 @@ use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted
 use super::json::{CatalogServiceJson, NodeEntryJson, NodeJson, NodeServicesJson, ServiceJson};
 use super::lookup::{Lookup, Reading, answer_now};
 use super::{Answer, Named};
-use crate::daemon::catalog::{Host, Topic};
+use crate::daemon::catalog::{Host, Instance, Topic};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::{Operation, strings};
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, withdrawn};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
 
@@ -44,9 +44,11 @@ fn datacenters_doc() -> Operation {
 
 async fn nodes(lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::Hosts, |reading, output| {
-        let hosts = reading.hosts()?.into_iter();
-        let nodes = hosts.map(|host| NodeJson::new(reading.catalog, host));
-        reading.list(output, reading.filter.select(nodes))
+        reading.select(output, |reading| {
+            let catalog = reading.catalog;
+            let hosts = reading.hosts()?.into_iter();
+            Ok(hosts.map(move |host| NodeJson::new(catalog, host)))
+        })
     });
     answer.await
 }
@@ -61,16 +63,23 @@ fn nodes_doc() -> Operation {
 async fn services(lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::Definitions, |reading, output| {
         let error = OnceCell::new();
-        let services = reading.catalog.services(|one| {
+        let is_selected = |&one: &Instance<'_>| {
             let keeps = || -> Result<bool, Problem> {
                 let entry = CatalogServiceJson::new(reading.catalog, one);
                 Ok(reading.filter.accepts(&entry)? && reading.keeps(one.host)?)
             };
-            let is_kept = error.get().is_none()
+            error.get().is_none()
                 && keeps().unwrap_or_else(|problem| {
                     error.get_or_init(|| problem);
                     false
-                });
+                })
+        };
+        if reading.catalog.has_withdrawn_last(is_selected) {
+            return Err(withdrawn());
+        }
+
+        let services = reading.catalog.services(|one| {
+            let is_kept = is_selected(&one);
             if is_kept {
                 let identity = (one.host.member.name.as_str(), one.host.ip, one.indexed.id());
                 output.depend_on((identity, one.version()));
@@ -97,9 +106,11 @@ fn services_doc() -> Operation {
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
-        let instances = reading.instances(&name)?.into_iter();
-        let entries = instances.map(|one| CatalogServiceJson::new(reading.catalog, one));
-        reading.list(output, reading.filter.select(entries))
+        reading.select(output, |reading| {
+            let catalog = reading.catalog;
+            let instances = reading.instances(&name)?.into_iter();
+            Ok(instances.map(move |one| CatalogServiceJson::new(catalog, one)))
+        })
     });
     answer.await
 }
@@ -136,6 +147,8 @@ fn node_services_doc() -> Operation {
 }
 
 fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'a>, Problem> {
+    reading.refuse_if_host_withdrawn(name)?;
+
     let host = reading.catalog.host(name);
     reading.vouch(host.is_none_or(|it| it.member.metadata.is_none()))?;
     let instances = host.into_iter().flat_map(Host::instances);

@@ -70,6 +70,7 @@ fn nodes_doc() -> Operation {
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let render = move |reading: &Reading<'_>, output: &mut Output<'_>| {
+        reading.refuse_if_host_withdrawn(&name)?;
         let host = reading.catalog.host(&name).ok_or_else(|| {
             let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
             Problem::new(StatusCode::NOT_FOUND, detail)

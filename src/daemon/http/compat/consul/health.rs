@@ -5,14 +5,14 @@ use serde_json::json;
 
 use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
-use super::lookup::Lookup;
+use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
 use crate::daemon::catalog::{Instance, Topic, routable};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, withdrawn};
 use crate::daemon::http::route::Route;
-use crate::member::{Availability, Health};
+use crate::member::{Availability, Health, Status};
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
@@ -30,26 +30,55 @@ pub(super) fn routes() -> Vec<Route> {
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
-        let entry = |one| HealthEntry::new(reading.catalog, one);
-        let mut instances = Vec::new();
-        for one in reading.instances(&name)? {
-            if reading.filter.accepts(&entry(one))? {
-                instances.push(one);
-            }
-        }
-        if reading.query.passing {
-            instances.retain(|one| one.check_health() == Health::Passing);
-            instances = routable(instances);
-        }
-        let is_available = |one: &Instance<'_>| one.availability() == Availability::Available;
-        let has_alternative = instances.iter().any(is_available);
-        let entries = instances.into_iter().map(entry);
+        // Clients may drop the unhealthy entries themselves.
+        reading.refuse_if_withdrawn(|reading| {
+            Ok(entries(reading, &name)?
+                .iter()
+                .any(|(one, _)| one.is_usable()))
+        })?;
+        reading.refuse_if_withdrawn(|reading| Ok(!entries(reading, &name)?.is_empty()))?;
+
+        let entries = entries(reading, &name)?.into_iter();
         reading.list(
             output,
-            entries.map(|entry| Ok(entry.bypassing_suspects(has_alternative))),
+            entries
+                .map(|(one, is_bypassed)| Ok(HealthEntry::new(reading.catalog, one, is_bypassed))),
         )
     });
     answer.await
+}
+
+/// The selected instances of the service `name`, each with whether it is suspect and others take its traffic.
+fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, bool)>, Problem> {
+    let accepts = |one, is_bypassed| {
+        reading
+            .filter
+            .accepts(&HealthEntry::new(reading.catalog, one, is_bypassed))
+    };
+
+    let mut instances = Vec::new();
+    for one in reading.instances(name)? {
+        if accepts(one, false)? {
+            instances.push(one);
+        }
+    }
+    if reading.query.passing {
+        instances.retain(|one| one.check_health() == Health::Passing);
+        instances = routable(instances);
+    }
+
+    // A bypassed instance has other checks, which must match the filter too.
+    let has_alternative = instances
+        .iter()
+        .any(|one| one.availability() == Availability::Available);
+    let mut entries = Vec::new();
+    for one in instances {
+        let is_bypassed = has_alternative && one.host.status == Status::Suspect;
+        if !is_bypassed || accepts(one, true)? {
+            entries.push((one, is_bypassed));
+        }
+    }
+    Ok(entries)
 }
 
 fn service_doc() -> Operation {
@@ -66,9 +95,11 @@ fn service_doc() -> Operation {
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::host(&name), move |reading, output| {
-        let host = reading.catalog.host(&name).into_iter();
-        let checks = host.flat_map(|host| CheckJson::all(host, Health::Passing));
-        reading.list(output, reading.filter.select(checks))
+        reading.refuse_if_host_withdrawn(&name)?;
+        reading.select(output, |reading| {
+            let host = reading.catalog.host(&name).into_iter();
+            Ok(host.flat_map(|host| CheckJson::all(host, Health::Passing)))
+        })
     });
     answer.await
 }
@@ -81,9 +112,10 @@ fn node_doc() -> Operation {
 async fn checks(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
-        let instances = reading.instances(&name)?.into_iter();
-        let checks = instances.flat_map(CheckJson::own_or_inherited);
-        reading.list(output, reading.filter.select(checks))
+        reading.select(output, |reading| {
+            let instances = reading.instances(&name)?.into_iter();
+            Ok(instances.flat_map(CheckJson::own_or_inherited))
+        })
     });
     answer.await
 }
@@ -102,13 +134,18 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
     let answer = lookup.answer(Topic::All, move |reading, output| {
-        let hosts = reading.hosts()?;
         let least = state.parse().unwrap_or(Health::Passing);
-        let checks = hosts
-            .into_iter()
-            .flat_map(|host| CheckJson::all(host, least));
-        let checks = checks.filter(|check| state == "any" || state == check.status.as_str());
-        reading.list(output, reading.filter.select(checks))
+        let is_wanted = |check: &CheckJson<'_>| state == "any" || state == check.status.as_str();
+
+        // Clients such as Fabio derive the routes of all services from these checks.
+        if least == Health::Passing && reading.catalog.has_withdrawn_last(Instance::is_usable) {
+            return Err(withdrawn());
+        }
+        reading.select(output, |reading| {
+            let hosts = reading.hosts()?.into_iter();
+            let checks = hosts.flat_map(move |host| CheckJson::all(host, least));
+            Ok(checks.filter(is_wanted))
+        })
     });
     answer.await
 }

@@ -211,7 +211,8 @@ pub(super) struct HealthEntry<'a> {
 #[schema(as = ConsulCheck)]
 pub(super) struct CheckJson<'a> {
     node: &'a str,
-    /// `serfHealth` is passing, warning or critical for an alive, suspect or dead member.
+    /// `serfHealth` is passing, warning or critical for an alive, suspect or dead member. In
+    /// `health/service`, it passes for a suspect member whose instance is still offered.
     /// `_node_maintenance` exists, and is critical, during maintenance. So is `_suspicion` while
     /// other instances take the traffic of a suspect member.
     #[serde(rename = "CheckID")]
@@ -343,23 +344,16 @@ impl<'a> NodeEntryJson<'a> {
 }
 
 impl<'a> HealthEntry<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
+    /// An instance `is_bypassed` if its member is suspect and other instances take its traffic.
+    pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>, is_bypassed: bool) -> Self {
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
             checks: Checks {
                 instance,
-                is_bypassed: false,
+                is_bypassed,
             },
         }
-    }
-
-    /// Adds a critical check if the member is suspect. Clients that select instances themselves,
-    /// such as Traefik, route to those with a warning.
-    pub(super) fn bypassing_suspects(mut self, has_alternative: bool) -> Self {
-        self.checks.is_bypassed =
-            has_alternative && self.checks.instance.host.status == Status::Suspect;
-        self
     }
 }
 
@@ -536,9 +530,21 @@ impl<'a> Address<'a> {
 impl Serialize for Checks<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let instance = self.instance;
+
+        // Clients select instances themselves, and disagree on warnings: Traefik routes to them, and
+        // consul-template does not. A suspicion must therefore either pass or be critical.
+        let mut of_host = CheckJson::of_host(instance.host);
+        let mut membership = of_host.next();
+        if let Some(check) = &mut membership
+            && instance.is_usable()
+            && !self.is_bypassed
+        {
+            check.status = Health::Passing;
+        }
+
         let suspicion = self.is_bypassed.then(|| CheckJson::suspicion(instance));
         let own = CheckJson::of_instance(instance).chain(suspicion);
-        serializer.collect_seq(CheckJson::of_host(instance.host).chain(own))
+        serializer.collect_seq(membership.into_iter().chain(of_host).chain(own))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::daemon::http::agent::Agent;
 use crate::daemon::http::blocking::Blocking;
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::problem::{Problem, isolated, withdrawn};
 use crate::daemon::http::render::{Content, Output};
 use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
@@ -75,6 +75,49 @@ impl<'a> Reading<'a> {
             true => Err(isolated()),
             false => Ok(()),
         }
+    }
+
+    /// Fails if `finds` would succeed but for this node's own leave.
+    pub(super) fn refuse_if_withdrawn(
+        &self,
+        finds: impl Fn(&Self) -> Result<bool, Problem>,
+    ) -> Written {
+        let Some(catalog) = self.catalog.withdrawn() else {
+            return Ok(());
+        };
+
+        let filter = self.query.selector(self.meter)?;
+        let own = Reading {
+            catalog,
+            filter,
+            ..*self
+        };
+        match finds(&own)? && !finds(self)? {
+            true => Err(withdrawn()),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails if `name` is this node, and its leave has removed it or its instances.
+    pub(super) fn refuse_if_host_withdrawn(&self, name: &str) -> Written {
+        self.refuse_if_withdrawn(|reading| Ok(reading.catalog.host(name).is_some()))?;
+        self.refuse_if_withdrawn(|reading| {
+            let host = reading.catalog.host(name);
+            Ok(host.is_some_and(|host| host.instances().next().is_some()))
+        })
+    }
+
+    /// Writes the items that `find` returns and that the filter accepts.
+    pub(super) fn select<T: Serialize, I: Iterator<Item = T>>(
+        &self,
+        output: &mut Output<'_>,
+        find: impl Fn(&Self) -> Result<I, Problem>,
+    ) -> Written {
+        self.refuse_if_withdrawn(|reading| {
+            let first = reading.filter.select(find(reading)?).next();
+            Ok(first.transpose()?.is_some())
+        })?;
+        self.list(output, self.filter.select(find(self)?))
     }
 
     /// Writes the result of a lookup.
