@@ -2,11 +2,12 @@
 
 mod fleet;
 mod host;
+mod proxy;
 mod recipes;
 mod sampler;
 mod sites;
 
-use support::{binary, tools};
+use support::{Lines, binary, tools};
 
 use super::observer::Exception::{EventsOfMovedHost, IncompleteView, JointRestart};
 use fleet::{Fleet, routine};
@@ -14,7 +15,7 @@ use fleet::{Fleet, routine};
 const HOSTS: [&str; 3] = ["n1", "n2", "n3"];
 const EPHEMERAL: [&str; 2] = ["--ephemeral", "10s"];
 /// The variable that names the binary of the previous release.
-const PREVIOUS_RELEASE: &str = "RUMORD_RELEASE_0_5_BIN";
+const PREVIOUS_RELEASE: &str = "RUMORD_RELEASE_0_6_BIN";
 
 /// Starts three hosts. All offer `web`, and n3 has the only instance of `db`.
 fn form(fleet: &mut Fleet, seeds: &[&str]) {
@@ -42,6 +43,25 @@ fn with_a_host_off(steps: impl FnOnce(&mut Fleet)) {
         fleet.switch_off("spare");
         for host in HOSTS {
             fleet.publish(host);
+        }
+        fleet.settle();
+        steps(fleet);
+    });
+}
+
+/// Like [`in_production`], while a fourth host is off during its maintenance window.
+fn with_a_host_off_in_maintenance(steps: impl FnOnce(&mut Fleet)) {
+    in_production(|fleet| {
+        fleet.start(&["spare"]);
+        fleet.settle();
+        fleet.begin_maintenance("spare");
+        fleet.settle();
+        fleet.switch_off("spare");
+
+        // This returns once the host would be dead without its window.
+        for host in HOSTS {
+            fleet.command(host, "tags set spare=off");
+            fleet.command(host, "wait --converged --timeout 60s");
         }
         fleet.settle();
         steps(fleet);
@@ -350,6 +370,7 @@ fn deployment(fleet: &mut Fleet) {
     roll(fleet, |fleet, host| {
         fleet.add(host, "api", 8002);
         fleet.drain(host, "api", 8001);
+        fleet.command(host, "wait --converged --timeout 60s");
         fleet.settle();
         fleet.remove(host, "api", 8001);
     });
@@ -365,6 +386,18 @@ fn slow_deployment() {
 #[ignore = "slow"]
 fn slow_deployment_with_a_host_off() {
     with_a_host_off(deployment);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_deployment_and_restart_with_a_host_off_in_maintenance() {
+    with_a_host_off_in_maintenance(|fleet| {
+        deployment(fleet);
+
+        // Lookups of a service without instances fail for as long as the restart awaits a member.
+        roll(fleet, |fleet, host| fleet.remove(host, "api", 8002));
+        restart_of_all_agents(fleet);
+    });
 }
 
 fn batch_job(fleet: &mut Fleet) {
@@ -410,5 +443,30 @@ fn slow_key_rotation() {
         fleet.rotate_key("n1");
         fleet.restart_in_place("n3");
         fleet.start(&["n4"]);
+    });
+}
+
+/// Follows "Renew certificates and tokens" in docs/guide/production.md. The watch keeps its connection
+/// until the later restart.
+#[test]
+#[ignore = "slow"]
+fn slow_certificate_renewal() {
+    routine(|fleet| {
+        for host in HOSTS {
+            fleet.issue_certificate(host);
+        }
+        form(fleet, &HOSTS);
+        let mut watch = fleet.spawn("n1", "service watch db");
+        let mut lists = Lines::of(&mut watch.stdout);
+        lists.wait_for("the first list", |list| list.contains("db-5432"));
+
+        roll(fleet, |fleet, host| {
+            fleet.issue_certificate(host);
+            fleet.reload(host);
+        });
+        rolling_restart(fleet);
+
+        fleet.add("n2", "db", 5433);
+        lists.wait_for("the new instance", |list| list.contains("db-5433"));
     });
 }

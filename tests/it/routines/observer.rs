@@ -22,7 +22,7 @@ use tokio::time::Instant;
 pub use exception::Exception;
 use report::{Lapse, Report, Span};
 use rules::{Allowed, Rules, Seen};
-use sample::{Questions, Sample};
+use sample::{Instance, Questions, Sample};
 use truth::Truth;
 pub use truth::{Phase, Step};
 
@@ -121,6 +121,11 @@ impl Observer {
         self.state().judge(member, &sample, version);
     }
 
+    /// Judges a successful answer to the proxy on the host of `member`, which keeps it until the next one.
+    pub fn observe_proxy(&self, member: &str, service: &str, offered: BTreeSet<Instance>) {
+        self.state().judge_proxy(member, service, offered);
+    }
+
     /// Calls `wait` until every running member's answers are true. If that never happens, the
     /// remaining lapses are faults and the result is false.
     #[must_use]
@@ -210,6 +215,28 @@ impl State {
         rules.check_owners(&self.seen);
         rules.check_problems(&sample.problems);
         self.track(member, rules.lapses);
+    }
+
+    fn judge_proxy(&mut self, member: &str, service: &str, offered: BTreeSet<Instance>) {
+        let mut rules = Rules {
+            truth: &self.truth,
+            exceptions: &self.exceptions,
+            limits: self.limits,
+            viewer: member,
+            is_current: true,
+            lapses: BTreeMap::new(),
+        };
+        let seen = self.seen.get_mut(member).expect("the member is installed");
+        let held = seen.proxied.entry(service.into()).or_default();
+        rules.check_proxy_update(held, &offered);
+        *held = offered;
+
+        let span = self.span_since(Instant::now());
+        for (lapse, allowed) in rules.lapses {
+            if allowed == Allowed::Never {
+                self.report.faults.insert(lapse, span);
+            }
+        }
     }
 
     /// Replaces the lapses of `member`, and reports those that have lasted too long.

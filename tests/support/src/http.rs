@@ -46,7 +46,7 @@ pub fn config() -> ConfigBuilder<AgentScope> {
 /// complete response.
 #[derive(Clone)]
 pub struct Client {
-    address: String,
+    url: String,
     agent: ureq::Agent,
 }
 
@@ -58,9 +58,17 @@ impl Client {
 
     /// Like [`Client::new`], for a server that may not answer.
     pub fn with_timeout(address: &str, timeout: Duration) -> Self {
+        Self::with_config(
+            format!("http://{address}"),
+            config().timeout_global(Some(timeout)),
+        )
+    }
+
+    /// Creates a client of the server at `url`, with an extended [`config`].
+    pub fn with_config(url: String, config: ConfigBuilder<AgentScope>) -> Self {
         Client {
-            address: address.to_owned(),
-            agent: config().timeout_global(Some(timeout)).build().into(),
+            url,
+            agent: config.build().into(),
         }
     }
 
@@ -74,7 +82,7 @@ impl Client {
     ) -> Option<Answer> {
         let mut request = Request::builder()
             .method(method)
-            .uri(format!("http://{}{path}", self.address));
+            .uri(format!("{}{path}", self.url));
         for &(name, value) in headers {
             request = request.header(name, value);
         }

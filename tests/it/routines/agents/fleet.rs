@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs, thread};
 
@@ -9,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use support::cpu::Slots;
 use support::tools::clean;
-use support::{Run, binary, keygen};
+use support::{BOUND, Process, Run, binary, keygen};
 use tokio::time::Instant;
 
 use super::host::Host;
@@ -115,6 +116,10 @@ impl Fleet {
         }
     }
 
+    pub fn issue_certificate(&mut self, name: &str) {
+        self.host(name).issue_certificate();
+    }
+
     pub fn dns_address(&mut self, name: &str) -> String {
         self.host(name).dns_address()
     }
@@ -191,10 +196,23 @@ impl Fleet {
         self.command_with_input(name, line, "");
     }
 
+    /// Starts a command that takes its connection from the host's settings. Its output is piped.
+    pub fn spawn(&mut self, name: &str, line: &str) -> Process {
+        let mut command = binary::command();
+        command
+            .args(line.split(' '))
+            .args(["--config", &self.host(name).settings_path()]);
+        Process::spawn_logged(line, command.stdout(Stdio::piped()))
+    }
+
     pub fn publish(&mut self, name: &str) {
         let (started, event) = (Instant::now(), self.observer.record_event(name));
         let body = json!({ "name": event }).to_string();
-        let answer = self.host(name).agent().post("/v1/events", &body).unwrap();
+        let answer = self
+            .host(name)
+            .client(BOUND)
+            .post("/v1/events", &body)
+            .unwrap();
         assert_eq!(answer.status, 201, "{}", answer.body);
         self.observer
             .record_command(format!("{name}: publish {event}"), started);
@@ -338,7 +356,7 @@ impl Fleet {
         let (started, mut command) = (Instant::now(), binary::command());
         command
             .args(line.split(' '))
-            .args(["--http", &self.host(name).agent().http]);
+            .args(self.host(name).connection_flags());
         clean(&command.run_with_input(input.as_bytes()));
         self.observer
             .record_command(format!("{name}: {line}"), started);

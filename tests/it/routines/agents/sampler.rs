@@ -1,6 +1,6 @@
-//! Samples an agent over HTTP and DNS.
+//! Samples an agent over HTTP and DNS, and runs a proxy for each service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,15 +13,16 @@ use domain::base::{Message, MessageBuilder, Name};
 use domain::rdata::Srv;
 use rumord::member::ring::{Ring, RingMember};
 use serde_json::Value;
+use support::BOUND;
 use support::http::Client;
 use tokio::time::Instant;
 
+use super::proxy::Proxy;
 use crate::routines::observer::Observer;
 use crate::routines::observer::sample::{
     Answer, Entry, Failure, Instance, Interface, Lookup, Problem, Questions, Sample, owners,
 };
 
-pub const HTTP_PORT: u16 = 7481;
 pub const DNS_PORT: u16 = 8600;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between samples is short after a step, and then grows to save CPU time.
@@ -38,15 +39,40 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    pub fn spawn(observer: Observer, member: String, ip: IpAddr, cursor: Cursor) -> Self {
-        let http = Client::with_timeout(&format!("{ip}:{HTTP_PORT}"), TIMEOUT);
+    /// `client` returns a client of the agent with the given timeout.
+    pub fn spawn(
+        observer: Observer,
+        member: String,
+        ip: IpAddr,
+        cursor: Cursor,
+        client: impl Fn(Duration) -> Client,
+    ) -> Self {
+        let http = client(TIMEOUT);
+        let patient = client(BOUND);
         let clients = Clients { ip, http, cursor };
         let (stop, stopped) = mpsc::channel();
         let thread = Some(thread::spawn(move || {
+            let start_proxy = |service: &String| {
+                Proxy::spawn(
+                    observer.clone(),
+                    member.clone(),
+                    service.clone(),
+                    patient.clone(),
+                )
+            };
+            let mut proxies = BTreeMap::new();
+
             let mut last = Instant::now();
             while stopped.recv_timeout(PAUSE_MIN) == Err(RecvTimeoutError::Timeout) {
                 if last.elapsed() >= PAUSE_MAX.min(observer.time_since_last_step() / 5) {
-                    observer.observe(&member, |questions| clients.sample(questions));
+                    observer.observe(&member, |questions| {
+                        for service in &questions.services {
+                            proxies
+                                .entry(service.clone())
+                                .or_insert_with_key(start_proxy);
+                        }
+                        clients.sample(questions)
+                    });
                     last = Instant::now();
                 }
             }
@@ -95,11 +121,7 @@ impl Clients {
 
     fn ask_http(&self, service: &str) -> Answer<BTreeSet<Instance>> {
         let body = self.get(&format!("/v1/services?passing&service={service}"))?;
-        let instance = |it: &Value| {
-            let port = it["port"].as_u64().unwrap().try_into().unwrap();
-            Instance::new(&text(&it["member"]), service, port)
-        };
-        Ok(list(&body["instances"]).map(instance).collect())
+        Ok(Instance::all_in(&body))
     }
 
     fn ask_dns(&self, service: &str) -> Answer<BTreeSet<Instance>> {

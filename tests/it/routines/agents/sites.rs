@@ -8,7 +8,7 @@ use support::http::Client;
 use support::{Dir, poll, tools};
 
 use super::fleet::routine;
-use super::sampler::HTTP_PORT;
+use super::host::HTTP_PORT;
 use crate::http::discovery::programs::{Program, free};
 
 /// The number of consecutive responses that show where traffic goes.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Limits;
 use super::exception::Exception;
 use super::report::{Kind, Lapse};
-use super::sample::{Answer, Entry, Failure, Instance, Lookup, Problem, Sample};
+use super::sample::{Answer, Entry, Failure, Instance, Interface, Lookup, Problem, Sample};
 use super::truth::{Phase, Truth};
 
 /// How long a lapse may last.
@@ -36,6 +36,8 @@ pub struct Seen {
     pub instances: BTreeSet<Instance>,
     /// The owner of each key in the latest sample. It is empty if the member named none.
     pub owners: Vec<String>,
+    /// The last successful answer for each service to the proxy on the member's host.
+    pub proxied: BTreeMap<String, BTreeSet<Instance>>,
     pub events: BTreeSet<String>,
 }
 
@@ -56,9 +58,13 @@ impl Rules<'_> {
             let correct = self.truth.answer(self.viewer, &lookup.service);
             let only_instance = correct.first().filter(|_| correct.len() == 1);
             let subject = only_instance.map_or(self.viewer, |it| &it.member);
-            self.check_failure(lookup, subject, answer);
+            if !correct.is_empty() || !self.withdraws(&lookup.service) {
+                self.check_failure(lookup, subject, answer);
+            }
+
             if let Ok(offered) = answer {
                 self.check_instances(lookup, offered, &correct, seen);
+                self.check_proxy_lag(lookup, offered, seen);
                 if self.is_current {
                     seen.instances.extend(offered & &correct);
                 }
@@ -66,6 +72,50 @@ impl Rules<'_> {
         }
         self.check_failure("ring", self.viewer, &sample.owners);
         seen.owners = sample.owners.clone().unwrap_or_default();
+    }
+
+    /// Whether the viewer is leaving with an instance of `service`. It must then refuse an empty answer.
+    fn withdraws(&self, service: &str) -> bool {
+        let viewer = &self.truth.members[self.viewer];
+        viewer.phase == Phase::Leaving && viewer.instances.iter().any(|own| own.service == service)
+    }
+
+    /// A proxy must lose no running instance, and the leave of its own agent must not take its last one.
+    pub fn check_proxy_update(&mut self, held: &BTreeSet<Instance>, offered: &BTreeSet<Instance>) {
+        let kind = if offered.is_empty() {
+            Kind::Denied
+        } else {
+            Kind::Omitted
+        };
+        for lost in held.difference(offered) {
+            let is_running = self.truth.established.contains(lost)
+                && self.truth.answer(self.viewer, &lost.service).contains(lost);
+            if is_running || (offered.is_empty() && self.withdraws(&lost.service)) {
+                let text = format!("the proxy for {} loses {lost}", lost.service);
+                self.note(kind, &lost.member, Allowed::Never, text);
+            }
+        }
+    }
+
+    /// A blocking query must soon deliver what a plain one has `offered`.
+    fn check_proxy_lag(&mut self, lookup: &Lookup, offered: &BTreeSet<Instance>, seen: &Seen) {
+        if !matches!(lookup.interface, Interface::Http) {
+            return;
+        }
+
+        let held = seen
+            .proxied
+            .get(&lookup.service)
+            .cloned()
+            .unwrap_or_default();
+        for instance in held.symmetric_difference(offered) {
+            let (kind, verb) = match held.contains(instance) {
+                true => (Kind::StillOffered, "still has"),
+                false => (Kind::NotYetOffered, "lacks"),
+            };
+            let text = format!("the proxy for {} {verb} {instance}", lookup.service);
+            self.note(kind, &instance.member, Allowed::Briefly, text);
+        }
     }
 
     fn check_failure<T>(&mut self, question: impl Display, subject: &str, answer: &Answer<T>) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use rumord::Ring;
+use serde_json::Value;
 
 /// The number of keys whose owners are compared. Every member of a routine owns some of them.
 const KEYS: usize = 32;
@@ -89,6 +90,21 @@ impl Instance {
             service: service.into(),
             port,
         }
+    }
+
+    /// The instances in a `body` from `/v1/services`.
+    pub fn all_in(body: &Value) -> BTreeSet<Self> {
+        let instance = |entry: &Value| {
+            let port = entry["port"].as_u64().unwrap().try_into().unwrap();
+            let text = |field: &str| entry[field].as_str().unwrap();
+            Instance::new(text("member"), text("service"), port)
+        };
+        body["instances"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(instance)
+            .collect()
     }
 }
 

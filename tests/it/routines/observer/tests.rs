@@ -37,6 +37,12 @@ impl Scene<'_> {
         self.observer.observe(member, |_| sample);
     }
 
+    fn show_proxy(&self, member: &str, offered: &[&str]) {
+        let offered = offered.iter().map(|host| Instance::new(host, "web", 80));
+        self.observer
+            .observe_proxy(member, "web", offered.collect());
+    }
+
     fn show_for(&self, seconds: u32, member: &str, sample: impl Fn() -> Sample) {
         self.show(member, sample());
         for _ in 0..seconds {
@@ -304,4 +310,32 @@ fn a_problem_may_remain_only_for_a_host_that_is_off() {
         |it| assert!(settles_if(it, Phase::Crashed)),
         |it| assert!(!settles_if(it, Phase::Stopped)),
     );
+}
+
+#[test]
+fn a_leave_may_empty_the_proxies_of_other_hosts_but_not_its_own() {
+    let correct = |scene: &Scene| {
+        scene.observer.record("b", Step::Withdraw("web", 80));
+        scene.show_proxy("a", &["a"]);
+        scene.show_proxy("b", &["a"]);
+        scene.enter("a", Phase::Leaving);
+        scene.show_proxy("b", &[]);
+    };
+    assert_caught(Kind::Denied, correct, |scene| scene.show_proxy("a", &[]));
+}
+
+#[test]
+fn a_proxy_may_lag_behind_lookups_only_briefly() {
+    let over_http = || {
+        let mut sample = healthy();
+        sample.lookups[0].0.interface = Interface::Http;
+        sample
+    };
+    let correct = |scene: &Scene| {
+        scene.show_proxy("a", &["a"]);
+        scene.show_for(BRIEF - 1, "a", over_http);
+    };
+    assert_caught(Kind::NotYetOffered, correct, |scene| {
+        scene.show_for(2, "a", over_http)
+    });
 }

@@ -49,7 +49,8 @@ pub struct Member {
     /// The events from before the member existed.
     pub older_events: BTreeSet<String>,
     has_joined: bool,
-    instances: BTreeSet<Instance>,
+    /// The instances that the member offers whenever it runs.
+    pub instances: BTreeSet<Instance>,
 }
 
 #[derive(Default)]
