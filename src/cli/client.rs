@@ -73,6 +73,8 @@ struct Endpoint {
     base: String,
     agent: Agent,
     token: Option<Secret>,
+    /// Whether the running agent has named this address.
+    is_confirmed: bool,
 }
 
 /// The retry policy for reads that a busy agent refuses, beyond [`BUSY_RETRIES`].
@@ -170,7 +172,7 @@ impl Target {
 
     /// Like [`Target::client`], for a command that may outlast its credentials. The client reads them
     /// again after a failure.
-    pub(super) fn lasting_client(&self) -> Result<Client, Failure> {
+    pub(super) fn rereading_client(&self) -> Result<Client, Failure> {
         Ok(Client {
             source: self
                 .can_reread()
@@ -192,7 +194,10 @@ impl Target {
             true => Some(self.auth.tls(login)?),
             false => None,
         };
-        Ok(Endpoint::new(base, tls, self.auth.token(login)?))
+        Ok(Endpoint {
+            is_confirmed: local.as_ref().is_some_and(|local| local.is_running),
+            ..Endpoint::new(base, tls, self.auth.token(login)?)
+        })
     }
 
     /// Whether [`Target::client`] can be called again.
@@ -469,6 +474,7 @@ impl Endpoint {
                 None => config.into(),
             },
             token,
+            is_confirmed: false,
         }
     }
 

@@ -29,6 +29,8 @@ pub(super) type Warn = fn(&str);
 pub(super) struct LocalAgent {
     address: SocketAddr,
     pub(super) login: Login,
+    /// Whether the agent itself has supplied the rest, instead of its settings.
+    pub(super) is_running: bool,
 }
 
 impl LocalAgent {
@@ -51,7 +53,9 @@ impl LocalAgent {
     /// `--http`.
     pub(super) fn read(paths: &[PathBuf], port: Option<u16>, warn: Warn) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
-        let (addresses, login) = match running(paths, port, &unit) {
+        let location = running(paths, port, &unit);
+        let is_running = location.is_some();
+        let (addresses, login) = match location {
             Some(location) => (location.http, location.login),
             None => {
                 let config = described(paths, &unit, warn)?;
@@ -69,6 +73,7 @@ impl LocalAgent {
             address: (addresses.into_iter().min_by_key(rank))
                 .ok_or_else(|| Failure::new(EXIT_CONFIG, message))?,
             login,
+            is_running,
         })
     }
 

@@ -73,7 +73,7 @@ pub(super) enum Status {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments
         .target
-        .lasting_client()?
+        .rereading_client()?
         .with_patience(Patience::of_watch(arguments.watch));
     let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
     let filter = arguments.filter(&tags);

@@ -40,7 +40,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments
         .target
-        .lasting_client()?
+        .rereading_client()?
         .with_patience(Patience::of_watch(arguments.watch));
     let fetch = || client.get::<Value>("/v1/reachability");
     let mut names = FullNames::default();

@@ -77,7 +77,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let deadline = Instant::now() + arguments.timeout.min(TIMEOUT_MAX);
     let client = arguments
         .target
-        .lasting_client()?
+        .rereading_client()?
         .with_patience(Patience::Until(deadline));
     let mut state = State::default();
     let progress = Progress::start("contacting the agent");

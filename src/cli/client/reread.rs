@@ -41,7 +41,8 @@ impl Source {
 
         // The command has printed any warnings about the settings at its start.
         match self.target.endpoint(|_| {}) {
-            Ok(endpoint) => client.endpoint.store(endpoint.into()),
+            Ok(endpoint) if self.is_same_agent(&endpoint) => client.endpoint.store(endpoint.into()),
+            Ok(_) => {}
             Err(unusable) => {
                 let cause = client
                     .read(response)
@@ -70,6 +71,13 @@ impl Source {
             self.accepted.store(Some(endpoint));
         }
         Ok(response)
+    }
+
+    /// Settings that are incomplete yield the default address, where another agent may listen. Only the
+    /// agent itself can therefore move a client that has reached it.
+    fn is_same_agent(&self, endpoint: &Endpoint) -> bool {
+        let accepted = self.accepted.load_full();
+        endpoint.is_confirmed || accepted.is_none_or(|accepted| accepted.base == endpoint.base)
     }
 
     /// Whether the token has replaced one that worked. It may be incomplete, or ahead of the agent's reload.

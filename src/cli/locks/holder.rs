@@ -43,7 +43,7 @@ pub(super) struct Holder {
 impl Holder {
     pub(super) fn new(target: &Target, identity: Identity) -> Result<Self, Failure> {
         Ok(Holder {
-            client: target.lasting_client()?,
+            client: target.rereading_client()?,
             identity,
         })
     }

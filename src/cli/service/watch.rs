@@ -56,7 +56,7 @@ pub(in crate::cli) struct Arguments {
 
 /// Follows the service until it is interrupted.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.lasting_client()?;
+    let client = arguments.target.rereading_client()?;
     let mut selection = discovery::select(&arguments.name, &arguments.instance_tag);
     selection.extend(arguments.nearby.parameter());
 

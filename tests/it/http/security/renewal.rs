@@ -136,3 +136,20 @@ fn a_half_written_token_ends_no_watch_but_a_revoked_or_wrong_one_does() {
     add(8081);
     renewed.expect_output(r#""port":8081"#);
 }
+
+#[test]
+fn changed_settings_do_not_move_a_watch_to_another_agent() {
+    let dir = Dir::new();
+    let point_to = |agent: &Agent| dir.write("rumord.toml", &format!("http = '{}'", agent.http));
+    let mut agent = Agent::start("n1", &["--service=web=8080"]);
+    let other = Agent::start("other", &["--service=web=9090"]);
+    let mut watch = Watch::start("service watch web", &["--config", &point_to(&agent)]);
+    watch.expect_output(r#""port":8080"#);
+
+    point_to(&other);
+    agent.kill();
+    watch.expect_message("Connection refused");
+
+    let _agent = Agent::start("n1", &["--http", &agent.http, "--service=web=8081"]);
+    watch.expect_output(r#""port":8081"#);
+}
