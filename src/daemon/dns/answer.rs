@@ -141,7 +141,7 @@ fn fallback(
 
     if let Some(data) = records(question.kind) {
         (Reply { data, ..*reply }, DnsOutcome::Answered)
-    } else if records(other_family(question.kind)).is_some() {
+    } else if question.kind == Rtype::AAAA && records(Rtype::A).is_some() {
         let empty = Reply {
             data: Vec::new(),
             negative: true,
@@ -150,13 +150,6 @@ fn fallback(
         (empty, DnsOutcome::NoData)
     } else {
         (failure(OptRcode::SERVFAIL, cx), DnsOutcome::ForwardFailed)
-    }
-}
-
-fn other_family(kind: Rtype) -> Rtype {
-    match kind {
-        Rtype::A => Rtype::AAAA,
-        _ => Rtype::A,
     }
 }
 
@@ -183,15 +176,16 @@ impl Draft {
         Some((need, &self.queries))
     }
 
-    /// The query for the alias's other address type, if a failure of the recursors would mean SERVFAIL.
-    pub(super) fn other_family(&self) -> Option<Query> {
+    /// The A query for the alias, if a failure of its AAAA query would mean SERVFAIL. Many networks refuse
+    /// AAAA queries on purpose, whereas a failed A query is worth the client's retry.
+    pub(super) fn ipv4_query(&self) -> Option<Query> {
         let (_, outcome) = self.fallback.as_ref()?;
         let query = self.queries.first()?;
-        (*outcome == DnsOutcome::ForwardFailed)
-            .then(|| Query::host(&query.name, other_family(query.kind)))
+        (*outcome == DnsOutcome::ForwardFailed && query.kind == Rtype::AAAA)
+            .then(|| Query::host(&query.name, Rtype::A))
     }
 
-    /// Answers with the bare alias instead of SERVFAIL, because it has addresses of the other type.
+    /// Answers with the bare alias instead of SERVFAIL, because it has IPv4 addresses.
     /// Clients such as nginx ask for both types, and fail if either query does.
     pub(super) fn keep_alias(&mut self) {
         self.fallback = None;

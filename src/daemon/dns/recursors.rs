@@ -31,7 +31,7 @@ const WAITING_MAX: usize = 1024;
 const RECORDS_PER_QUERY: usize = 16;
 /// How long an SRV response waits for the addresses of its targets, which are optional.
 const TARGETS_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the lookup of an alias may take before its other address type is looked up too.
+/// How long the AAAA lookup of an alias may take before its A records are looked up too.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 pub(super) struct Recursors {
@@ -49,8 +49,8 @@ struct Budget {
 /// The lookups that one response waits for.
 pub(super) struct Waiting {
     tickets: Vec<Ticket>,
-    /// See [`Draft::other_family`].
-    other_family: Option<Query>,
+    /// See [`Draft::ipv4_query`].
+    ipv4_query: Option<Query>,
     lookups: Arc<Lookups>,
     deadline: Instant,
     permit: OwnedSemaphorePermit,
@@ -59,8 +59,8 @@ pub(super) struct Waiting {
 /// The responses that arrived in time. They count against the budget until they are dropped.
 pub(super) struct Responses {
     pub(super) received: Vec<Arc<Response>>,
-    /// Whether an alias without a response has addresses of the other type.
-    pub(super) has_other_family: bool,
+    /// Whether an alias without a response has IPv4 addresses.
+    pub(super) has_ipv4: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -100,7 +100,7 @@ impl Recursors {
         }
         (!tickets.is_empty()).then(|| Waiting {
             tickets,
-            other_family: draft.other_family(),
+            ipv4_query: draft.ipv4_query(),
             lookups: Arc::clone(&budget.lookups),
             deadline: Instant::now() + timeout,
             permit,
@@ -120,7 +120,7 @@ impl Recursors {
 
 impl Waiting {
     pub(super) async fn responses(self) -> Responses {
-        let other_family = self.start_other_family().await;
+        let ipv4_query = self.start_ipv4_query().await;
 
         let mut received = Vec::new();
         for ticket in self.tickets {
@@ -129,26 +129,26 @@ impl Waiting {
             }
         }
 
-        let mut has_other_family = false;
-        if let Some(ticket) = other_family.filter(|_| received.is_empty())
+        let mut has_ipv4 = false;
+        if let Some(ticket) = ipv4_query.filter(|_| received.is_empty())
             && let Ok(Some(response)) = timeout_at(self.deadline, ticket.response()).await
         {
-            has_other_family = response
+            has_ipv4 = response
                 .addresses()
                 .is_some_and(|found| !found.ips.is_empty());
         }
 
         Responses {
             received,
-            has_other_family,
+            has_ipv4,
             _permit: self.permit,
         }
     }
 
     /// Starts the second lookup of an alias if the first one fails or is slow. A timeout could leave no
     /// time for it.
-    async fn start_other_family(&self) -> Option<Ticket> {
-        let query = self.other_family.as_ref()?;
+    async fn start_ipv4_query(&self) -> Option<Ticket> {
+        let query = self.ipv4_query.as_ref()?;
         match timeout(HEAD_START, self.tickets.first()?.response()).await {
             Ok(Some(_)) => None,
             _ => self.lookups.join(query),

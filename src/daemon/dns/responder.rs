@@ -3,7 +3,6 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use domain::base::iana::Rtype;
 use tokio::sync::watch;
 
 use super::answer::{Answer, Draft, Need, prepare};
@@ -112,15 +111,13 @@ impl Responder {
 
     pub(super) fn finish(&self, Resumed(mut draft, responses): Resumed) -> Option<Vec<u8>> {
         if let Some((Need::Alias, [query])) = draft.need() {
-            // Many networks refuse AAAA queries on purpose.
-            let is_ipv4_only = query.kind == Rtype::AAAA && responses.has_other_family;
-            let has_failed = responses.received.is_empty() && !is_ipv4_only;
+            let has_failed = responses.received.is_empty() && !responses.has_ipv4;
             self.options
                 .unresolved
                 .record(&query.name, query.kind, has_failed);
         }
 
-        if responses.has_other_family {
+        if responses.has_ipv4 {
             draft.keep_alias();
         }
         self.counted(draft.finish(&self.served.zone, &responses.received))

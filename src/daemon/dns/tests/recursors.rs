@@ -120,7 +120,7 @@ async fn an_outside_alias_gets_its_chain_and_addresses() {
 }
 
 #[tokio::test]
-async fn a_failure_of_one_address_type_is_an_error_only_if_the_other_has_no_addresses() {
+async fn only_a_failed_aaaa_lookup_of_a_name_with_ipv4_addresses_is_no_error() {
     for (failing, working, code) in [
         (Rtype::AAAA, Rtype::A, Some(Rcode::REFUSED)),
         (Rtype::AAAA, Rtype::A, None),
@@ -136,8 +136,12 @@ async fn a_failure_of_one_address_type_is_an_error_only_if_the_other_has_no_addr
         let server = start(&[mock.address]).await;
 
         let bare = server.ask("db.service.rumord", failing).await;
-        assert_eq!(bare.code(), OptRcode::NOERROR);
-        assert_eq!(answers(&bare), ["db.service db.example."]);
+        if failing == Rtype::AAAA {
+            assert_eq!(bare.code(), OptRcode::NOERROR);
+            assert_eq!(answers(&bare), ["db.service db.example."]);
+        } else {
+            assert_eq!(bare.code(), OptRcode::SERVFAIL);
+        }
         assert_eq!(
             answers(&server.ask("db.service.rumord", working).await).len(),
             3
