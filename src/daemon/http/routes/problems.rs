@@ -127,10 +127,10 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
 
     // The failures that a node finds when it joins all bear the time of that join, and it knows nothing
     // of their causes. They suggest a partition only if they make up half of the cluster.
-    let (mut related, mut unrelated): (Vec<_>, Vec<_>) =
+    let (mut witnessed, mut found_at_join): (Vec<_>, Vec<_>) =
         failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
-    if unrelated.len() >= related.len() + snapshot.count(Status::Alive) {
-        related.append(&mut unrelated);
+    if 2 * found_at_join.len() >= cluster_size(snapshot) {
+        witnessed.append(&mut found_at_join);
     }
 
     let find = |group: &[&MemberView]| {
@@ -142,9 +142,20 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
             members.any(|member| member.status == Status::Alive && member.site() == site)
         })
     };
-    unrelated
+    found_at_join
         .chunks(1)
-        .chain([&related[..]])
+        .chain([&witnessed[..]])
         .flat_map(find)
         .collect()
+}
+
+/// Members that leave during this run still count, so that a stop cannot turn old failures into a partition.
+fn cluster_size(snapshot: &Snapshot) -> usize {
+    let joined_by = snapshot.node.started + JOIN_TIME;
+    let counts = |member: &&MemberView| match member.status {
+        Status::Alive | Status::Suspect => true,
+        Status::Dead if !member.is_ephemeral() => true,
+        Status::Dead | Status::Left => member.since > joined_by,
+    };
+    snapshot.members.iter().filter(counts).count()
 }
