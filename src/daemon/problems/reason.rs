@@ -28,6 +28,11 @@ pub(crate) fn brief(reason: &str, id: &str) -> String {
     }
 }
 
+/// The tags with which error pages begin.
+const OPENING_TAGS: [&str; 10] = [
+    "html", "head", "title", "meta", "body", "h1", "div", "p", "pre", "!--",
+];
+
 /// Cuts off an HTML document. Any other output stays, because it often names the cause.
 pub(crate) fn without_markup(reason: &str) -> &str {
     let folded = reason.to_ascii_lowercase();
@@ -35,14 +40,14 @@ pub(crate) fn without_markup(reason: &str) -> &str {
         let rest = &folded[at + 1..];
         let is_tag = |name: &str| {
             rest.strip_prefix(name)
-                .is_some_and(|end| end.starts_with(['>', ' ', '\r', '\n']))
+                .is_some_and(|end| end.starts_with(['>', ' ', '\t', '\r', '\n']))
         };
 
         // A body may omit the outer tags. Elsewhere, a single tag is part of a message.
         let is_body = reason[..at].trim_end().ends_with(BODY_MARK);
         is_tag("!doctype html")
             || (is_tag("html") && rest.contains('<'))
-            || (is_body && ["html", "head", "body", "h1"].into_iter().any(is_tag))
+            || (is_body && OPENING_TAGS.into_iter().any(is_tag))
     };
 
     let page = folded
@@ -72,6 +77,7 @@ mod tests {
                 "up: 502 Bad Gateway",
             ),
             ("up: 502 Bad Gateway Output:", "up: 502 Bad Gateway"),
+            ("up: 404 Output: <title>Not Found</title>", "up: 404"),
             ("curl: <html lang=en>\n<head>", "curl"),
             ("curl: é <!DOCTYPE html><html>", "curl: é"),
         ] {

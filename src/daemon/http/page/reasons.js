@@ -1,6 +1,7 @@
 // Rewords the `reason` of an instance for people, as the agent's `problems/reason.rs` does.
 
-const PAGE_AS_BODY = / Output:\s*(<(!doctype html|html|head|body|h1)[>\s].*|$)/is;
+const PAGE_AS_BODY =
+  / Output:\s*(<(!doctype html|html|head|title|meta|body|h1|div|p|pre|!--)[>\s].*|$)/is;
 const PAGE = /:?\s*<(!doctype html[>\s]|html[>\s].*<).*/is;
 
 /** The operator's note, if the `reason` of the instance `id` is a drain. It may be empty. */
