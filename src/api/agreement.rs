@@ -11,8 +11,8 @@ pub(crate) struct Agreement {
     pub(crate) alive: usize,
     /// Reachable members known to have held a table identical to this node's.
     pub(crate) agree: usize,
-    /// The names of the remaining members, sorted, except those that only their maintenance window keeps
-    /// from being dead.
+    /// The names of the remaining members, sorted, except those that are down during a
+    /// maintenance window.
     pub(crate) laggards: Vec<String>,
     /// Whether there are no laggards and this node is ready and connected. Another member may still
     /// hold a newer update.

@@ -380,7 +380,7 @@ impl Node {
     }
 
     /// Whether all members are known to have held this node's table, and this node is a connected
-    /// member of the cluster. A member that only its maintenance window keeps from being dead is left out.
+    /// member of the cluster. A member that is down during a maintenance window is left out.
     #[must_use]
     pub fn has_converged(&self) -> bool {
         self.subsystems.piggyback.gossip.all_agree(&self.cx) && self.subsystems.is_connected()

@@ -28,8 +28,7 @@ pub struct AgreementState {
     /// The number of those known to have held the table, excluding any declared dead during
     /// isolation.
     pub agree: usize,
-    /// The remaining members, sorted by name, except those that only their maintenance window keeps from
-    /// being dead.
+    /// The remaining members, sorted by name, except those that are down during a maintenance window.
     pub laggards: Vec<Laggard>,
     /// Whether there are no laggards and this node is a connected member of the cluster.
     pub converged: bool,

@@ -1,6 +1,7 @@
 //! The answers of an agent that is leaving.
 
 use std::net::UdpSocket;
+use std::thread;
 
 use domain::base::iana::{Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
@@ -148,4 +149,33 @@ fn an_announced_leave_refuses_only_the_answers_that_it_has_emptied() {
 
     expect_only_emptied_answers_refused(&n1, &n2);
     assert_eq!(resolve(&n1, "n1.node", Rtype::A), (Rcode::SERVFAIL, 0));
+}
+
+#[test]
+fn a_leave_fails_the_blocking_queries_that_a_template_holds() {
+    let [n1, n2, _paused] = start();
+    clean(&n2.command_line("service report service:mail warning"));
+    poll("the warning", || {
+        (n1.json("/v1/health/state/warning") != json!([])).then_some(())
+    });
+
+    thread::scope(|scope| {
+        for path in [
+            "health/service/db",
+            "health/service/mail",
+            "catalog/node/n1",
+        ] {
+            let client = support::http::config().build().new_agent();
+            let first = client
+                .get(format!("http://{}/v1/{path}", n1.http))
+                .call()
+                .unwrap();
+            let index = first.headers()["x-consul-index"].to_str().unwrap();
+            let blocking = format!("/v1/{path}?index={index}&wait=50s");
+            let n1 = &n1;
+            scope.spawn(move || assert_eq!(n1.get(&blocking).unwrap().status, 503, "{path}"));
+        }
+        n1.json("/v1/self");
+        n1.signal(Signal::TERM);
+    });
 }

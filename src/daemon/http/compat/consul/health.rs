@@ -30,12 +30,13 @@ pub(super) fn routes() -> Vec<Route> {
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
-        // Clients may drop the unhealthy entries themselves.
-        reading.refuse_if_withdrawn(|reading| {
-            Ok(entries(reading, &name)?
-                .iter()
-                .any(|(one, _)| one.is_usable()))
-        })?;
+        // Clients drop entries themselves: some the critical ones, and some also those with a warning.
+        for worst in [Health::Passing, Health::Warning] {
+            let is_kept = |one: &Instance<'_>| one.is_usable() && one.check_health() <= worst;
+            reading.refuse_if_withdrawn(|reading| {
+                Ok(entries(reading, &name)?.iter().any(|(one, _)| is_kept(one)))
+            })?;
+        }
         reading.refuse_if_withdrawn(|reading| Ok(!entries(reading, &name)?.is_empty()))?;
 
         let entries = entries(reading, &name)?.into_iter();
