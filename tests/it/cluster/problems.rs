@@ -137,9 +137,8 @@ fn slow_deaths_found_at_a_restart_are_a_partition_only_if_they_are_half_of_the_c
         run(&agents[0], "wait --converged");
         agents[2..4].iter_mut().for_each(Agent::kill);
 
-        // The first restart finds the members suspect, and the second finds them dead.
         for name in ["n3", "n4"] {
-            agents[0].wait_for("the exit", |table| member(table, name)["status"] != "alive");
+            await_status(&agents[0], name, "dead");
         }
         for signal in [Signal::USR2, Signal::TERM] {
             agents[1].signal(signal);

@@ -9,7 +9,9 @@ mod sites;
 
 use support::{Lines, binary, tools};
 
-use super::observer::Exception::{EventsOfMovedHost, IncompleteView, JointRestart};
+use super::observer::Exception::{
+    EventsOfMovedHost, IncompleteView, JointRestart, OffInMaintenance,
+};
 use fleet::{Fleet, routine};
 
 const HOSTS: [&str; 3] = ["n1", "n2", "n3"];
@@ -56,6 +58,7 @@ fn with_a_host_off_in_maintenance(steps: impl FnOnce(&mut Fleet)) {
         fleet.settle();
         fleet.begin_maintenance("spare");
         fleet.settle();
+        let _off = fleet.excuse(OffInMaintenance("spare"));
         fleet.switch_off("spare");
 
         // This returns once the host would be dead without its window.
@@ -65,6 +68,9 @@ fn with_a_host_off_in_maintenance(steps: impl FnOnce(&mut Fleet)) {
         }
         fleet.settle();
         steps(fleet);
+
+        fleet.start(&["spare"]);
+        fleet.end_maintenance("spare");
     });
 }
 

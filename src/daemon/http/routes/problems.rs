@@ -125,8 +125,8 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
         .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
         .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
 
-    // The failures that a node finds when it joins all bear the time of that join, and it knows nothing
-    // of their causes. They suggest a partition only if they make up half of the cluster.
+    // A node cannot tell whether the failures that it found when it joined were exits. They suggest a
+    // partition only if they make up half of the cluster.
     let (mut witnessed, mut found_at_join): (Vec<_>, Vec<_>) =
         failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
     if 2 * found_at_join.len() >= cluster_size(snapshot) {

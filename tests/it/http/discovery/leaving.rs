@@ -73,8 +73,8 @@ fn start() -> [Agent; 3] {
         "--leave-timeout=5m",
         "--pause-tolerance=5m",
         "--probe-period=1m",
-        "--ack-timeout=20s",
-        "--relay-timeout=20s",
+        "--ack-timeout=15s",
+        "--relay-timeout=15s",
         "--dns=127.0.0.1:0",
     ];
     let cluster = Cluster::new(&flags);

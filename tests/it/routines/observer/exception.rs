@@ -21,6 +21,9 @@ pub enum Exception {
     /// A host that moves with its data directory may pass retained events to its new cluster. See
     /// "Moving a host to another cluster" in docs/recipes/hosts.md.
     EventsOfMovedHost,
+    /// The member is off during its maintenance window, and keeps its keys. See "Who owns a key" in
+    /// docs/guide/discovery.md.
+    OffInMaintenance(&'static str),
 }
 
 impl Exception {
@@ -30,6 +33,11 @@ impl Exception {
             Self::NoWitness(member) if member == viewer => pause_tolerance / 2 + PROBE_PERIOD,
             _ => Duration::ZERO,
         }
+    }
+
+    /// Whether the cluster can settle while nobody serves the keys of `owner`.
+    pub(super) fn reserves_keys_of(self, owner: &str) -> bool {
+        matches!(self, Self::OffInMaintenance(member) if member == owner)
     }
 
     /// Whether this excuses a lapse that clients of `viewer` see, and that concerns `subject`.

@@ -210,7 +210,11 @@ impl Rules<'_> {
                 .iter()
                 .filter(|(name, it)| it.owners.get(key) == Some(name));
             let owners = Vec::from_iter(owners.map(|it| it.0));
-            if owners.is_empty() {
+            let is_reserved = self
+                .exceptions
+                .iter()
+                .any(|exception| exception.reserves_keys_of(named));
+            if owners.is_empty() && !is_reserved {
                 let is_kept =
                     members[named].phase == Phase::Restarting || self.may_be_paused(named);
                 let text = format!("keys of {named} have no owner");
