@@ -37,6 +37,11 @@ impl LossEstimate {
         self.share += WEIGHT * (1.0 - self.share);
     }
 
+    /// Takes back a recent loss whose ack has arrived after all.
+    pub fn retract(&mut self) {
+        self.share = ((self.share - WEIGHT) / (1.0 - WEIGHT)).max(0.0);
+    }
+
     /// The miss rate, from 0 to 1.
     #[must_use]
     pub fn share(&self) -> f64 {

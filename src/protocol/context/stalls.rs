@@ -76,6 +76,11 @@ impl Context {
         }
     }
 
+    /// Whether `member` has reported a stall that still counts.
+    pub fn is_stalling(&self, member: NameHash) -> bool {
+        self.stall_of(member) > Some(self.assumed_stall())
+    }
+
     /// The longest recent stall of `member`, which is zero if it is steady. `None` before its first ack.
     pub fn stall_of(&self, member: NameHash) -> Option<Duration> {
         if member == self.local.hash {

@@ -152,11 +152,11 @@ impl Suspicion {
     }
 
     /// Whether an ack to a probe sent at `asked_at` closes the suspicion. A `stale` ack does not if
-    /// the evidence is newer than its probe.
+    /// the suspicion was announced on evidence that is newer than its probe.
     #[must_use]
     pub fn is_disproved_by(&self, asked_at: Instant, stale: bool) -> bool {
         match self.suspected_at {
-            Some(suspected_at) if stale => asked_at >= suspected_at,
+            Some(suspected_at) if stale && self.is_announced => asked_at >= suspected_at,
             _ => asked_at >= self.began,
         }
     }

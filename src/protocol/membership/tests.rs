@@ -101,6 +101,7 @@ fn a_nack_closes_the_suspicion_if_the_member_has_answered_the_relay_since() {
             purpose: Purpose::Suspicion,
             timed_out: false,
             excused: false,
+            is_lost: false,
         };
         let nack = Nack {
             sender: context(2, 3).sender(),

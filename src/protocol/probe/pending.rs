@@ -132,9 +132,10 @@ pub struct Probe {
     pub purpose: Purpose,
     /// Whether its timeout has passed; it is kept so that a late answer still counts.
     pub timed_out: bool,
-    /// Whether a missing ack must not count as loss, because this node was late or it was already
-    /// counted.
+    /// Whether a missing ack must not count as loss, because this node was late.
     pub excused: bool,
+    /// Whether it has been counted as lost.
+    pub is_lost: bool,
 }
 
 impl Probe {
@@ -194,6 +195,7 @@ impl PendingProbes {
             purpose,
             timed_out: false,
             excused: false,
+            is_lost: false,
         };
         self.open.push_back((seq, probe));
         seq
@@ -250,13 +252,14 @@ impl PendingProbes {
         let lost = |probe: &&mut Probe| {
             probe.timed_out
                 && !probe.excused
+                && !probe.is_lost
                 && probe.target == target
                 && probe.sent_at < proof
                 && probe.purpose.measures_loss()
         };
         let probes = self.open.iter_mut().map(|(_, probe)| probe);
         let lost = probes.filter(lost);
-        lost.map(|probe| probe.excused = true).count()
+        lost.map(|probe| probe.is_lost = true).count()
     }
 
     /// Drops probes older than `age`.

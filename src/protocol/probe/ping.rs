@@ -214,15 +214,24 @@ impl Prober {
         if !probe.timed_out && probe.purpose.measures_loss() {
             cx.loss.answered();
         }
+
+        // A member answers all its queued pings when a stall ends, and those acks can overtake each other.
+        let may_have_stalled = probe.timed_out && cx.is_stalling(member);
+        if may_have_stalled && probe.is_lost {
+            cx.loss.retract();
+        }
+
         cx.emit(Event::ProbeAnswered(round_trip));
         let (now, period) = (cx.now, cx.config.probe_period);
         if let Some(contact) = cx.record_reply(member, probe.sent_at)
             && kind == ProbeKind::Direct
         {
             contact.path_delay.record(probe.sent_at, now);
-            // No timeout covers a long pause, so counting it would only delay the next detection.
+            // The allowance covers a stall, and no timeout covers a long pause. Counting either would only
+            // delay the next detection.
             let usual = contact.path_delay.get();
-            if usual.is_zero() || round_trip <= period.max(ACK_DELAYS * usual) {
+            let is_outlier = !usual.is_zero() && round_trip > ACK_DELAYS * usual;
+            if !(is_outlier && (may_have_stalled || round_trip > period)) {
                 contact.round_trip.record(round_trip);
             }
             cx.backoff.record(member, probe.sent_at, now);

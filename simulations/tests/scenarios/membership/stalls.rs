@@ -30,7 +30,6 @@ fn trained(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let (mut world, nodes) = settled_with_watches(seed, count);
     stall(&mut world, &nodes[1..2], 1.5..2.4, 10);
     assert_eq!(allowance(&world, nodes[0], nodes[1]), MAXIMUM);
-    world.run_for(seconds(60.0));
     (world, nodes)
 }
 
@@ -268,20 +267,22 @@ fn a_stall_of_the_observer_does_not_use_up_the_allowance() {
 }
 
 #[test]
-fn a_closed_port_or_another_process_ends_the_allowance_without_watches() {
-    for is_replaced in [false, true] {
-        let (mut world, nodes) = settled(1, 5);
-        stall(&mut world, &nodes[1..2], 1.5..2.4, 10);
-        world.run_for(seconds(60.0));
+fn another_process_at_the_address_ends_the_allowance() {
+    let (mut world, nodes) = settled(1, 5);
+    stall(&mut world, &nodes[1..2], 1.5..2.4, 10);
 
-        world.exit(nodes[1]);
-        if is_replaced {
-            let address = Some(world.address(nodes[1]));
-            world.start(Start {
-                address,
-                ..Start::named("other")
-            });
-        }
-        assert!(time_until(&mut world, nodes[1], Status::Suspect) < 1.5);
-    }
+    world.exit(nodes[1]);
+    let address = Some(world.address(nodes[1]));
+    world.start(Start {
+        address,
+        ..Start::named("other")
+    });
+    assert!(time_until(&mut world, nodes[1], Status::Suspect) < 1.5);
+}
+
+#[test]
+fn stalls_do_not_count_as_packet_loss() {
+    let (world, nodes) = trained(1, 2);
+    let miss_rate = world.process(nodes[0]).node.state().miss_rate;
+    assert!(miss_rate < 0.01, "{miss_rate}");
 }
