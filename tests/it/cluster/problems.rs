@@ -156,9 +156,6 @@ fn slow_deaths_found_at_a_restart_are_a_partition_only_if_they_are_half_of_the_c
         }
 
         // A later leave changes nothing.
-        poll("the end of the join", || {
-            (agents[1].json("/v1/self")["uptime_ms"].as_u64() > Some(3000)).then_some(())
-        });
         agents[0].signal(Signal::TERM);
         agents[1].wait_for("the leave", |table| member(table, "n1")["status"] == "left");
         assert_eq!(has_problem(&agents[1], "partition"), is_partition);

@@ -129,7 +129,7 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     // partition only if they make up half of the cluster.
     let (mut witnessed, mut found_at_join): (Vec<_>, Vec<_>) =
         failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
-    if 2 * found_at_join.len() >= cluster_size(snapshot) {
+    if 2 * found_at_join.len() >= cluster_size_at(&found_at_join, snapshot) {
         witnessed.append(&mut found_at_join);
     }
 
@@ -149,13 +149,17 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
         .collect()
 }
 
-/// Members that leave during this run still count, so that a stop cannot turn old failures into a partition.
-fn cluster_size(snapshot: &Snapshot) -> usize {
-    let joined_by = snapshot.node.started + JOIN_TIME;
+/// The size of the cluster when the last of these members `failed`. Members that have left since then still
+/// count, so that a stop cannot turn old failures into a partition.
+fn cluster_size_at(failed: &[&MemberView], snapshot: &Snapshot) -> usize {
+    let started = snapshot.node.started;
+    let times = failed.iter().map(|member| member.since.min(started));
+    let failed_at = times.max().unwrap_or(started);
+
     let counts = |member: &&MemberView| match member.status {
         Status::Alive | Status::Suspect => true,
         Status::Dead if !member.is_ephemeral() => true,
-        Status::Dead | Status::Left => member.since > joined_by,
+        Status::Dead | Status::Left => member.since >= failed_at,
     };
     snapshot.members.iter().filter(counts).count()
 }
