@@ -46,6 +46,7 @@ pub(crate) fn without_markup(reason: &str) -> &str {
         // A body may omit the outer tags. Elsewhere, a single tag is part of a message.
         let is_body = reason[..at].trim_end().ends_with(BODY_MARK);
         is_tag("!doctype html")
+            || (is_tag("?xml") && (rest.contains("<!doctype html") || rest.contains("<html")))
             || (is_tag("html") && rest.contains('<'))
             || (is_body && OPENING_TAGS.into_iter().any(is_tag))
     };
@@ -78,6 +79,7 @@ mod tests {
             ),
             ("up: 502 Bad Gateway Output:", "up: 502 Bad Gateway"),
             ("up: 404 Output: <title>Not Found</title>", "up: 404"),
+            ("up: 502 Output: <?xml version='1.0'?>\n<html>", "up: 502"),
             ("curl: <html lang=en>\n<head>", "curl"),
             ("curl: é <!DOCTYPE html><html>", "curl: é"),
         ] {

@@ -2,6 +2,7 @@
 
 const PAGE_AS_BODY =
   / Output:\s*(<(!doctype html|html|head|title|meta|body|h1|div|p|pre|!--)[>\s].*|$)/is;
+const XML_PROLOGUE = /<\?xml\s.*?(?=<!doctype html|<html)/is;
 const PAGE = /:?\s*<(!doctype html[>\s]|html[>\s].*<).*/is;
 
 /** The operator's note, if the `reason` of the instance `id` is a drain. It may be empty. */
@@ -13,5 +14,6 @@ export function drainNote(reason, id) {
 
 /** The note of a drain, or else the reason without an error page. */
 export function brief(reason, id) {
-  return drainNote(reason, id) ?? reason.replace(PAGE_AS_BODY, "").replace(PAGE, "");
+  return drainNote(reason, id)
+    ?? reason.replace(XML_PROLOGUE, "").replace(PAGE_AS_BODY, "").replace(PAGE, "");
 }
