@@ -70,13 +70,19 @@ impl<'a> ServiceTable<'a> {
         })
     }
 
-    /// Whether this node's leave has taken the last `wanted` instance of any service.
+    /// Whether this node's leave has taken the last `wanted` instance of any service, or the last of them
+    /// that is available. A client must not be left with only a suspect one while the agent is away.
     pub(crate) fn has_withdrawn_last(self, wanted: impl Fn(&Instance<'a>) -> bool) -> bool {
+        let best = |table: Self, name| {
+            let instances = table.instances(name).filter(&wanted);
+            instances
+                .map(|one| one.availability() == Availability::Available)
+                .max()
+        };
         self.withdrawn().is_some_and(|withdrawn| {
-            let offers = |table: Self, name| table.instances(name).any(|one| wanted(&one));
             withdrawn
                 .names()
-                .any(|name| offers(withdrawn, name) && !offers(self, name))
+                .any(|name| best(withdrawn, name) > best(self, name))
         })
     }
 

@@ -179,3 +179,22 @@ fn a_leave_fails_the_blocking_queries_that_a_template_holds() {
         n1.signal(Signal::TERM);
     });
 }
+
+#[test]
+fn a_leave_does_not_hand_a_service_to_a_suspect_member() {
+    let flags = [
+        "--leave-timeout=5m",
+        "--pause-tolerance=5m",
+        "--service=web=80",
+    ];
+    let [n1, n2] = Cluster::new(&flags).start();
+    n2.signal(Signal::STOP);
+    n1.wait_for("the suspicion", |table| {
+        member(table, "n2")["status"] == "suspect"
+    });
+
+    n1.signal(Signal::TERM);
+    for path in ["services?passing", "health/service/web", "sd/prometheus"] {
+        n1.wait_for_status(&format!("/v1/{path}"), 503);
+    }
+}

@@ -32,7 +32,9 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         // Clients drop entries themselves: some the critical ones, and some also those with a warning.
         for worst in [Health::Passing, Health::Warning] {
-            let is_kept = |one: &Instance<'_>| one.is_usable() && one.check_health() <= worst;
+            let is_kept = |one: &Instance<'_>| {
+                one.availability() == Availability::Available && one.check_health() <= worst
+            };
             reading.refuse_if_withdrawn(|reading| {
                 Ok(entries(reading, &name)?.iter().any(|(one, _)| is_kept(one)))
             })?;
