@@ -30,8 +30,6 @@ pub enum Capability {
     Zones,
     /// The peer accepts requests for indirect probes over TCP.
     TcpRelay,
-    /// The peer reports its stalls.
-    Stalls,
 }
 
 impl Capability {
@@ -48,7 +46,7 @@ impl Capability {
             | Capability::KeyedState
             | Capability::Checkpoints => 3,
             Capability::Zones => 4,
-            Capability::TcpRelay | Capability::Stalls => 5,
+            Capability::TcpRelay => 5,
         }
     }
 }

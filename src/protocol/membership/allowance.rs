@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::Membership;
 use super::suspicion::{Phase, Suspicion};
-use crate::member::{Capability, NameHash, Status};
+use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::{Allowance, AllowanceBasis};
@@ -32,20 +32,16 @@ const PHI_OF_LONGEST_STALL: f64 = 2.0;
 impl Membership {
     /// The silence that `member` is allowed before this node announces a suspicion.
     pub fn allowance(&self, cx: &Context, member: NameHash) -> Allowance {
-        // This node's own report may be old, but the first witnesses are the member's regular observers.
+        // This node's own report may be old or missing, but the first witnesses are the member's regular observers.
         let suspicion = self.suspicions.get(&member);
         let witnessed = suspicion.and_then(|suspicion| suspicion.witnessed_stall);
-        let stall = match cx.supports(member, Capability::Stalls) {
-            Some(false) => Some(Duration::ZERO),
-            _ => cx.stall_of(member).max(witnessed),
-        };
+        let stall = cx.stall_of(member).max(witnessed);
 
         let minimum = silence_explained_by(cx, cx.assumed_stall());
         let (basis, silence) = match (suspicion, stall) {
             (Some(suspicion), _) if suspicion.is_gone => (AllowanceBasis::Gone, Duration::ZERO),
             (Some(suspicion), _) if suspicion.is_reported => (AllowanceBasis::Reported, minimum),
-            // The member's regular observers know its stalls, and decide sooner.
-            (_, None) => (AllowanceBasis::Unknown, cx.allowance_max()),
+            (_, None) => (AllowanceBasis::Unknown, minimum),
             (_, Some(stall)) if stall <= cx.assumed_stall() => (AllowanceBasis::Steady, minimum),
             (_, Some(stall)) => (AllowanceBasis::Stalls, silence_explained_by(cx, stall)),
         };

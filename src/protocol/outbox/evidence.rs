@@ -30,7 +30,7 @@ pub enum AllowanceBasis {
     Steady,
     /// The member gets a multiple of its longest recent stall.
     Stalls,
-    /// This node has had no ack from the member, which gets the maximum.
+    /// This node has had no ack from the member, which gets the minimum unless a witness knows better.
     Unknown,
     /// The application or a lost watch has also reported a failure, so the member gets the minimum.
     Reported,

@@ -223,25 +223,32 @@ fn a_reported_failure_gets_the_minimum_whether_or_not_a_probe_came_first() {
     }
 }
 
-/// The probes that follow a suspicion reach members of which the prober has no report.
 #[test]
 fn witnesses_supply_the_report_that_a_node_lacks() {
     let (mut world, nodes) = quiet_cluster(1, 100);
-    let failed = &nodes[50..];
+    let stalling = &nodes[..30];
+    stall(&mut world, stalling, 1.5..2.4, 5);
     let is_unknown = |&id: &ProcessId| {
         let allowance = world
-            .process(nodes[0])
+            .process(nodes[99])
             .node
             .allowance(&world.process(id).name);
         allowance.is_some_and(|allowance| allowance.basis == AllowanceBasis::Unknown)
     };
-    assert!(failed.iter().any(is_unknown));
+    assert!(stalling.iter().any(is_unknown));
 
-    failed.iter().for_each(|&id| world.fail_host(id));
-    world.run_for(seconds(2.0));
-    let is_alive = |&&id: &&ProcessId| world.status(nodes[0], id) == Some(Status::Alive);
-    // The regular probes alone would have missed a quarter of them.
-    assert!(failed.iter().filter(is_alive).count() <= 3);
+    // Random pings, and the probes that follow a miss, now find many of them silent.
+    let before = suspicions(&world);
+    stall(&mut world, stalling, 1.0..1.5, 5);
+    assert_eq!(suspicions(&world), before);
+}
+
+#[test]
+fn a_host_that_freezes_before_its_first_ack_gets_the_minimum() {
+    let mut world = World::new(Options::seeded(1));
+    let nodes = world.start_full(5);
+    world.fail_host(nodes[1]);
+    assert!(time_until(&mut world, nodes[1], Status::Suspect) < 2.5);
 }
 
 #[test]

@@ -174,8 +174,8 @@ impl api::Allowance {
                  up to half the pause tolerance"
             ),
             AllowanceBasis::Unknown => {
-                "this node has no report of its stalls; this is the maximum, and the member's \
-                 own agent shows what its observers allow"
+                "this node has no report of its stalls; witnesses would supply one, and the member's \
+                 own agent shows it"
             }
             AllowanceBasis::Reported => "a request or a connection to it has failed too",
             AllowanceBasis::Gone => "its port is closed or belongs to another process",
