@@ -46,12 +46,12 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
 pub(in crate::daemon) fn packet_loss(share: f64) -> Finding {
     Finding::new(
         Kind::PacketLoss,
-        "This host loses packets",
+        "This host loses packets to most of its peers",
         format!(
             "{:.0} % of its recent UDP probes of running members went unanswered",
             100.0 * share
         ),
-        "check its network card and link; if several agents report this, start with the highest share",
+        "check its network card and link; if those peers report this too, the fault may be theirs",
     )
 }
 
