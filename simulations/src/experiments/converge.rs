@@ -146,7 +146,7 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     let mut left = trial.changes;
     loop {
         let count = left.clamp(1, trial.concurrency());
-        let watches = change(&mut world, &nodes, count, &mut rng);
+        let watches = change(environment, &mut world, &nodes, count, &mut rng);
         wait_for(&mut world, &watches, timeout(environment));
         for watch in watches {
             result.record(&mut world, watch, trial.spreader.round(environment));
@@ -168,8 +168,10 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     result
 }
 
-/// Starts `count` changes, each at a member of its own.
+/// Starts `count` changes, each at a member of its own. Refutations do not keep to zones, so with zones a
+/// change is that of a tag.
 fn change(
+    environment: &Environment,
     world: &mut World,
     nodes: &[ProcessId],
     count: usize,
@@ -178,7 +180,11 @@ fn change(
     let subjects = rand::seq::index::sample(rng, nodes.len(), count);
     let watched = subjects.iter().filter_map(|subject| {
         let accuser = (subject + rng.random_range(1..nodes.len())) % nodes.len();
-        let watch = world.accuse(nodes[accuser], nodes[subject])?;
+        let watch = if environment.spec.zones.len() > 1 {
+            world.retag(nodes[subject])?
+        } else {
+            world.accuse(nodes[accuser], nodes[subject])?
+        };
         world.record_receipts(watch);
         Some(watch)
     });

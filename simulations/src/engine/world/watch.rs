@@ -1,9 +1,10 @@
 //! Watching one claim spread, without asking every node after every event.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{NodeName, Standing, Status};
+use rumord::member::{NodeName, Record, Standing, Status};
 use rumord::protocol::{Command, Input, Node};
 use rumord::time::Instant;
 use rumord::wire::{
@@ -22,6 +23,8 @@ pub struct WatchId(usize);
 pub(super) struct Watch {
     member: NodeName,
     at_least: Standing,
+    /// The least version of the metadata, if that is part of the claim.
+    version: Option<u32>,
     unaware: Vec<bool>,
     missing: usize,
     since: Instant,
@@ -61,8 +64,11 @@ impl<'a> Source<'a> {
 impl Watch {
     fn update(&mut self, id: ProcessId, node: &Node, sender: Option<ProcessId>, now: Instant) {
         let unaware = self.unaware.get(id.0).copied().unwrap_or(false);
-        let held = || node.record_of(&self.member).map(|record| record.standing);
-        if unaware && held().is_some_and(|held| held >= self.at_least) {
+        let has_claim = |record: &Arc<Record>| {
+            let version = record.current_metadata().map(|metadata| metadata.version);
+            record.standing >= self.at_least && version >= self.version
+        };
+        if unaware && node.record_of(&self.member).is_some_and(has_claim) {
             self.unaware[id.0] = false;
             self.missing -= 1;
             if !self.receipts.is_empty() {
@@ -83,6 +89,15 @@ impl World {
     /// Watches until all processes that are up hold a claim about the member of `subject` that is
     /// not below `at_least`.
     pub fn watch(&mut self, subject: ProcessId, at_least: Standing) -> WatchId {
+        self.watch_claim(subject, at_least, None)
+    }
+
+    fn watch_claim(
+        &mut self,
+        subject: ProcessId,
+        at_least: Standing,
+        version: Option<u32>,
+    ) -> WatchId {
         let unaware: Vec<bool> = self
             .processes
             .iter()
@@ -91,6 +106,7 @@ impl World {
         let mut watch = Watch {
             member: self.processes[subject.0].name.clone(),
             at_least,
+            version,
             missing: unaware.iter().filter(|&&unaware| unaware).count(),
             unaware,
             since: self.now,
@@ -153,6 +169,17 @@ impl World {
         for watch in self.watches.iter_mut().filter(|watch| watch.missing > 0) {
             watch.update(id, node, sender, now);
         }
+    }
+
+    /// Changes a tag of `subject` and watches the change spread.
+    pub(crate) fn retag(&mut self, subject: ProcessId) -> Option<WatchId> {
+        let process = &self.processes[subject.0];
+        let standing = process.node.record_of(&process.name)?.standing;
+        let next = process.node.own_metadata()?.version + 1;
+
+        let watch = self.watch_claim(subject, standing, Some(next));
+        self.command(subject, Command::SetTag("v", Some(&next.to_string())));
+        Some(watch)
     }
 
     /// Makes `subject` refute a suspicion and watches the refutation spread.
