@@ -124,8 +124,8 @@ async fn a_partition_names_the_zone_only_if_it_is_exactly_one() {
             place(member, site);
         }
         // Deaths that the node has not seen happen must be half of the cluster.
-        snapshot.members[1].status = Status::Left;
         snapshot.members.truncate(5);
+        snapshot.members.remove(1);
 
         let body = Api::serve(snapshot).await.get("/v1/problems").await.json();
         let mut problems = body["problems"].as_array().unwrap().iter();
