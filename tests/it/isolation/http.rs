@@ -337,9 +337,16 @@ fn slow_clients_that_do_not_read_lose_their_share_of_the_memory() {
     let target = |number| format!("/v1/health/checks/wide?number={number}");
     assert_unharmed(&agent, || {
         let mut stalled = Vec::from_iter((0..20).map(|it| Request::get(&agent, &target(it), "")));
-        for request in &mut stalled {
-            request.head();
+        stalled.retain_mut(|request| request.head().is_some());
+
+        // A busy machine refuses most of that burst. Four responses exceed the budget.
+        for number in stalled.len()..4 {
+            stalled.push(poll("a response", || {
+                let mut request = Request::get(&agent, &target(100 + number), "");
+                request.head().map(|_| request)
+            }));
         }
+
         assert_eq!(count(&read(&agent, &target(20)).1), 22);
         assert!(agent.metric("rumord_http_refused_total", &["slow"]) >= 1.0);
     });
