@@ -98,8 +98,7 @@ impl Extension {
     /// heard of. Since wire version 3.
     pub const AHEAD: u16 = 26;
 
-    /// On an ack: the sender's longest recent stall, unless it is steady. On a nack: that of the target,
-    /// if the relay knows it.
+    /// The longest recent stall of an ack's sender, or of a nack's target. Omitted for a steady member.
     pub const STALL: u16 = 34;
 
     /// Maximum ranges in one gap report.

@@ -225,11 +225,12 @@ pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rat
         Some(at) => Centiseconds::from_duration(cx.now.since(at)),
         None => Centiseconds::UNKNOWN,
     };
+    let stall = cx.stall_of(member).filter(|_| cx.is_stalling(member));
     Nack {
         sender: cx.sender(),
         seq,
         miss_rate: MissRate::from_share(miss_rate),
         answered,
-        extensions: Vec::from_iter(cx.stall_of(member).map(Extension::stall)).into(),
+        extensions: Vec::from_iter(stall.map(Extension::stall)).into(),
     }
 }
