@@ -48,9 +48,8 @@ impl UserEvents {
     /// The local event up to which nothing remains to be handed over.
     pub fn last_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> Option<EventRef> {
         let (generation, head) = self.pending_acks.newest()?;
-        let members = recipients(cx, awaited);
-        let is_required = |member| cx.is_awaited(member);
-        Some(match self.remaining(cx, &members, &is_required).next() {
+        let (members, is_active) = (recipients(cx, awaited), |it| cx.table.is_active(it));
+        Some(match self.remaining(cx, &members, &is_active).next() {
             Some(first) => Series::of(&first).event(first.sequence - 1),
             None => Series::new(cx.local.hash, generation).event(head),
         })

@@ -59,7 +59,7 @@ impl Lifecycle {
         let left = (handover.since + handover.timeout).since(cx.now);
         // A member that dies meanwhile may only be cut off.
         let was_active = |member| {
-            cx.is_awaited(member)
+            cx.table.is_active(member)
                 || cx
                     .table
                     .get(member)

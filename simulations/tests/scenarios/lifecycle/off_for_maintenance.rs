@@ -1,7 +1,7 @@
-//! Nothing waits for a member that only its maintenance window keeps from being dead.
+//! Only a handover of events waits for a member that only its maintenance window keeps from being dead.
 
 use rumord::member::{Delivery, Lease, Status, Tags};
-use rumord::protocol::{ClusterView, Command, MetadataChange, Notification};
+use rumord::protocol::{ClusterView, Command, Input, MetadataChange, Notification};
 use rumord_sim::{ProcessId, World};
 
 use super::leave::completed;
@@ -93,11 +93,22 @@ fn a_suspect_that_may_be_paused_is_awaited_with_or_without_a_window() {
 fn a_departure_ends_at_once() {
     for depart in [World::leave, World::announce_restart] {
         let (mut world, nodes) = with_one_off(3);
-        world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
         depart(&mut world, nodes[0], seconds(5.0));
         world.run_for(seconds(0.2));
         assert_eq!(completed(&world, nodes[0]), Some((1, 1)));
     }
+}
+
+#[test]
+fn a_departure_reports_the_events_that_the_member_lacks() {
+    let (mut world, nodes) = with_one_off(3);
+    world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
+    let timeout = seconds(5.0);
+    world.command(nodes[0], Input::Leave { timeout }.into());
+    world.run_for(seconds(7.0));
+
+    let reported = (nodes[0], Notification::EventsPartlyHandedOver(1));
+    assert!(world.take_notifications().contains(&reported));
 }
 
 #[test]
