@@ -46,7 +46,7 @@ mod reachability;
 mod ring;
 #[cfg(feature = "serde")]
 pub(crate) mod schema;
-#[cfg(feature = "status")]
+#[cfg(any(feature = "follower", feature = "status"))]
 mod services;
 #[cfg(any(feature = "follower", feature = "status"))]
 mod table;
@@ -57,17 +57,17 @@ pub(crate) mod tests;
 #[cfg(feature = "locks")]
 pub(crate) use self::locks::*;
 pub(crate) use self::member::*;
-#[cfg(any(feature = "follower", feature = "status"))]
-pub(crate) use self::table::*;
 #[cfg(feature = "status")]
 pub(crate) use self::{
     agreement::*, explain::*, findings::*, history::*, local::*, log::*, problem::*,
-    reachability::*, ring::*, services::*,
+    reachability::*, ring::*,
 };
 #[cfg(feature = "daemon")]
 pub(crate) use self::{control::*, coordinates::*, keys::*, outbox::*, paths::*, queries::*};
 #[cfg(feature = "serde")]
 pub(crate) use self::{event::*, evidence::*};
+#[cfg(any(feature = "follower", feature = "status"))]
+pub(crate) use self::{services::*, table::*};
 
 /// Declares structs that derive `ToSchema` only in builds with utoipa, which followers do not need.
 ///

@@ -1,4 +1,8 @@
-//! Following a cluster without being one of its members. Needs the feature `follower`.
+//! Using a cluster without being one of its members. Needs the feature `follower`.
+//!
+//! To register or call services, use an [`AgentClient`] of the agent on the same host.
+//!
+//! # Following all members
 //!
 //! A [`Follower`] long-polls the member table of one agent at a time over HTTP. It sends no gossip
 //! and is not probed, listed or waited for, so a thousand short-lived programs can follow a cluster
@@ -30,7 +34,10 @@
 //! ```
 
 mod agent;
+mod client;
 mod credentials;
+mod registration;
+mod service;
 mod table;
 
 use std::sync::Arc;
@@ -44,7 +51,9 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use agent::{Agent, AgentError};
+pub use client::AgentClient;
 pub use credentials::Credentials;
+pub use registration::{Registration, RegistrationOptions};
 pub use table::{FollowedMember, View};
 
 use self::credentials::Access;
@@ -57,7 +66,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of agent addresses.
 pub const AGENTS_MAX: usize = 256;
 
-/// An error from [`Follower::start`].
+/// An error from [`Follower::start`] or [`AgentClient::new`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FollowError {
@@ -220,8 +229,11 @@ impl Follower {
         make: M,
     ) -> crate::node::Endpoints<M> {
         let shared = Arc::clone(&self.0.shared);
-        let selection = selection.for_endpoints();
-        let shown = move || crate::node::Endpoint::keyed(&shared.view.load().instances(&selection));
+        let mut tracker = crate::node::Tracker::new(selection.for_endpoints());
+        let shown = move || {
+            let observation = shared.view.load().observe(tracker.selection());
+            crate::node::Endpoint::keyed(&tracker.update(observation))
+        };
         crate::node::Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }

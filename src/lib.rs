@@ -27,7 +27,7 @@
 //! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
 //! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
 //! | `connector` | outgoing TCP, TLS and HTTP for webhooks, checks and the follower |
-//! | `follower` | an HTTP client that follows a cluster without joining it |
+//! | `follower` | HTTP clients for programs that are not members |
 //! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
 //! | `cli` | the commands, which are clients of the HTTP API |
 //!
@@ -61,7 +61,7 @@
 //! | `runtime` | `node`: run a member inside a tokio program, and test it in virtual time |
 //! | `srv` | joining through DNS SRV records |
 //! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
-//! | `follower` | `follower`: follow a cluster over HTTP without being a member |
+//! | `follower` | `follower`: register and follow services through an agent, without being a member |
 //! | `follower-tls` | `follower`, and HTTPS with CA and client certificates |
 //! | `serde-config` | serde for [`protocol::Config`] and names, without the runtime |
 //! | `serde` | also for keys, members and events, in the format of the HTTP API |
@@ -125,8 +125,8 @@ pub mod wire;
 #[cfg(feature = "runtime")]
 #[doc(inline)]
 pub use crate::node::{
-    Builder, Logged, MemberView, Node, Notice, Query, Readiness, RingChange, Selection, Snapshot,
-    TestNetwork,
+    Builder, FollowedService, Logged, MemberView, Node, Notice, Query, Readiness, RingChange,
+    Selection, Snapshot, TestNetwork,
 };
 #[doc(inline)]
 pub use crate::{

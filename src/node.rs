@@ -29,6 +29,9 @@ pub use api::compat::{Options, start};
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
 pub use api::endpoints::{Endpoint, Endpoints};
+#[cfg(feature = "follower")]
+pub(crate) use api::followed::Feed;
+pub use api::followed::FollowedService;
 pub use api::handle::{Node, PublishError};
 pub use api::keys::KeysError;
 pub use api::network::TestNetwork;
@@ -39,8 +42,13 @@ pub use api::tag_changes::TagChanges;
 #[cfg(feature = "store")]
 pub(crate) use clock::uptime;
 pub use crypto::key_text;
+pub use discovery::attempt::JoinAttempt;
+#[cfg(feature = "daemon")]
+pub(crate) use discovery::attempt::refusal;
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
+#[cfg(feature = "metrics")]
+pub(crate) use driver::logging::{is_about_own_condition, is_metadata_update, log_member};
 pub use driver::results::{
     DescribeError, Described, Expected, LeaveReport, MetadataVersion, RegisterError,
 };
@@ -71,18 +79,24 @@ pub use queries::query::Query;
 pub use queries::replies::QueryReplies;
 pub use queries::responder::{IncomingQuery, Responder};
 pub use snapshot::instances::DiscoveredInstance;
-#[cfg(feature = "follower")]
-pub(crate) use snapshot::instances::{Provider, serving};
 pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
+#[cfg(all(feature = "follower", feature = "tower"))]
+pub(crate) use snapshot::tracker::Tracker;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
     authority::Authority,
     interests::{Interest, InterestGuard, Interests, ServiceKey},
+    loopback::LOOPBACK_REMEDY,
     outages::Loss,
     row_history::RowCursor,
+};
+#[cfg(feature = "follower")]
+pub(crate) use snapshot::{
+    instances::{Candidate, Provider, serving},
+    tracker::{Coverage, Observation},
 };
 #[doc(no_inline)]
 pub use {diagnostics::*, storage::*};

@@ -76,6 +76,7 @@ kinds! {
         AgentStalling = "agent-stalling",
         UdpSendsFailing = "udp-sends-failing",
         PacketLoss = "packet-loss",
+        LoopbackAddress = "loopback-address",
         AddressUnreachable = "address-unreachable",
         MemberUnhealthy = "member-unhealthy",
         ServiceFlapping = "service-flapping",

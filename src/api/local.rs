@@ -85,6 +85,23 @@ pub(crate) struct AgentInfo<'a> {
     /// One message per service or check in the configuration that is unusable. Absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) skipped_definitions: Vec<String>,
+    /// The last outcome of each address in the join list. Absent if that is empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) join_attempts: Vec<JoinAttempt>,
+}
+
+/// The last attempt to join through one address.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct JoinAttempt {
+    /// The address or name as given.
+    pub(crate) address: String,
+    /// One of the socket addresses that it resolves to.
+    #[schema(value_type = Option<String>, required)]
+    pub(crate) resolved: Option<SocketAddr>,
+    #[schema(value_type = JoinProgress)]
+    pub(crate) outcome: String,
+    /// The cause and remedy, for people to read.
+    pub(crate) detail: String,
 }
 
 /// The result of reloading the configuration.
@@ -219,6 +236,7 @@ pub(crate) struct Counters {
 }
 
 schemas! {
+    JoinProgress = one_of(["pending", "joined", "itself", "refused", "unreachable", "unresolvable"]);
     Readiness = one_of(["joining", "clock-ahead", "conflict", "ready", "leaving", "forgotten"]);
     EncryptionState = one_of(["off", "accept", "send", "require"]);
     KeySource = one_of(["key-file", "ring"]);

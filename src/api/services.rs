@@ -1,70 +1,98 @@
 //! `GET /v1/services`: service instances and their checks.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::schema;
-use crate::member::{Health, Tags};
+use super::shared_with_followers;
+use crate::member::Tags;
 
-#[derive(Serialize, Deserialize, Debug, ToSchema)]
-pub(crate) struct ServiceInstances<'a> {
-    /// The index of the member table. Pass it as `index` to wait for a change.
-    pub(crate) index: u64,
-    /// False while this node may not know the whole cluster, or if its own leave has removed the last
-    /// healthy instance of a selected service.
-    pub(crate) complete: bool,
-    /// Sorted by service, member and ID.
-    pub(crate) instances: Vec<ServiceInstance<'a>>,
-}
+shared_with_followers! {
+    #[derive(Serialize, Deserialize, Debug)]
+    pub(crate) struct ServiceInstances<'a> {
+        /// The index of the member table. Pass it as `index` to wait for a change.
+        pub(crate) index: u64,
+        /// False while this node may not know the whole cluster, or if its own leave has removed the last
+        /// healthy instance of a selected service.
+        pub(crate) complete: bool,
+        /// The members whose instances are up to date although `complete` is false. Present only then, and only
+        /// with `details`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) known_members: Option<Vec<String>>,
+        /// Sorted by service, member and ID.
+        pub(crate) instances: Vec<ServiceInstance<'a>>,
+    }
 
-/// One instance of a service.
-#[derive(Serialize, Deserialize, Debug, ToSchema)]
-pub(crate) struct ServiceInstance<'a> {
-    pub(crate) service: Cow<'a, str>,
-    pub(crate) id: Cow<'a, str>,
-    pub(crate) member: Cow<'a, str>,
-    /// An IP address or host name. Consul's definitions may have any other text.
-    pub(crate) address: String,
-    /// 0 if the service has no port.
-    pub(crate) port: u16,
-    /// The weight for the current health.
-    pub(crate) weight: u16,
-    #[schema(value_type = Vec<String>)]
-    pub(crate) tags: Cow<'a, [String]>,
-    #[schema(value_type = schema::Tags)]
-    pub(crate) meta: Cow<'a, Tags>,
-    /// The worst state of the checks and the member.
-    #[schema(value_type = Health)]
-    pub(crate) health: Cow<'static, str>,
-    /// The cause of a state other than passing.
-    pub(crate) reason: String,
-    /// Whether discovery sends traffic to the instance.
-    pub(crate) routable: bool,
-    /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
-    /// then critical.
-    #[serde(default)]
-    pub(crate) drained: bool,
-    /// Higher for instances that need more attention: passing, drained, warning, failing. Only the order
-    /// is stable.
-    #[serde(default)]
-    pub(crate) rank: u8,
-    /// The instance's checks, then its member's node checks.
-    pub(crate) checks: Vec<CheckState<'a>>,
-}
+    /// One instance of a service.
+    #[derive(Serialize, Deserialize, Debug)]
+    pub(crate) struct ServiceInstance<'a> {
+        pub(crate) service: Cow<'a, str>,
+        pub(crate) id: Cow<'a, str>,
+        pub(crate) member: Cow<'a, str>,
+        /// An IP address or host name. Consul's definitions may have any other text.
+        pub(crate) address: String,
+        /// 0 if the service has no port.
+        pub(crate) port: u16,
+        /// The weight for the current health.
+        pub(crate) weight: u16,
+        #[schema(value_type = Vec<String>)]
+        pub(crate) tags: Cow<'a, [String]>,
+        #[schema(value_type = super::schema::Tags)]
+        pub(crate) meta: Cow<'a, Tags>,
+        /// The worst state of the checks and the member.
+        #[schema(value_type = crate::member::Health)]
+        pub(crate) health: Cow<'static, str>,
+        /// The cause of a state other than passing.
+        pub(crate) reason: String,
+        /// Whether discovery sends traffic to the instance.
+        pub(crate) routable: bool,
+        /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
+        /// then critical.
+        #[serde(default)]
+        pub(crate) drained: bool,
+        /// Higher for instances that need more attention: passing, drained, warning, failing. Only the order
+        /// is stable.
+        #[serde(default)]
+        pub(crate) rank: u8,
+        /// The instance's checks, then its member's node checks.
+        pub(crate) checks: Vec<CheckState<'a>>,
+        /// Present only with `details`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) details: Option<InstanceDetails>,
+    }
 
-/// The state of a health check.
-#[derive(Serialize, Deserialize, Debug, ToSchema)]
-pub(crate) struct CheckState<'a> {
-    pub(crate) id: Cow<'a, str>,
-    pub(crate) name: Cow<'a, str>,
-    /// The ID of the instance, or null for a node check.
-    #[schema(required)]
-    pub(crate) instance: Option<Cow<'a, str>>,
-    pub(crate) kind: Cow<'a, str>,
-    #[schema(value_type = Health)]
-    pub(crate) status: Cow<'static, str>,
-    pub(crate) output: Cow<'a, str>,
-    pub(crate) notes: Cow<'a, str>,
+    /// The facts that a client needs in order to select instances itself.
+    #[derive(Serialize, Deserialize, Debug)]
+    pub(crate) struct InstanceDetails {
+        #[schema(value_type = String)]
+        pub(crate) member_ip: IpAddr,
+        /// The member's generation.
+        pub(crate) generation: u64,
+        /// Whether the member is in this node's zone.
+        pub(crate) same_zone: bool,
+        /// Whether the member is in this node's zone or region.
+        pub(crate) same_region: bool,
+        pub(crate) passing_weight: u16,
+        pub(crate) warning_weight: u16,
+        /// Whether the instance is critical only because this node is isolated.
+        pub(crate) hidden_by_isolation: bool,
+    }
+
+    /// The state of a health check.
+    #[derive(Serialize, Deserialize, Debug)]
+    pub(crate) struct CheckState<'a> {
+        pub(crate) id: Cow<'a, str>,
+        pub(crate) name: Cow<'a, str>,
+        /// The ID of the instance, or null for a node check.
+        #[schema(required)]
+        pub(crate) instance: Option<Cow<'a, str>>,
+        pub(crate) kind: Cow<'a, str>,
+        #[schema(value_type = crate::member::Health)]
+        pub(crate) status: Cow<'static, str>,
+        pub(crate) output: Cow<'a, str>,
+        pub(crate) notes: Cow<'a, str>,
+    }
 }

@@ -83,6 +83,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let body = read(0)?;
         print(&render(&body, arguments)?)?;
         arguments.explain_if_empty(&body, &tags);
+        warn_if_unreliable(&client, &body);
         return Ok(());
     }
     let (mut shown, mut reconnect) = (0, Reconnect::default());
@@ -93,6 +94,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
         if index != shown {
             redraw(&body, arguments)?;
+            warn_if_unreliable(&client, &body);
             if shown == 0 {
                 arguments.explain_if_empty(&body, &tags);
             }
@@ -175,6 +177,30 @@ fn read(client: &Client, filter: &[(&str, String)], after: u64) -> Result<Value,
     };
     query.extend(blocking(after, wait));
     client.get_blocking("/v1/members", &query, wait)
+}
+
+/// Warns if the agent's `table` does not describe the cluster.
+fn warn_if_unreliable(client: &Client, table: &Value) {
+    // An isolated agent lists its peers as dead, but a filter may hide their rows.
+    if table["incomplete"] != true && table["counts"]["dead"] == 0 {
+        return;
+    }
+    let Ok(own) = client.get::<Value>("/v1/self") else {
+        return;
+    };
+
+    let problem = match own["readiness"].as_str() {
+        None | Some("leaving") => return,
+        Some("ready") if own["isolated"] == true => "is isolated, so these statuses may be wrong",
+        Some("ready") if table["incomplete"] == true => {
+            "is reconnecting, so members may be missing"
+        }
+        Some("ready") => return,
+        Some(_) => "has not joined a cluster",
+    };
+    print_stderr(&format!(
+        "warning: the agent {problem}; run `rumord doctor`"
+    ));
 }
 
 /// Prints an updated table.

@@ -8,8 +8,6 @@ mod library;
 mod member;
 #[cfg(feature = "status")]
 mod path;
-#[cfg(feature = "metrics")]
-mod refusal;
 #[cfg(feature = "daemon")]
 pub(super) mod schema;
 
@@ -23,10 +21,7 @@ pub(super) use self::{
     format::{before, millis, thousandths, timestamp},
     member::full_name,
 };
+#[cfg(feature = "metrics")]
+pub(super) use crate::api::{GAP_KIND, USER_KIND};
 #[cfg(feature = "store")]
 pub(super) use {self::event::kind, crate::api::Event as EventJson};
-#[cfg(feature = "metrics")]
-pub(super) use {
-    self::refusal::refusal,
-    crate::api::{GAP_KIND, USER_KIND},
-};

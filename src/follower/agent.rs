@@ -1,10 +1,12 @@
-//! Long-polls one agent's member table over a single connection.
+//! Sends requests to one agent, and long-polls its member table.
 
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Bytes;
+use hyper::http::request::Builder;
 use hyper::http::uri::Authority;
-use hyper::{Request, StatusCode, header};
+use hyper::{Request, Response, StatusCode, header};
 use thiserror::Error;
 
 use super::FollowError;
@@ -27,7 +29,7 @@ pub struct Agent {
     pub(super) is_https: bool,
 }
 
-/// The reason for failing over to the next agent.
+/// The reason why a request to an agent has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AgentError {
@@ -49,9 +51,39 @@ pub enum AgentError {
     /// The agent is not ready or is reconnecting, so its table may lack running members.
     #[error("the agent does not know the whole cluster at the moment")]
     Incomplete,
+    /// The agent refused a request of an [`AgentClient`](super::AgentClient).
+    #[error("the agent returned {status}: {detail}")]
+    #[non_exhaustive]
+    Refused {
+        /// The HTTP status.
+        status: StatusCode,
+        /// The cause and the remedy, in the agent's words.
+        detail: String,
+    },
+    /// The response to an [`AgentClient`](super::AgentClient) could not be parsed.
+    #[error("invalid response ({0}); check that this is the HTTP address of an agent")]
+    Response(String),
+    /// A later registration has the same instance ID.
+    #[error(
+        "another process has registered this ID; give instances that run side by side different IDs"
+    )]
+    Replaced,
 }
 
 impl AgentError {
+    pub(super) fn has_status(&self, wanted: StatusCode) -> bool {
+        matches!(self, AgentError::Refused { status, .. } if *status == wanted)
+    }
+
+    /// Whether the same request may succeed later, as after a restart of the agent.
+    pub(super) fn is_temporary(&self) -> bool {
+        match self {
+            AgentError::Connection(_) | AgentError::Silent => true,
+            AgentError::Refused { status, .. } => status.is_server_error(),
+            _ => false,
+        }
+    }
+
     fn of(error: connector::Error) -> Self {
         match error {
             connector::Error::Timeout(_) => AgentError::Silent,
@@ -106,11 +138,9 @@ impl Agent {
         access: &Access,
         mut publish: impl FnMut(View) -> Result<(), AgentError>,
     ) -> AgentError {
-        let tls = access.tls.as_deref().filter(|_| self.is_https);
-        let tls = tls.map(|tls| tls as &dyn Encryption);
-        let mut connection = match within(TIMEOUT, Connection::open(&self.endpoint, tls)).await {
+        let mut connection = match self.connect(access).await {
             Ok(connection) => connection,
-            Err(error) => return AgentError::of(error),
+            Err(error) => return error,
         };
         let mut shown = 0;
         loop {
@@ -137,21 +167,46 @@ impl Agent {
         shown: u64,
     ) -> Result<View, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
-        let mut request = Request::get(path).header(header::HOST, self.endpoint.to_string());
+        let response = self
+            .exchange(connection, access, Request::get(path), Bytes::new(), WAIT)
+            .await?;
+        if response.status() != StatusCode::OK {
+            return Err(AgentError::Status(response.status()));
+        }
+        read(response.body(), &self.address)
+    }
+
+    pub(super) async fn connect(&self, access: &Access) -> Result<Connection, AgentError> {
+        let tls = access.tls.as_deref().filter(|_| self.is_https);
+        let tls = tls.map(|tls| tls as &dyn Encryption);
+        let opening = Connection::open(&self.endpoint, tls);
+        within(TIMEOUT, opening).await.map_err(AgentError::of)
+    }
+
+    /// Sends a request that the agent may hold for `wait`, and reads the whole response.
+    pub(super) async fn exchange(
+        &self,
+        connection: &mut Connection,
+        access: &Access,
+        request: Builder,
+        body: Bytes,
+        wait: Duration,
+    ) -> Result<Response<Bytes>, AgentError> {
+        let mut request = request.header(header::HOST, self.endpoint.to_string());
         if let Some(authorization) = &access.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let send = async { connection.send(request.body(Full::default())?).await };
-        let answer = within(WAIT + TIMEOUT, send).await.map_err(AgentError::of)?;
-        if answer.status() != StatusCode::OK {
-            return Err(AgentError::Status(answer.status()));
-        }
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
+
+        let send = async { connection.send(request.body(Full::new(body))?).await };
+        let response = within(wait + TIMEOUT, send).await.map_err(AgentError::of)?;
+
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX);
         let collect = async { body.collect().await.map_err(connector::Error::Protocol) };
-        let body = within(WAIT + TIMEOUT, collect)
+        let body = within(wait + TIMEOUT, collect)
             .await
             .map_err(AgentError::of)?;
-        read(&body.to_bytes(), &self.address)
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 }
 

@@ -6,7 +6,9 @@ use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Site, Status, Tags};
-use crate::node::{DiscoveredInstance, Provider, Selection, serving};
+use crate::node::{Candidate, DiscoveredInstance, Provider, Selection, serving};
+#[cfg(feature = "tower")]
+use crate::node::{Coverage, Observation};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -100,6 +102,34 @@ impl View {
     /// selection starts from the zone of this view's agent.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        selection.choose(self.candidates(selection, |member| member.status))
+    }
+
+    /// The selected service, without the verdicts of an isolated agent.
+    #[cfg(feature = "tower")]
+    pub(super) fn observe(&self, selection: &Selection) -> Observation {
+        let status_of = |member: &FollowedMember| match member.isolated_verdict {
+            true => Status::Alive,
+            false => member.status,
+        };
+        let known = self
+            .members
+            .iter()
+            .filter(|member| !member.isolated_verdict);
+        Observation {
+            candidates: self.candidates(selection, status_of),
+            coverage: match self.is_of_an_isolated_agent() {
+                true => Coverage::Only(known.map(|member| member.name.clone()).collect()),
+                false => Coverage::All,
+            },
+        }
+    }
+
+    fn candidates(
+        &self,
+        selection: &Selection,
+        status_of: fn(&FollowedMember) -> Status,
+    ) -> Vec<Candidate> {
         let agent = self.agent.as_ref().and_then(|it| self.member(it.as_str()));
         let origin = agent.map(|it| Site::of(&it.tags)).unwrap_or_default();
         let providers = self.members.iter().filter_map(|member| {
@@ -107,13 +137,13 @@ impl View {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                status: member.status,
+                status: status_of(member),
                 in_maintenance: member.in_maintenance,
                 tags: &member.tags,
                 serving: move |name: &str| serving(&member.service_set(), name),
             })
         });
-        selection.discover(origin, providers)
+        selection.candidates(origin, providers)
     }
 }
 
@@ -140,7 +170,7 @@ fn view(received: api::Table<'_>, source: &str) -> Result<View, String> {
     })
 }
 
-fn name(text: &str) -> Result<NodeName, String> {
+pub(super) fn name(text: &str) -> Result<NodeName, String> {
     text.parse()
         .map_err(|error| format!("name {text:?}: {error}"))
 }
@@ -206,6 +236,21 @@ mod tests {
             let body = BODY.replace("\"address\": null", &format!("\"address\": {address}"));
             let view = read(body.as_bytes(), "here").expect("a table");
             assert_eq!(view.ring(&Selection::all()).len(), members);
+        }
+    }
+
+    #[cfg(feature = "tower")]
+    #[test]
+    fn endpoints_ignore_only_the_verdicts_of_an_isolated_agent() {
+        let web = Selection::all().with_service("web");
+        let mut tracker = crate::node::Tracker::new(web.clone());
+        let mut view = read(BODY.as_bytes(), "here").expect("a table");
+        view.members[0].status = Status::Dead;
+
+        for (is_isolated, count) in [(true, 1), (false, 0)] {
+            view.members[0].isolated_verdict = is_isolated;
+            assert_eq!(tracker.update(view.observe(&web)).len(), count);
+            assert_eq!(view.instances(&web), []);
         }
     }
 

@@ -8,6 +8,7 @@ mod deserialization;
 pub(super) mod embedding;
 #[cfg(feature = "tower")]
 pub(super) mod endpoints;
+pub(super) mod followed;
 pub(super) mod handle;
 pub(super) mod keys;
 mod local;

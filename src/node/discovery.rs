@@ -1,5 +1,6 @@
 //! Resolves join addresses and tracks join attempts.
 
+pub(super) mod attempt;
 pub(super) mod joins;
 #[cfg(feature = "srv")]
 mod resolv_conf;

@@ -9,7 +9,7 @@
 //! | [`Transport`] | The sockets and connections; encryption, checksums and the rate limit |
 //! | [`EventPipeline`] | Events on their way between the core, the store and the log |
 //! | [`Publisher`] | Snapshots |
-//! | [`Joins`] | Lookups of join addresses |
+//! | [`Joins`] | Lookups of join addresses, and their last outcomes |
 //! | [`QueryRouter`], [`Waiters`] | The callers that await results |
 //!
 //! No part knows the [`Driver`], which only routes between them: inputs here, the handles' calls in
@@ -19,6 +19,7 @@ mod core;
 pub(super) mod events;
 pub(super) mod inbox;
 mod introductions;
+pub(super) mod logging;
 mod metadata;
 mod output;
 mod panics;
@@ -55,6 +56,7 @@ use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumberi
 use crate::time::Instant;
 use events::{EventPipeline, EventsRead, StoreInput};
 use inbox::{Inbox, Request};
+use logging::ConditionLog;
 use publisher::Publisher;
 use queries::QueryRouter;
 use traffic::Traffic;
@@ -115,6 +117,7 @@ pub(super) struct Driver {
     coordinates: watch::Sender<Coordinates>,
     events: EventPipeline,
     recorder: RunRecorder,
+    conditions: ConditionLog,
     queries: QueryRouter,
     waiters: Waiters,
     traffic: Traffic,
@@ -137,6 +140,7 @@ impl Driver {
             wall_clock_at: parts.clock.now() + WALL_CLOCK_PERIOD,
             clock: parts.clock,
             recorder: RunRecorder::default(),
+            conditions: ConditionLog::default(),
             transport: parts.transport,
             advertised: parts.advertised,
             joins: Joins::new(options.join, parts.family, options.host)
@@ -376,6 +380,10 @@ impl Driver {
     }
 
     fn on_stream_input(&mut self, input: StreamInput) {
+        if let StreamInput::Failed { to, fault, .. } = input {
+            self.joins.note_fault(to, fault);
+        }
+
         let mut frame = Vec::new();
         if let Some(command) = self.transport.accept(input, &mut frame, self.clock.now()) {
             self.execute(command);

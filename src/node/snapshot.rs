@@ -3,6 +3,7 @@
 pub(super) mod authority;
 pub(super) mod instances;
 pub(super) mod interests;
+pub(super) mod loopback;
 #[cfg(feature = "status")]
 pub(super) mod outages;
 pub(super) mod quality;
@@ -10,6 +11,7 @@ pub(super) mod rings;
 pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;
+pub(super) mod tracker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -101,7 +103,6 @@ impl Snapshot {
     }
 
     /// The running members whose first metadata is overdue. Only these have an address without it.
-    #[cfg(feature = "status")]
     pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
         let members = self.members.iter().take_while(move |_| is_fetching);

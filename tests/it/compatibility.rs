@@ -2,6 +2,8 @@
 //!
 //! `cargo-semver-checks` covers the Rust API; see `.ci/check-api`.
 
+#[cfg(feature = "follower")]
+mod agent_client;
 mod busy_cluster;
 mod doctor;
 mod events;

@@ -3,13 +3,14 @@
 use super::facts::Facts;
 use super::problems::identify;
 use super::report::Check;
-use crate::api::{FindingKind, Keys, Path};
+use crate::api::{FindingKind, JoinAttempt, Keys, Path};
 use crate::daemon::problems::named;
 use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY};
 
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
     all.extend(state(facts));
+    all.extend(joins(facts));
     all.extend(agreement(facts));
     all.extend(reload(facts));
     all.extend(clocks(facts));
@@ -49,6 +50,47 @@ fn state(facts: &Facts) -> Option<Check> {
     failed
         .all(|(check, _)| check != "state")
         .then(|| Check::ok("state", detail))
+}
+
+/// Reports the join addresses that did not admit the agent. They fail the command only while it is not ready.
+fn joins(facts: &Facts) -> Vec<Check> {
+    let has_joined = matches!(&*facts.own.readiness, "ready" | "leaving");
+
+    // A seed that started later may have joined through this agent instead.
+    let is_member = |attempt: &JoinAttempt| {
+        let mut alive = facts
+            .table
+            .members
+            .iter()
+            .filter(|member| member.status == "alive");
+        attempt.resolved.is_some() && alive.any(|member| member.address == attempt.resolved)
+    };
+    let is_settled = |attempt: &JoinAttempt| {
+        matches!(&*attempt.outcome, "joined" | "itself") || (has_joined && is_member(attempt))
+    };
+
+    let check = |attempt: &JoinAttempt| {
+        let address = &attempt.address;
+        let (cause, remedy) = attempt
+            .detail
+            .rsplit_once("; ")
+            .unwrap_or((&attempt.detail, ""));
+        let detail = match attempt.resolved {
+            Some(resolved) if resolved.to_string() != *address => {
+                format!("{address} ({resolved}): {cause}")
+            }
+            _ => format!("{address}: {cause}"),
+        };
+        match has_joined {
+            true => Check::note("join", detail, remedy),
+            false => Check::fail("join", "state", detail, remedy),
+        }
+    };
+    let attempts = facts.own.join_attempts.iter();
+    attempts
+        .filter(|attempt| !is_settled(attempt))
+        .map(check)
+        .collect()
 }
 
 /// Disagreement is transient, or a symptom of another failure.

@@ -3,7 +3,7 @@
 use super::super::api::Member;
 use super::facts::Facts;
 use super::report::Check;
-use crate::api::Path;
+use crate::api::{Finding, FindingKind, Path};
 
 /// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -14,7 +14,13 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         .filter_map(member_state)
         .collect();
     for path in &facts.paths.paths {
-        all.extend(check_path(path, facts));
+        let is_cause = |problem: &Finding| {
+            problem.kind() == Some(FindingKind::LoopbackAddress)
+                && problem.members.contains(&path.member)
+        };
+        if !facts.problems.iter().any(is_cause) {
+            all.extend(check_path(path, facts));
+        }
     }
     if facts.paths.paths.is_empty() {
         let detail = "there is no other alive member";

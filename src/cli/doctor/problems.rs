@@ -14,6 +14,9 @@ pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
     let is_covered = |problem: &Finding| match problem.kind() {
         Some(Kind::ClockSkew) => failed.iter().any(|it| it.check == "clock"),
         Some(Kind::AddressUnreachable) => failed.iter().any(|it| it.check == "advertise"),
+        Some(Kind::LoopbackAddress) if problem.members.contains(&facts.own.name) => {
+            failed.iter().any(|test| test.check == "address")
+        }
         Some(Kind::PathBroken) if problem.members.contains(&facts.own.name) => failed
             .iter()
             .filter_map(|it| it.peer.as_ref())
@@ -38,7 +41,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         | Kind::StoreFailing => ("state", "state"),
         Kind::ReloadFailed => ("reload", "reload"),
         Kind::StartBlocked => ("start", kind.as_str()),
-        Kind::AddressUnreachable => ("address", "advertise"),
+        Kind::AddressUnreachable | Kind::LoopbackAddress => ("address", "advertise"),
         Kind::DefinitionSkipped => ("definitions", "definitions"),
         Kind::JoinCommandFailing => ("join", kind.as_str()),
         Kind::ListenerMissing => ("listener", kind.as_str()),

@@ -19,9 +19,9 @@ use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, KeyringChange, NodeName, ServiceChange, ServiceError};
 use crate::node::{
-    Backlog, Coordinates, DescribeError, Described, EventLog, Expected, JoinResult, KeysError,
-    LeaveReport, Node, Query, QueryError, QueryReplies, RegisterError, SampleGuard, Snapshot,
-    Stopped,
+    Backlog, Coordinates, DescribeError, Described, EventLog, Expected, JoinAttempt, JoinResult,
+    KeysError, LeaveReport, Node, Query, QueryError, QueryReplies, RegisterError, SampleGuard,
+    Snapshot, Stopped,
 };
 use crate::protocol::{
     Allowance, Decision, DeliveryState, EventStall, Forgetting, KeyringReport, MetadataChange,
@@ -84,6 +84,10 @@ pub trait Membership: Send + Sync + 'static {
     }
     /// The suspect and dead members whose process was seen to exit. The default has none.
     fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+    /// The last outcome of each address in the join list. The default has none.
+    fn join_attempts(&self) -> Pending<Result<Vec<JoinAttempt>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
     }
     /// Joins through `addresses` and returns the result for each.
@@ -216,6 +220,11 @@ impl Membership for Node {
     fn host_loss(&self) -> Pending<Result<Option<f64>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.host_loss().await })
+    }
+
+    fn join_attempts(&self) -> Pending<Result<Vec<JoinAttempt>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.join_attempts().await })
     }
 
     fn exited_members(&self) -> Pending<Result<Vec<NodeName>, Stopped>> {

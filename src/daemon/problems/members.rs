@@ -10,7 +10,7 @@ use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
 use crate::daemon::catalog::View;
 use crate::daemon::telemetry::incidents::Incidents;
 use crate::member::{NodeName, Site, Status};
-use crate::node::Snapshot;
+use crate::node::{LOOPBACK_REMEDY, Snapshot};
 
 /// Deaths with at most this time between them are taken to have one cause.
 const TOGETHER: Duration = Duration::from_secs(10);
@@ -197,6 +197,43 @@ pub(in crate::daemon) fn unhealthy(
         );
         (member.status == Status::Alive && !is_planned).then(|| finding.about(name))
     })
+}
+
+/// Reports the members that advertise a loopback address to other hosts. This replaces the `problems` that
+/// would blame the network for it.
+pub(in crate::daemon) fn blame_loopback_addresses(
+    problems: &mut Vec<Finding>,
+    snapshot: &Snapshot,
+) {
+    let on_loopback = Vec::from_iter(snapshot.members.iter().filter_map(|member| {
+        let address = member
+            .address
+            .filter(|address| address.ip().is_loopback())?;
+        member.status.is_active().then_some((&member.name, address))
+    }));
+    if on_loopback.is_empty() || !snapshot.spans_hosts() {
+        return;
+    }
+
+    for (name, address) in on_loopback {
+        let is_symptom = |problem: &Finding| match problem.kind() {
+            Some(Kind::PathBroken) => problem.members.contains(&name.to_string()),
+            Some(Kind::UdpSendsFailing) => *name == snapshot.local,
+            Some(Kind::PacketLoss) => true,
+            _ => false,
+        };
+        problems.retain(|problem| !is_symptom(problem));
+
+        let finding = Finding::new(
+            Kind::LoopbackAddress,
+            format!("{name} advertises a loopback address"),
+            format!(
+                "other hosts cannot reach {address}, and send the requests for its services to themselves"
+            ),
+            LOOPBACK_REMEDY,
+        );
+        problems.push(finding.about(name));
+    }
 }
 
 pub(crate) fn broken_path(pair: &UnreachablePair) -> Finding {

@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use tokio::sync::watch;
 use tower::discover::Change;
 
+use super::followed::FollowedService;
 use super::handle::Node;
 use crate::member::{Generation, NodeName, keyed_hash};
-use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
-use crate::node::snapshot::service_cache::ServiceCache;
+use crate::node::snapshot::tracker::Tracker;
 
 /// One instance of a service. Needs the feature `tower`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,14 +36,15 @@ pub struct Endpoint {
 ///
 /// An endpoint is removed when its member becomes suspect, dies, leaves, enters maintenance or
 /// deregisters the service. It is reinserted when its address or generation changes. If all
-/// instances are suspect they are all offered, since the client itself may be cut off. With
+/// instances are suspect they are all offered. Like a [`FollowedService`], the stream keeps its
+/// endpoints while the node is isolated. With
 /// [`Node::report_failed`], a client drops a member within about a second of the first failure,
 /// well before it is declared dead.
 ///
 /// The stream ends when the node stops; a balancer then keeps its last endpoints.
 pub struct Endpoints<M> {
     /// Returns the current endpoints.
-    shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+    shown: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
     make: M,
     changes: watch::Receiver<u64>,
     held: BTreeMap<NodeName, Endpoint>,
@@ -78,24 +78,30 @@ impl Node {
         selection: Selection,
         make: M,
     ) -> Endpoints<M> {
-        let (snapshot, cache) = (Arc::clone(&self.snapshot), self.services.clone());
-        let selection = selection.for_endpoints();
-        let shown = move || shown(&snapshot.load(), &selection, &cache);
+        let observe = self.service_observer();
+        let mut tracker = Tracker::new(selection.for_endpoints());
+        let shown = move || Endpoint::keyed(&tracker.update(observe(tracker.selection())));
         Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }
 
-fn shown(
-    snapshot: &Snapshot,
-    selection: &Selection,
-    cache: &ServiceCache,
-) -> BTreeMap<NodeName, Endpoint> {
-    Endpoint::keyed(&snapshot.cached_instances(selection, cache))
+impl FollowedService {
+    /// The list as a `tower::discover::Discover`. `make` builds a balancer's client for each endpoint.
+    /// Needs the feature `tower`.
+    ///
+    /// tower's balancer ignores weights. It also waits while the list is empty, so give each call a timeout.
+    pub fn endpoints<S, M: FnMut(&Endpoint) -> S>(&self, make: M) -> Endpoints<M> {
+        let service = self.clone();
+        let shown = move || Endpoint::keyed(service.instances().iter().map(AsRef::as_ref));
+        Endpoints::new(Box::new(shown), self.changes.clone(), make)
+    }
 }
 
 impl Endpoint {
     /// The endpoints of the `instances` that have a socket address.
-    pub(crate) fn keyed(instances: &[DiscoveredInstance]) -> BTreeMap<NodeName, Endpoint> {
+    pub(crate) fn keyed<'a>(
+        instances: impl IntoIterator<Item = &'a DiscoveredInstance>,
+    ) -> BTreeMap<NodeName, Endpoint> {
         let entry = |found: &DiscoveredInstance| {
             let endpoint = Endpoint {
                 member: found.member.clone(),
@@ -104,7 +110,7 @@ impl Endpoint {
             };
             Some((key(found)?, endpoint))
         };
-        instances.iter().filter_map(entry).collect()
+        instances.into_iter().filter_map(entry).collect()
     }
 }
 
@@ -123,7 +129,7 @@ fn key(
 impl<M> Endpoints<M> {
     /// Calls `shown` now and whenever `changes` fires.
     pub(crate) fn new(
-        shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+        shown: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
         mut changes: watch::Receiver<u64>,
         make: M,
     ) -> Self {
@@ -210,14 +216,15 @@ impl<M> std::fmt::Debug for Endpoints<M> {
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
+    use std::sync::Arc;
 
     use arc_swap::ArcSwap;
 
     use super::*;
     use crate::member::Service;
     use crate::member::Status;
-    use crate::node::snapshot::MemberView;
     use crate::node::snapshot::tests::{empty, member};
+    use crate::node::snapshot::{MemberView, Snapshot};
 
     fn web(name: &str, status: Status) -> MemberView {
         let mut member = member(name, status);
@@ -242,7 +249,7 @@ mod tests {
             let slot = Arc::new(ArcSwap::from_pointee(empty()));
             let (sender, changes) = watch::channel(0);
             let (web, kept) = (Selection::all().with_service("web"), Arc::clone(&slot));
-            let shown = move || shown(&kept.load(), &web, &ServiceCache::default());
+            let shown = move || Endpoint::keyed(&kept.load().instances(&web));
             let make: fn(&Endpoint) -> SocketAddr = |endpoint| endpoint.address;
             let stage = Stage {
                 endpoints: Endpoints::new(Box::new(shown), changes, make),
@@ -334,11 +341,7 @@ mod tests {
             metadata: Some(metadata.into()),
             ..member("n1", Status::Alive)
         });
-        let endpoints = shown(
-            &snapshot,
-            &Selection::all().with_service("web"),
-            &ServiceCache::default(),
-        );
+        let endpoints = Endpoint::keyed(&snapshot.instances(&Selection::all().with_service("web")));
         let ports: Vec<_> = endpoints
             .values()
             .map(|endpoint| endpoint.address.port())

@@ -8,6 +8,7 @@ use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
 use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
+use crate::node::discovery::attempt::JoinAttempt;
 use crate::node::discovery::joins::JoinResult;
 use crate::node::driver::Driver;
 use crate::node::driver::inbox::{Requests, Turn, with_reply};
@@ -75,8 +76,9 @@ pub struct Node {
     pub(crate) history: RowHistory,
     #[cfg_attr(not(feature = "status"), allow(dead_code))]
     pub(crate) interests: Interests,
-    #[cfg_attr(not(feature = "status"), allow(dead_code))]
     pub(crate) authority: Authority,
+    /// The runtime of the node's task.
+    pub(super) runtime: tokio::runtime::Handle,
     pub(super) rings: RingCache,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
@@ -251,6 +253,15 @@ impl Node {
     pub async fn join(&self, addresses: Vec<String>) -> Result<Vec<JoinResult>, Stopped> {
         self.request(|driver, reply| driver.join(addresses, reply))
             .await
+    }
+
+    /// The last outcome of each address in the join list. Read it if [`wait_ready`](Self::wait_ready) takes
+    /// too long. A node needs only one address to succeed.
+    ///
+    /// # Errors
+    /// [`Stopped`] when the node has stopped.
+    pub async fn join_attempts(&self) -> Result<Vec<JoinAttempt>, Stopped> {
+        self.call(|driver| driver.join_attempts()).await
     }
 
     /// Removes the member `name` from the whole cluster and returns the progress. Repeat the call,

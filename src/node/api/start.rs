@@ -82,6 +82,7 @@ async fn assemble(
         history: publisher.history().clone(),
         interests: publisher.interests().clone(),
         authority: publisher.authority().clone(),
+        runtime: tokio::runtime::Handle::current(),
         rings: RingCache::default(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),

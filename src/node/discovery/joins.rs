@@ -6,9 +6,11 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use super::attempt::{self, JoinAttempt};
 use super::resolve::ResolveError;
 use super::resolve::{Family, JoinAddress, resolve, resolve_in_memory};
 use crate::node::net::memory::VirtualHost;
+use crate::node::net::stream::ExchangeFault;
 use crate::protocol::JoinOutcome;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
@@ -20,6 +22,8 @@ const RESOLVE_LATER: Duration = Duration::from_secs(30);
 
 /// The maximum number of addresses from join requests that stay seeds.
 const REQUESTED_MAX: usize = 256;
+/// Above this number, the outcomes of addresses that are not in the join list are dropped.
+const OUTCOMES_MAX: usize = 1024;
 
 /// The result of joining through one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +87,11 @@ pub(in crate::node) struct Joins {
     has_changed: bool,
     /// Whether the list still lacks the first output of `join_command`.
     is_incomplete: bool,
-    unresolved: SortedMap<String, String>,
+    unresolved: SortedMap<String, ResolveError>,
+    /// The last outcome of each socket address.
+    outcomes: SortedMap<SocketAddr, (JoinOutcome, Option<ExchangeFault>)>,
+    /// The connections that have failed since the last flush. The core reports only that a join got no reply.
+    faults: SortedMap<SocketAddr, ExchangeFault>,
     commands: u64,
     pending: Vec<Pending>,
     lookups: mpsc::Sender<Lookup>,
@@ -109,6 +117,8 @@ impl Joins {
             has_changed: false,
             is_incomplete: false,
             unresolved: SortedMap::new(),
+            outcomes: SortedMap::new(),
+            faults: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
             lookups,
@@ -326,10 +336,9 @@ impl Joins {
     /// Logs once when a name stops resolving and once when it recovers.
     fn warn_unresolved(&mut self, address: &str, found: &Result<Vec<SocketAddr>, ResolveError>) {
         match found {
-            Err(error) if self.unresolved.get(address) != Some(&error.reason) => {
+            Err(error) if self.unresolved.get(address) != Some(error) => {
                 tracing::warn!("join address {error}; retrying in the background");
-                self.unresolved
-                    .insert(address.to_owned(), error.reason.clone());
+                self.unresolved.insert(address.to_owned(), error.clone());
             }
             Ok(_) if self.unresolved.remove(address).is_some() => {
                 tracing::info!(address, "join address resolved");
@@ -338,8 +347,63 @@ impl Joins {
         }
     }
 
+    pub(in crate::node) fn note_fault(&mut self, address: SocketAddr, fault: ExchangeFault) {
+        self.faults.insert(address, fault);
+    }
+
+    /// Must be called once the core's events have been passed to [`settle`](Self::settle).
+    pub(in crate::node) fn forget_faults(&mut self) {
+        self.faults.clear();
+    }
+
+    /// One attempt for each socket address of the join list, and for each name that does not resolve.
+    pub(in crate::node) fn attempts(&self) -> Vec<JoinAttempt> {
+        let mut attempts = Vec::new();
+        for address in &self.list {
+            let found = self.submitted.get(address);
+            let error = self.unresolved.get(address);
+            if found.is_none() || error.is_some() {
+                attempts.push(JoinAttempt {
+                    address: address.clone(),
+                    resolved: None,
+                    outcome: error.cloned().map(Err),
+                    fault: None,
+                });
+            }
+
+            for resolved in found.into_iter().flatten() {
+                let (outcome, fault) = self.outcomes.get(resolved).cloned().unzip();
+                attempts.push(JoinAttempt {
+                    address: address.clone(),
+                    resolved: Some(*resolved),
+                    outcome: outcome.map(Ok),
+                    fault: fault.flatten(),
+                });
+            }
+        }
+        attempts
+    }
+
+    /// Keeps `outcome`, and logs it unless it repeats a failure.
+    fn record(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+        if self.outcomes.len() > OUTCOMES_MAX {
+            let is_listed =
+                |address: &SocketAddr| self.submitted.values().any(|found| found.contains(address));
+            self.outcomes.retain(|address, _| is_listed(address));
+        }
+
+        let fault = self.faults.get(&address).copied();
+        let latest = (outcome.clone(), fault);
+        if joined(Some(outcome)) || self.outcomes.get(&address) != Some(&latest) {
+            attempt::log(address, outcome, fault);
+        }
+        self.outcomes.insert(address, latest);
+    }
+
     /// Records the outcome of joining through `address`.
     pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+        self.record(address, outcome);
+
         for open in self
             .pending
             .iter_mut()

@@ -84,7 +84,12 @@ impl Driver {
             self.waiters.on_event(event);
             self.on_event(event);
         }
+        self.joins.forget_faults();
         let addresses = self.publisher.take_changed_addresses();
+        if published.is_some() {
+            self.conditions
+                .review(&self.publisher.slot().load(), &addresses);
+        }
         if !addresses.is_empty() {
             self.transport
                 .update_peers(&self.publisher.slot().load(), &addresses);
@@ -101,6 +106,7 @@ impl Driver {
 
     fn on_event(&mut self, event: &Event) {
         match event {
+            Event::Member(change) => self.conditions.on_event(change),
             Event::Join { address, outcome } => self.joins.settle(*address, outcome),
             Event::GenerationRaised(generation) => {
                 let persisted = match self.renumbering.take() {

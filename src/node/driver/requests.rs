@@ -6,6 +6,7 @@ use super::queries::Caller;
 use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
 use super::{Driver, metadata};
 use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
+use crate::node::discovery::attempt::JoinAttempt;
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::StopCause;
 use crate::node::error::Stopped;
@@ -25,6 +26,10 @@ impl Driver {
 
     pub(in crate::node) fn join(&mut self, addresses: Vec<String>, reply: Sender<Vec<JoinResult>>) {
         self.joins.look_up(addresses, reply);
+    }
+
+    pub(in crate::node) fn join_attempts(&self) -> Vec<JoinAttempt> {
+        self.joins.attempts()
     }
 
     pub(in crate::node) fn set_join(&mut self, addresses: Vec<String>) {

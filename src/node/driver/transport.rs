@@ -16,7 +16,7 @@ use crate::node::net::outbound;
 use crate::node::net::rate_limit::RateLimiter;
 use crate::node::net::send_failures::SendFailures;
 use crate::node::net::sockets::Sockets;
-use crate::node::net::stream::StreamInput;
+use crate::node::net::stream::{ExchangeFault, StreamInput};
 use crate::node::net::udp::{Received, Udp};
 use crate::node::snapshot::{MemberView, Snapshot};
 use crate::protocol::{Command, Input, StreamId, Transmit, WatchAction};
@@ -197,8 +197,14 @@ impl Transport {
                 let frame = self.open_reply(from, storage, now);
                 Input::Reply { exchange, frame }
             }
-            StreamInput::Ended { exchange } => Input::ExchangeEnded { exchange },
-            StreamInput::Refused { exchange } => return Some(Command::ExchangeRefused(exchange)),
+            StreamInput::Failed {
+                exchange,
+                fault: ExchangeFault::Connect(io::ErrorKind::ConnectionRefused),
+                ..
+            } => return Some(Command::ExchangeRefused(exchange)),
+            StreamInput::Ended { exchange } | StreamInput::Failed { exchange, .. } => {
+                Input::ExchangeEnded { exchange }
+            }
             StreamInput::WatchEnded { exchange, end } => {
                 self.streams.close_watch(exchange);
                 return Some(Command::WatchEnded { exchange, end });

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
-use super::stream::{StreamInput, read_frame, write_frames};
+use super::stream::{ExchangeFault, StreamInput, read_frame, write_frames};
 use super::tcp::Dialer;
 use crate::protocol::{ExchangeId, TRANSFER_TIME_MAX};
 
@@ -42,17 +42,19 @@ pub(in crate::node) async fn run(
     let received = AtomicUsize::new(0);
     let work = transfer(&dialer, exchange, to, &frames, &inputs, &received);
     let outcome = while_progressing(limit, &received, work).await;
-    let end = match &outcome {
-        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            StreamInput::Refused { exchange }
+
+    let end = match outcome {
+        Ok(Ok(())) => StreamInput::Ended { exchange },
+        Ok(Err(fault)) => StreamInput::Failed {
+            exchange,
+            to,
+            fault,
+        },
+        Err(_) => {
+            tracing::debug!(%to, ?limit, "outbound TCP connection timed out");
+            StreamInput::Ended { exchange }
         }
-        _ => StreamInput::Ended { exchange },
     };
-    match outcome {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%to, %error, "outbound TCP connection failed"),
-        Err(_) => tracing::debug!(%to, ?limit, "outbound TCP connection timed out"),
-    }
     // An error means that the driver has stopped.
     let _ = inputs.send(end).await;
 }
@@ -80,25 +82,35 @@ async fn transfer(
     frames: &[Vec<u8>],
     inputs: &mpsc::Sender<StreamInput>,
     received: &AtomicUsize,
-) -> io::Result<()> {
-    let mut stream = dialer.connect(to).await?;
-    stream.set_nodelay()?;
-    write_frames(&mut stream, frames).await?;
-    let mut stream = Counted { stream, received };
-    while let Some(frame) = read_frame(&mut stream).await? {
-        if inputs
-            .send(StreamInput::Reply {
+) -> Result<(), ExchangeFault> {
+    let log = |error: &io::Error| tracing::debug!(%to, %error, "outbound TCP connection failed");
+    let connected = dialer.connect(to).await.inspect_err(log);
+    let mut stream = connected.map_err(|error| ExchangeFault::Connect(error.kind()))?;
+
+    let mut has_replied = false;
+    let request = async {
+        stream.set_nodelay()?;
+        write_frames(&mut stream, frames).await?;
+
+        let mut stream = Counted { stream, received };
+        while let Some(frame) = read_frame(&mut stream).await? {
+            has_replied = true;
+            let reply = StreamInput::Reply {
                 exchange,
                 from: to,
                 frame,
-            })
-            .await
-            .is_err()
-        {
-            break;
+            };
+            if inputs.send(reply).await.is_err() {
+                break;
+            }
         }
+        Ok(())
+    };
+    if let Err(error) = request.await {
+        log(&error);
     }
-    Ok(())
+
+    has_replied.then_some(()).ok_or(ExchangeFault::NoGossip)
 }
 
 /// Counts the bytes read from a stream. One frame can take longer than the time limit.

@@ -29,6 +29,7 @@ pub struct SendFailures {
 #[derive(Debug, Default)]
 pub(in crate::node) struct SendTally {
     current: SendFailures,
+    last_error: Option<io::ErrorKind>,
     warns_at: Instant,
 }
 
@@ -38,6 +39,7 @@ impl SendTally {
         if let Err(error) = result {
             self.current.failed += 1;
             self.current.error = format!("{error}, to {to}");
+            self.last_error = Some(error.kind());
             let destinations = &mut self.current.destinations;
             if destinations.len() < DESTINATIONS_MAX || destinations.contains_key(&to) {
                 *destinations.entry(to).or_default() += 1;
@@ -56,11 +58,17 @@ impl SendTally {
                 error,
                 ..
             } = &taken;
+            let remedy = match self.last_error {
+                Some(io::ErrorKind::InvalidInput) => {
+                    "check the routes, and that this node is not bound to a loopback address"
+                }
+                _ => "check this host's firewall, routes and conntrack table",
+            };
             tracing::warn!(
                 failed,
                 sends,
                 error,
-                "UDP sends fail in the kernel; check this host's firewall, routes and conntrack table"
+                "UDP sends fail in the kernel; {remedy}"
             );
         }
         Some(taken)

@@ -41,10 +41,22 @@ pub(in crate::node) enum StreamInput {
     },
     /// An outbound connection has ended.
     Ended { exchange: ExchangeId },
-    /// An outbound connection was refused.
-    Refused { exchange: ExchangeId },
+    /// An outbound connection has ended without a reply, before its timeout.
+    Failed {
+        exchange: ExchangeId,
+        to: SocketAddr,
+        fault: ExchangeFault,
+    },
     /// The connection of an outgoing watch has ended.
     WatchEnded { exchange: ExchangeId, end: WatchEnd },
+}
+
+/// The reason why an outbound connection got no reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum ExchangeFault {
+    Connect(io::ErrorKind),
+    /// The peer accepted the connection, but sent no valid frame.
+    NoGossip,
 }
 
 /// The driver's reply on an inbound connection.

@@ -4,9 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-#[cfg(feature = "status")]
-use super::Readiness;
-use super::{MemberView, Snapshot};
+use super::{MemberView, Readiness, Snapshot};
 use crate::node::error::StopCause;
 use crate::protocol::{ClusterView, Node};
 
@@ -59,11 +57,9 @@ impl Authority {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-#[cfg(feature = "status")]
-impl Authority {
     /// Whether `snapshot` answers lookups at all.
+    #[cfg(feature = "status")]
     pub(crate) fn may_answer(&self, snapshot: &Snapshot) -> bool {
         matches!(self.view(snapshot), ClusterView::Alone | ClusterView::Whole)
     }
@@ -82,6 +78,7 @@ impl Authority {
     }
 
     /// This node's row as it was before its leave, once that has begun.
+    #[cfg(feature = "status")]
     pub(crate) fn withdrawn(&self) -> Option<MemberView> {
         self.lock().withdrawn.clone()
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
-use super::{Snapshot, position};
+use super::{MemberView, Snapshot, position};
 use crate::member::{
-    Availability, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
-    ServiceSet, Site, Status, Tags,
+    Availability, Distance, Generation, Health, IndexedInstance, Metadata, NodeName,
+    ServiceInstance, ServiceSet, Site, Status, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -33,6 +33,23 @@ impl DiscoveredInstance {
     pub fn address(&self) -> Option<SocketAddr> {
         self.instance.socket_address(self.member_ip)
     }
+
+    /// The load-balancing weight for its current health.
+    #[must_use]
+    pub fn weight(&self) -> u16 {
+        match self.health {
+            Health::Passing => self.instance.weight,
+            Health::Warning | Health::Critical => self.instance.warning_weight,
+        }
+    }
+}
+
+/// An instance that can receive traffic. Whether it does depends on the other candidates.
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) found: DiscoveredInstance,
+    pub(crate) availability: Availability,
+    pub(crate) distance: Distance,
 }
 
 /// The fields of a member that discovery reads, from a snapshot or a follower's view.
@@ -58,21 +75,18 @@ pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
 }
 
 impl Selection {
-    /// `origin` is the site of the member that asks.
-    pub(crate) fn discover<'a, F: FnOnce(&str) -> Serving>(
+    /// The usable instances of the selected `providers`. `origin` is the site of the member that asks.
+    pub(crate) fn candidates<'a, F: FnOnce(&str) -> Serving>(
         &self,
         origin: Site<'_>,
         providers: impl Iterator<Item = Provider<'a, F>>,
-    ) -> Vec<DiscoveredInstance> {
+    ) -> Vec<Candidate> {
         let Some(name) = self.service() else {
             return Vec::new();
         };
+
         let mut candidates = Vec::new();
         for provider in providers.filter(|provider| self.has_tags(provider.tags)) {
-            let status = match provider.status {
-                Status::Suspect if self.keep_suspects => Status::Alive,
-                status => status,
-            };
             for (instance, health) in (provider.serving)(name) {
                 let found = DiscoveredInstance {
                     member: provider.name.clone(),
@@ -81,25 +95,44 @@ impl Selection {
                     instance,
                     health,
                 };
-                candidates.push((
-                    Availability::of(status, provider.in_maintenance, found.health),
-                    (found, provider.tags),
-                ));
+                candidates.push(Candidate {
+                    found,
+                    availability: Availability::of(
+                        provider.status,
+                        provider.in_maintenance,
+                        health,
+                    ),
+                    distance: origin.distance(Site::of(provider.tags)),
+                });
             }
         }
-        let mut selected = Availability::select(candidates);
-        selected.retain(|(found, _)| !self.needs_address || found.address().is_some());
+
+        candidates.retain(|candidate| candidate.availability != Availability::Unavailable);
+        candidates
+    }
+
+    /// The `candidates` that receive traffic.
+    pub(crate) fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<DiscoveredInstance> {
+        if !self.keep_suspects {
+            let ranked = candidates
+                .into_iter()
+                .map(|candidate| (candidate.availability, candidate));
+            candidates = Availability::select(ranked);
+        }
+        if self.needs_address {
+            candidates.retain(|candidate| candidate.found.address().is_some());
+        }
         if let Some(nearby) = self.nearby {
             nearby.narrow(
-                &mut selected,
-                |(_, tags)| origin.distance(Site::of(tags)),
-                |(found, _)| match found.health {
-                    Health::Passing => found.instance.weight,
-                    _ => found.instance.warning_weight,
-                },
+                &mut candidates,
+                |candidate| candidate.distance,
+                |candidate| candidate.found.weight(),
             );
         }
-        selected.into_iter().map(|(found, _)| found).collect()
+        candidates
+            .into_iter()
+            .map(|candidate| candidate.found)
+            .collect()
     }
 }
 
@@ -109,9 +142,11 @@ impl Snapshot {
     /// snapshot's index changes.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        self.discover(selection, &|_, metadata, name| {
-            serving(&metadata.service_set(), name)
-        })
+        let candidates =
+            self.candidates(selection, |member| member.status, &|_, metadata, name| {
+                serving(&metadata.service_set(), name)
+            });
+        selection.choose(candidates)
     }
 
     /// Like [`instances`](Self::instances), but decodes only the selected instances.
@@ -120,7 +155,16 @@ impl Snapshot {
         selection: &Selection,
         cache: &ServiceCache,
     ) -> Vec<DiscoveredInstance> {
-        self.discover(selection, &|member, metadata, name| {
+        selection.choose(self.cached_candidates(selection, |member| member.status, cache))
+    }
+
+    pub(super) fn cached_candidates(
+        &self,
+        selection: &Selection,
+        status_of: fn(&MemberView) -> Status,
+        cache: &ServiceCache,
+    ) -> Vec<Candidate> {
+        self.candidates(selection, status_of, &|member, metadata, name| {
             let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
             cache
                 .read(member, metadata, None)
@@ -130,11 +174,12 @@ impl Snapshot {
         })
     }
 
-    fn discover(
+    fn candidates(
         &self,
         selection: &Selection,
+        status_of: fn(&MemberView) -> Status,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
-    ) -> Vec<DiscoveredInstance> {
+    ) -> Vec<Candidate> {
         let origin = position(&self.members, &self.local).map(|at| self.members[at].site());
         let providers = self.members.iter().filter_map(|member| {
             let metadata = member.metadata.as_ref()?;
@@ -142,12 +187,12 @@ impl Snapshot {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                status: member.status,
+                status: status_of(member),
                 in_maintenance: member.maintenance_until.is_some(),
                 tags: &metadata.tags,
                 serving: move |name: &str| serving(&member.name, metadata, name),
             })
         });
-        selection.discover(origin.unwrap_or_default(), providers)
+        selection.candidates(origin.unwrap_or_default(), providers)
     }
 }

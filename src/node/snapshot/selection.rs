@@ -17,10 +17,10 @@ use crate::member::{
 /// ```
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Selection {
-    tags: Vec<(String, String)>,
+    pub(crate) tags: Vec<(String, String)>,
     service: Option<String>,
     pub(super) keep_suspects: bool,
-    pub(super) nearby: Option<Nearby>,
+    pub(crate) nearby: Option<Nearby>,
     /// Whether instances without a socket address are left out.
     pub(super) needs_address: bool,
 }
@@ -47,7 +47,7 @@ impl Selection {
         self
     }
 
-    /// Makes `instances` and `endpoints` treat suspect members as alive. By default their instances
+    /// Makes lists of instances treat suspect members as alive. By default their instances
     /// are used only if there are no others.
     #[must_use]
     pub fn keeping_suspects(mut self) -> Self {
@@ -55,7 +55,7 @@ impl Selection {
         self
     }
 
-    /// Limits `instances` and `endpoints` to this node's zone. If no instance there receives traffic,
+    /// Limits lists of instances to this node's zone. If no instance there receives traffic,
     /// they use its region, and otherwise the whole cluster. The member tags `zone` and `region` say
     /// where a member is. A follower uses those of the agent that it currently follows.
     ///

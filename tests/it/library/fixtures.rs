@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{Node, Options, TestNetwork, start};
+use rumord::node::{FollowedService, Node, Options, TestNetwork, start};
 use support::{BOUND, own_address, watchdog};
 use tokio::time::timeout;
 
@@ -52,4 +52,35 @@ pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     watchdog::watch();
     let outcome = timeout(BOUND, future).await;
     outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
+}
+
+/// The ports of the listed instances, sorted.
+pub fn ports(service: &FollowedService) -> Vec<u16> {
+    let mut ports = Vec::from_iter(service.instances().iter().map(|found| found.instance.port));
+    ports.sort_unstable();
+    ports
+}
+
+/// Waits until the instances of `service` have exactly the `wanted` ports.
+pub async fn await_ports(service: &FollowedService, wanted: &[u16]) {
+    await_state(service, &format!("{wanted:?}"), |service| {
+        ports(service) == wanted
+    })
+    .await;
+}
+
+/// Waits until a change of `service` makes `condition` hold.
+pub async fn await_state(
+    service: &FollowedService,
+    what: &str,
+    condition: impl Fn(&FollowedService) -> bool,
+) {
+    let mut watched = service.clone();
+    let reached = async {
+        while !condition(service) {
+            watched.changed().await.unwrap();
+        }
+    };
+    let outcome = timeout(BOUND, reached).await;
+    outcome.unwrap_or_else(|_| panic!("timed out waiting for {what}: {service:?}"));
 }

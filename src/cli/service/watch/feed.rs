@@ -159,6 +159,7 @@ mod tests {
         ServiceInstances {
             index: 1,
             complete,
+            known_members: None,
             instances: instances.collect(),
         }
     }

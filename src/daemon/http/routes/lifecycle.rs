@@ -19,8 +19,7 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
-use crate::daemon::json::refusal;
-use crate::node::{JoinResult, LeaveReport, Snapshot, Stopped};
+use crate::node::{JoinResult, LeaveReport, Snapshot, Stopped, refusal};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
 /// Maximum addresses in one request.

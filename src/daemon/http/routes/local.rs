@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use axum::Json;
 use axum::extract::State;
@@ -17,8 +17,13 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::{App, Process};
 use crate::daemon::http::table::json::fingerprint;
 use crate::daemon::json::{full_name, millis, thousandths, timestamp};
-use crate::node::{MemberView, MetadataVersion, NodeView, Readiness, SealingView, Snapshot};
-use crate::protocol::{Rival, Stats, SuspicionOutcome};
+use crate::node::{
+    JoinAttempt, MemberView, MetadataVersion, NodeView, Readiness, SealingView, Snapshot,
+};
+use crate::protocol::{JoinOutcome, Rival, Stats, SuspicionOutcome};
+
+/// Maximum wait for the join attempts. The rest of the response is also available from a stalled node.
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl api::Encryption {
     fn new(sealing: &SealingView) -> Self {
@@ -80,13 +85,39 @@ impl api::NameConflict {
     }
 }
 
+impl api::JoinAttempt {
+    fn new(attempt: JoinAttempt) -> Self {
+        let outcome = match attempt.outcome {
+            None => "pending",
+            Some(Ok(JoinOutcome::Joined { .. })) => "joined",
+            Some(Ok(JoinOutcome::Itself)) => "itself",
+            Some(Ok(JoinOutcome::Refused(_))) => "refused",
+            Some(Ok(JoinOutcome::Unreachable)) => "unreachable",
+            Some(Err(_)) => "unresolvable",
+        };
+        api::JoinAttempt {
+            outcome: outcome.into(),
+            detail: attempt.detail(),
+            resolved: attempt.resolved,
+            address: attempt.address,
+        }
+    }
+}
+
 /// This node.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);
-    Ok((etag, Json(api::AgentInfo::new(&snapshot, &app.process))).into_response())
+
+    let attempts = tokio::time::timeout(NODE_TIMEOUT, app.node.join_attempts()).await;
+    let attempts = attempts.ok().and_then(Result::ok).unwrap_or_default();
+    let info = api::AgentInfo {
+        join_attempts: attempts.into_iter().map(api::JoinAttempt::new).collect(),
+        ..api::AgentInfo::new(&snapshot, &app.process)
+    };
+    Ok((etag, Json(info)).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
@@ -160,6 +191,7 @@ impl<'a> api::AgentInfo<'a> {
             counters: api::Counters::new(&node.stats),
             reload: config.last_reload,
             skipped_definitions: config.skipped,
+            join_attempts: Vec::new(),
         }
     }
 }

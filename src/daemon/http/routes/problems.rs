@@ -114,6 +114,7 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     all.extend(host_loss.map(node::packet_loss));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
+    members::blame_loopback_addresses(&mut all, snapshot);
     all
 }
 

@@ -23,14 +23,15 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
-use crate::member::{CheckRef, Health, Nearby};
+use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
 
-const PARAMETERS: [&str; 9] = [
+const PARAMETERS: [&str; 10] = [
     "service",
     "instance_tag",
     "passing",
     "failing",
     "nearby",
+    "details",
     "name",
     "tag",
     "index",
@@ -50,9 +51,9 @@ pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, 
         let table = ServiceTable::of(&view);
         let complete = table.may_deny() && !selection.is_emptied_by_leave(table);
         // This is `api::ServiceInstances`, without holding all instances at once.
-        output.text(&format!(
-            r#"{{"index":{index},"complete":{complete},"instances":"#
-        ))?;
+        output.text(&format!(r#"{{"index":{index},"complete":{complete},"#))?;
+        selection.write_known_members(&view, output)?;
+        output.text(r#""instances":"#)?;
         selection.write(&view, output)?;
         output.text("}")?;
         Ok(index)
@@ -93,6 +94,11 @@ pub(crate) fn list_doc() -> Operation {
          With a number, a zone or region must have that many instances. This implies `passing`, \
          and applies after the other filters.",
     )
+    .flag(
+        "details",
+        "Add `details` and `known_members`, for a client that selects instances itself. A blocking \
+         query then also ends when `complete` changes.",
+    )
     .query(
         "name",
         strings(),
@@ -114,8 +120,8 @@ pub(crate) fn list_doc() -> Operation {
         .header(&[200], headers::INDEX)
         .error(
             503,
-            "The query has `passing` or `nearby` and this node's view is incomplete, or there are \
-             too many blocking queries.",
+            "The query has `passing` or `nearby` and this node's view is incomplete, it has `details` \
+             and this node has not joined or is leaving, or there are too many blocking queries.",
         )
 }
 
@@ -137,6 +143,7 @@ async fn block(
         .responses
         .read(&format!("instances {selection:?}"), move |output| {
             let view = owner.view();
+            watched.write_known_members(&view, output)?;
             watched.write(&view, output)?;
             Ok(Stamp::at(view.index(topic)))
         });
@@ -183,6 +190,7 @@ struct Selection {
     instance_tags: Vec<String>,
     passing: bool,
     failing: bool,
+    details: bool,
     nearby: Option<Nearby>,
 }
 
@@ -199,6 +207,7 @@ impl Selection {
             instance_tags,
             passing: query.flag("passing")? || nearby.is_some(),
             failing: query.flag("failing")?,
+            details: query.flag("details")?,
             nearby,
         })
     }
@@ -218,11 +227,26 @@ impl Selection {
         })
     }
 
+    /// Whether the client routes requests by the result, and so prefers an error to a wrong list.
+    fn is_for_routing(&self) -> bool {
+        self.passing || self.details
+    }
+
     fn check(&self, view: &View) -> Result<(), Problem> {
-        match self.passing && !view.is_serving {
+        match self.is_for_routing() && !view.is_serving {
             true => Err(not_ready(&view.snapshot)),
             false => Ok(()),
         }
+    }
+
+    /// Writes the field `known_members` and a comma, if the response has that field.
+    fn write_known_members(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
+        if !self.details || ServiceTable::of(view).may_deny() {
+            return Ok(());
+        }
+        output.text(r#""known_members":"#)?;
+        output.list(view.snapshot.known_members().map(NodeName::as_str).map(Ok))?;
+        output.text(",")
     }
 
     /// Writes the selected instances as a list.
@@ -263,7 +287,7 @@ impl Selection {
         if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
         }
-        if self.passing && self.is_emptied_by_leave(table) {
+        if self.is_for_routing() && self.is_emptied_by_leave(table) {
             return Err(withdrawn());
         }
 
@@ -278,7 +302,27 @@ impl Selection {
             }
             found
         });
-        output.list(selected.map(|(one, routable)| Ok(api::ServiceInstance::new(one, routable))))
+        output.list(selected.map(|(one, routable)| {
+            Ok(api::ServiceInstance {
+                details: self.details.then(|| api::InstanceDetails::new(one)),
+                ..api::ServiceInstance::new(one, routable)
+            })
+        }))
+    }
+}
+
+impl api::InstanceDetails {
+    fn new(instance: Instance<'_>) -> Self {
+        let service = instance.service();
+        api::InstanceDetails {
+            member_ip: instance.host.ip,
+            generation: instance.host.member.described_generation().0,
+            same_zone: instance.distance() == Distance::SameZone,
+            same_region: instance.distance() <= Distance::SameRegion,
+            passing_weight: service.weight,
+            warning_weight: service.warning_weight,
+            hidden_by_isolation: instance.is_hidden_by_isolation(),
+        }
     }
 }
 
@@ -314,6 +358,7 @@ impl<'a> api::ServiceInstance<'a> {
             drained: rank == Rank::Drained,
             rank: rank as u8,
             checks: own.chain(of_node).collect(),
+            details: None,
         }
     }
 }

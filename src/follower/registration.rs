@@ -1,0 +1,359 @@
+//! Keeps a program's instance registered with the agent on its host.
+//!
+//! Each registration gives its TTL check a random ID. A successor's registration replaces that check, so a
+//! process owns the instance exactly as long as its check exists. This also holds across restarts of the
+//! agent.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hyper::header::{ETAG, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use hyper::{Request, StatusCode};
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::client::{RETRY_PAUSE, escape, parse, random};
+use super::{AgentClient, AgentError};
+use crate::api;
+use crate::member::{Check, Health, ServiceInstance};
+
+/// Two renewals can be missed before the TTL ends.
+const RENEWALS_PER_TTL: u32 = 3;
+/// Maximum time between renewals, which also detect that the agent has lost the instance.
+const RENEWAL_PERIOD_MAX: Duration = Duration::from_secs(3);
+/// The time for which a registration or a deregistration is retried, to outlast a restart of the agent.
+const RETRY_TIME: Duration = Duration::from_secs(10);
+/// The agent keeps no more of a check's output.
+const REASON_CHARS_MAX: usize = 4096;
+
+/// The timeouts of a [`Registration`].
+#[derive(Clone, Copy, Debug)]
+pub struct RegistrationOptions {
+    ttl: Duration,
+    deregister_after: Duration,
+}
+
+impl Default for RegistrationOptions {
+    fn default() -> Self {
+        RegistrationOptions {
+            ttl: Duration::from_secs(10),
+            deregister_after: Duration::from_secs(600),
+        }
+    }
+}
+
+impl RegistrationOptions {
+    /// Sets the time after which a crashed or stalled program leaves discovery. The default is 10 s.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> Self {
+        RegistrationOptions { ttl, ..self }
+    }
+
+    /// Sets the further time after which the agent removes a crashed program's instance, together with any
+    /// drain. The default is 10 minutes.
+    #[must_use]
+    pub fn deregister_after(self, deregister_after: Duration) -> Self {
+        RegistrationOptions {
+            deregister_after,
+            ..self
+        }
+    }
+}
+
+/// An instance that is registered with an agent. Cheap to clone.
+///
+/// A task renews the instance's TTL check, and registers it again if the agent has lost it. An operator
+/// therefore takes it out of discovery with `rumord service disable`, and not by removing it.
+///
+/// A later registration of the same ID takes the instance over. This one then changes nothing until the ID
+/// is free again.
+///
+/// Call [`deregister`](Self::deregister) before the program exits. Dropping the last clone only ends the
+/// renewals, like a crash.
+#[derive(Clone, Debug)]
+#[must_use = "the instance leaves discovery unless its registration is kept"]
+pub struct Registration(Arc<Mutex<Registrant>>);
+
+#[derive(Debug)]
+struct Registrant {
+    client: AgentClient,
+    instance: ServiceInstance,
+    options: RegistrationOptions,
+    check_id: String,
+    health: Health,
+    reason: String,
+    has_ended: bool,
+}
+
+/// The agent's copy of an instance that this process owns.
+struct Owned {
+    /// Keeps a change from applying if a successor has registered meanwhile.
+    etag: HeaderValue,
+    is_drained: bool,
+}
+
+impl AgentClient {
+    /// Registers `instance`, replacing any with the same ID. It starts as passing, unless it has another
+    /// [health](ServiceInstance::with_health) or an operator has drained that ID. An agent with a data
+    /// directory saves it.
+    ///
+    /// # Errors
+    /// The agent refuses the instance or the credentials, or stays unavailable for 10 s.
+    pub async fn register(&self, instance: ServiceInstance) -> Result<Registration, AgentError> {
+        self.register_with(instance, RegistrationOptions::default())
+            .await
+    }
+
+    /// Like [`register`](Self::register), with other timeouts.
+    ///
+    /// # Errors
+    /// As for [`register`](Self::register).
+    pub async fn register_with(
+        &self,
+        instance: ServiceInstance,
+        options: RegistrationOptions,
+    ) -> Result<Registration, AgentError> {
+        let worst = instance.checks.iter().max_by_key(|check| check.status);
+        let registrant = Registrant {
+            client: self.clone(),
+            options,
+            check_id: format!("application:{:016x}", random()),
+            health: worst.map_or(Health::Passing, |check| check.status),
+            reason: worst.map(|check| check.output.clone()).unwrap_or_default(),
+            has_ended: false,
+            instance,
+        };
+        retry(|| registrant.register(None)).await?;
+
+        let registrant = Arc::new(Mutex::new(registrant));
+        let period = RENEWAL_PERIOD_MAX.min(options.ttl / RENEWALS_PER_TTL);
+        self.runtime
+            .spawn(keep_renewing(Arc::downgrade(&registrant), period));
+        Ok(Registration(registrant))
+    }
+}
+
+impl Registration {
+    /// Sets the health of the instance, with a reason for operators. Does nothing after
+    /// [`deregister`](Self::deregister).
+    ///
+    /// # Errors
+    /// The agent has not accepted the report. The next renewal repeats it.
+    pub async fn set_health(
+        &self,
+        health: Health,
+        reason: impl Into<String>,
+    ) -> Result<(), AgentError> {
+        let mut registrant = self.0.lock().await;
+        if registrant.has_ended {
+            return Ok(());
+        }
+
+        registrant.health = health;
+        registrant.reason = reason.into();
+        registrant.renew().await
+    }
+
+    /// Removes the instance and ends the renewals. Repeating the call is harmless.
+    ///
+    /// A successor's registration is left alone. A drained instance stays registered as critical, so that it
+    /// is still drained when the program returns.
+    ///
+    /// # Errors
+    /// The agent refuses the credentials, or stays unavailable for 10 s. The instance then leaves discovery
+    /// by the end of its TTL.
+    pub async fn deregister(&self) -> Result<(), AgentError> {
+        let mut registrant = self.0.lock().await;
+        registrant.has_ended = true;
+        registrant.health = Health::Critical;
+        registrant.reason = "the program has stopped".into();
+
+        match retry(|| registrant.withdraw()).await {
+            Err(error) if error.has_status(StatusCode::NOT_FOUND) => Ok(()),
+            // A token without the scope `read` can still take the instance out of discovery.
+            Err(error) if error.has_status(StatusCode::FORBIDDEN) => {
+                registrant.report().await.and(Err(error))
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+impl Registrant {
+    async fn register(
+        &self,
+        precondition: Option<(HeaderName, HeaderValue)>,
+    ) -> Result<(), AgentError> {
+        let definition = self.definition();
+        let put = |query: &str| {
+            let mut request = Request::put(self.path() + query);
+            if let Some((name, value)) = &precondition {
+                request = request.header(name, value);
+            }
+            self.client.send(request, Some(&definition))
+        };
+
+        // The program must also be found if the agent has no data directory, or cannot write to it.
+        let cannot_save = [StatusCode::BAD_REQUEST, StatusCode::SERVICE_UNAVAILABLE];
+        match put("?persist").await {
+            Err(AgentError::Refused { status, .. }) if cannot_save.contains(&status) => {
+                put("").await?
+            }
+            outcome => outcome?,
+        };
+        Ok(())
+    }
+
+    async fn report(&self) -> Result<(), AgentError> {
+        let request = Request::put(format!("/v1/self/checks/{}", escape(&self.check_id)));
+        let output = String::from_iter(self.reason.chars().take(REASON_CHARS_MAX));
+        let report = json!({"status": self.health.as_str(), "output": output});
+        self.client.send(request, Some(&report)).await.map(drop)
+    }
+
+    async fn renew(&self) -> Result<(), AgentError> {
+        match self.report().await {
+            Err(error) if error.has_status(StatusCode::NOT_FOUND) => self.restore().await,
+            Ok(()) if self.health == Health::Critical => self.postpone_removal().await,
+            outcome => outcome,
+        }
+    }
+
+    /// Registers the instance again, unless another process has its ID.
+    async fn restore(&self) -> Result<(), AgentError> {
+        let if_absent = (IF_NONE_MATCH, HeaderValue::from_static("*"));
+        match self.register(Some(if_absent)).await {
+            Ok(()) => self.report().await,
+            Err(error) if error.has_status(StatusCode::PRECONDITION_FAILED) => {
+                Err(AgentError::Replaced)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The agent also removes the instance of a running program that stays critical, which would end a
+    /// drain. Registering it again restarts that timer.
+    async fn postpone_removal(&self) -> Result<(), AgentError> {
+        match self.find_own().await? {
+            Some(owned) if owned.is_drained => self.register(Some((IF_MATCH, owned.etag))).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn withdraw(&self) -> Result<(), AgentError> {
+        let Some(owned) = self.find_own().await? else {
+            return Ok(());
+        };
+        if owned.is_drained {
+            self.register(Some((IF_MATCH, owned.etag))).await?;
+            return self.report().await;
+        }
+
+        let request = Request::delete(self.path()).header(IF_MATCH, owned.etag);
+        self.client.send(request, None).await.map(drop)
+    }
+
+    /// Returns `None` if another process owns the instance.
+    async fn find_own(&self) -> Result<Option<Owned>, AgentError> {
+        // The ETag is read first, so that it cannot be that of a later owner.
+        let definition = self.client.send(Request::get(self.path()), None).await?;
+        let etag = definition.headers().get(ETAG);
+        let etag = etag.ok_or_else(|| AgentError::Response("no ETag".into()))?;
+
+        let checks = self
+            .client
+            .send(Request::get("/v1/self/checks"), None)
+            .await?;
+        let checks: Vec<api::CheckState<'_>> = parse(&checks)?;
+        let Some(own) = checks.iter().find(|check| check.id == self.check_id) else {
+            return Ok(None);
+        };
+
+        let is_drain = |check: &api::CheckState<'_>| {
+            check.instance == own.instance && check.kind == Check::DRAIN_KIND
+        };
+        Ok(Some(Owned {
+            etag: etag.clone(),
+            is_drained: checks.iter().any(is_drain),
+        }))
+    }
+
+    fn path(&self) -> String {
+        format!("/v1/self/services/{}", escape(&self.instance.id))
+    }
+
+    fn definition(&self) -> Value {
+        let millis = |duration: Duration| format!("{}ms", duration.as_millis());
+
+        // A drained instance awaits its program's return for as long as that takes.
+        let deregister_after = (!self.has_ended).then_some(self.options.deregister_after);
+        let check = json!({
+            "id": self.check_id,
+            "name": "Application health",
+            "status": self.health.as_str(),
+            "ttl": millis(self.options.ttl),
+            "deregister_after": deregister_after.map(millis),
+        });
+
+        let instance = &self.instance;
+        let mut definition = json!({
+            "name": instance.name,
+            "address": instance.address,
+            "port": instance.port,
+            "weight": instance.weight,
+            "tags": instance.tags,
+            "meta": instance.meta,
+            "checks": [check],
+        });
+
+        // Older agents refuse this field.
+        if instance.warning_weight != 1 {
+            definition["warning_weight"] = instance.warning_weight.into();
+        }
+        definition
+    }
+}
+
+/// Renews the registration until it ends or is dropped. Logs each change of the outcome.
+async fn keep_renewing(registrant: Weak<Mutex<Registrant>>, period: Duration) {
+    let mut previous = Ok(());
+    while let Some(shared) = registrant.upgrade() {
+        let registrant = shared.lock_owned().await;
+        if registrant.has_ended {
+            return;
+        }
+
+        let outcome = registrant.renew().await;
+        let instance = registrant.instance.id.as_str();
+        match &outcome {
+            _ if outcome == previous => {}
+            Ok(()) => tracing::info!(instance, "renewed the registration"),
+            Err(error) => tracing::warn!(instance, %error, "cannot renew the registration"),
+        }
+        drop(registrant);
+
+        match &outcome {
+            Err(error) if error.is_temporary() => sleep(RETRY_PAUSE.min(period)).await,
+            _ => sleep(period).await,
+        }
+        previous = outcome;
+    }
+}
+
+/// Repeats an `attempt` that finds the agent unavailable, or loses a race with another change.
+async fn retry<F>(attempt: impl Fn() -> F) -> Result<(), AgentError>
+where
+    F: Future<Output = Result<(), AgentError>>,
+{
+    let end = Instant::now() + RETRY_TIME;
+    let may_pass = |error: &AgentError| {
+        error.is_temporary() || error.has_status(StatusCode::PRECONDITION_FAILED)
+    };
+    loop {
+        match attempt().await {
+            Err(error) if may_pass(&error) && Instant::now() < end => sleep(RETRY_PAUSE).await,
+            outcome => return outcome,
+        }
+    }
+}

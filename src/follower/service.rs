@@ -1,0 +1,277 @@
+//! Follows one service through an agent's blocking query.
+//!
+//! The query lists all of the service's instances, and the client selects among them like a node. With
+//! `passing`, an isolated agent would refuse the query, and its own instances' drains would go unseen.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use hyper::StatusCode;
+use tokio::time::{Instant, sleep};
+
+use super::client::{RETRY_PAUSE, escape, random};
+use super::table::name;
+use super::{AgentClient, AgentError};
+use crate::api;
+use crate::member::{Availability, Check, Distance, Generation, Health, ServiceInstance};
+use crate::node::{
+    Candidate, Coverage, DiscoveredInstance, Feed, FollowedService, Observation, Selection,
+};
+
+/// The time for which the agent holds a query. It then sends the unchanged list.
+const WAIT: Duration = Duration::from_secs(30);
+/// Replaces `WAIT` while the list is not current, because the end of that may wake no query.
+const STALE_WAIT: Duration = Duration::from_secs(1);
+/// The time after a reconnection in which an empty list is held back. An agent that has lost its state
+/// knows no instances until its programs have registered again and its peers have found it.
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// The pause after an error that only an operator can correct.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
+
+impl AgentClient {
+    /// Follows the instances of the service that `selection` must name. The list is empty until the agent
+    /// responds. Failures are logged and retried, and [`FollowedService::stale_reason`] has the latest.
+    ///
+    /// Keep the handle, since each one holds a connection. Changes of other services cause no traffic on it.
+    /// If the agent hangs, the list counts as current for up to 35 s. The agent's `keep_suspects` setting
+    /// applies in addition to the selection's.
+    ///
+    /// # Older agents
+    /// Agents from 0.4.0 to 0.6.0 work with these limits:
+    ///
+    /// - [`nearby`](Selection::nearby) has no effect, and a warning says so.
+    /// - Each `generation` is 0. `member_ip` is the instance's IP address, or else unspecified.
+    /// - During an isolation, the agent's last own instance stays listed after it is deregistered, and a
+    ///   new handle gets no remote instances.
+    #[must_use]
+    pub fn follow_service(&self, selection: &Selection) -> FollowedService {
+        let feed = Feed::new(selection, random());
+        feed.set_stale("the agent has not responded yet".into());
+        let handle = feed.handle();
+        let Some(service) = selection.service() else {
+            return handle;
+        };
+
+        let mut path = format!("/v1/services?service={}", escape(service));
+        for (key, value) in &selection.tags {
+            path += &format!("&tag={}%3D{}", escape(key), escape(value));
+        }
+
+        let closed = feed.closed();
+        let poller = Poller {
+            client: self.clone(),
+            path,
+            feed,
+            had_instances: false,
+            has_warned: false,
+        };
+        self.runtime.spawn(async move {
+            tokio::select! {
+                () = closed => {}
+                () = poller.run() => {}
+            }
+        });
+        handle
+    }
+}
+
+struct Poller {
+    client: AgentClient,
+    path: String,
+    feed: Feed,
+    /// Whether the last complete list had any instance.
+    had_instances: bool,
+    /// Whether the last log line reported a failure.
+    has_warned: bool,
+}
+
+impl Poller {
+    async fn run(mut self) {
+        loop {
+            let Err(error) = self.follow().await;
+            if self.feed.set_stale(error.to_string()) {
+                self.has_warned = true;
+                let agent = self.client.agent.address();
+                let service = self.feed.selection().service();
+                tracing::warn!(agent, service, %error, "cannot follow the service; keeping its last instances");
+            }
+
+            match error.is_temporary() {
+                true => sleep(RETRY_PAUSE).await,
+                false => sleep(REFUSAL_PAUSE).await,
+            }
+        }
+    }
+
+    /// Updates the feed over one connection, until that fails.
+    async fn follow(&mut self) -> Result<Infallible, AgentError> {
+        let mut connection = self.client.connect().await?;
+        let mut path = format!("{}&details", self.path);
+        let mut first = self.client.poll(&mut connection, &path, STALE_WAIT).await;
+
+        // Agents before 0.7.0 refuse `details`.
+        if first
+            .as_ref()
+            .is_err_and(|error| error.has_status(StatusCode::BAD_REQUEST))
+        {
+            path.clone_from(&self.path);
+            first = self.client.poll(&mut connection, &path, STALE_WAIT).await;
+            if first.is_ok() && self.feed.selection().nearby.is_some() {
+                tracing::warn!(
+                    "using the instances of all zones; upgrade the agent to prefer nearby ones"
+                );
+            }
+        }
+
+        let mut listing: api::ServiceInstances<'_> = first?;
+        if std::mem::take(&mut self.has_warned) {
+            tracing::info!(
+                service = self.feed.selection().service(),
+                "following the service again"
+            );
+        }
+
+        let mut recovery_end = self.had_instances.then(|| Instant::now() + RECOVERY_TIME);
+        loop {
+            let next = format!("{path}&index={}", listing.index);
+            let mut observation = observe(listing).map_err(AgentError::Response)?;
+
+            let is_empty = observation.candidates.is_empty();
+            recovery_end = recovery_end.filter(|&end| is_empty && Instant::now() < end);
+            if recovery_end.is_some() {
+                observation.coverage = Coverage::Only(BTreeSet::new());
+            }
+
+            let mut wait = STALE_WAIT;
+            if observation.coverage == Coverage::All {
+                self.had_instances = !is_empty;
+                wait = WAIT;
+            }
+            self.feed.update(observation);
+
+            listing = self.client.poll(&mut connection, &next, wait).await?;
+        }
+    }
+}
+
+fn observe(listing: api::ServiceInstances<'_>) -> Result<Observation, String> {
+    let coverage = coverage(&listing)?;
+    let usable = listing.instances.into_iter().filter_map(|listed| {
+        let availability = availability(&listed);
+        (availability != Availability::Unavailable).then(|| candidate(listed, availability))
+    });
+    Ok(Observation {
+        candidates: usable.collect::<Result<_, _>>()?,
+        coverage,
+    })
+}
+
+fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
+    if listing.complete {
+        return Ok(Coverage::All);
+    }
+    let known: Result<_, _> = match &listing.known_members {
+        Some(members) => members.iter().map(|member| name(member)).collect(),
+        // An older agent shows a member that is out of sight by an instance that is critical without a cause.
+        None => {
+            let is_out_of_sight = |listed: &&api::ServiceInstance<'_>| {
+                let has_cause = listed.drained || check_health(listed) == Health::Critical;
+                health(&listed.health) == Health::Critical && !has_cause
+            };
+            let instances = listing.instances.iter();
+            let mut members = BTreeSet::from_iter(instances.clone().map(|listed| &listed.member));
+            for listed in instances.filter(is_out_of_sight) {
+                members.remove(&listed.member);
+            }
+            members.into_iter().map(|member| name(member)).collect()
+        }
+    };
+    known.map(Coverage::Only)
+}
+
+fn availability(listed: &api::ServiceInstance<'_>) -> Availability {
+    let is_hidden = listed
+        .details
+        .as_ref()
+        .is_some_and(|details| details.hidden_by_isolation);
+    match health(&listed.health) {
+        _ if listed.routable || is_hidden => Availability::Available,
+        Health::Critical => Availability::Unavailable,
+        // Only a suspicion keeps such an instance from being routable.
+        Health::Passing | Health::Warning => Availability::Fallback,
+    }
+}
+
+/// A state that only a newer agent knows gets no traffic.
+fn health(text: &str) -> Health {
+    text.parse().unwrap_or(Health::Critical)
+}
+
+/// The worst state of the checks, whatever the member's status.
+fn check_health(listed: &api::ServiceInstance<'_>) -> Health {
+    let states = listed.checks.iter().map(|check| health(&check.status));
+    states.max().unwrap_or(Health::Passing)
+}
+
+fn candidate(
+    listed: api::ServiceInstance<'_>,
+    availability: Availability,
+) -> Result<Candidate, String> {
+    let health = check_health(&listed);
+    let ip: Option<IpAddr> = listed.address.parse().ok();
+    let details = listed.details.unwrap_or(api::InstanceDetails {
+        member_ip: ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        generation: 0,
+        same_zone: false,
+        same_region: false,
+        passing_weight: listed.weight,
+        warning_weight: listed.weight,
+        hidden_by_isolation: false,
+    });
+
+    let own_checks = listed
+        .checks
+        .into_iter()
+        .filter(|check| check.instance.is_some());
+    let instance = ServiceInstance {
+        id: listed.id.into_owned(),
+        address: (ip != Some(details.member_ip)).then_some(listed.address),
+        tags: listed.tags.into_owned(),
+        meta: listed.meta.into_owned(),
+        weight: details.passing_weight,
+        warning_weight: details.warning_weight,
+        checks: own_checks.map(check).collect(),
+        ..ServiceInstance::new(listed.service, listed.port)
+    };
+    let found = DiscoveredInstance {
+        member: name(&listed.member)?,
+        member_ip: details.member_ip,
+        generation: Generation(details.generation),
+        instance,
+        health,
+    };
+
+    let distance = match (details.same_zone, details.same_region) {
+        (true, _) => Distance::SameZone,
+        (false, true) => Distance::SameRegion,
+        (false, false) => Distance::Remote,
+    };
+    Ok(Candidate {
+        found,
+        availability,
+        distance,
+    })
+}
+
+fn check(state: api::CheckState<'_>) -> Check {
+    Check {
+        id: state.id.into_owned(),
+        name: state.name.into_owned(),
+        kind: state.kind.into_owned(),
+        notes: state.notes.into_owned(),
+        status: health(&state.status),
+        output: state.output.into_owned(),
+    }
+}

@@ -1,0 +1,250 @@
+//! A handle for the instances of one service, which a node or an agent keeps up to date.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use tokio::sync::watch;
+
+use super::handle::Node;
+use crate::node::error::Stopped;
+use crate::node::snapshot::instances::DiscoveredInstance;
+use crate::node::snapshot::selection::Selection;
+use crate::node::snapshot::tracker::{Coverage, Observation, Tracker};
+
+/// 2^64 divided by the golden ratio. Its multiples spread evenly, even over a few picks.
+const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
+
+const INCOMPLETE: &str = "the node is joining, isolated or waiting for other members";
+const NO_SERVICE: &str = "the selection names no service; use `Selection::with_service`";
+
+/// The instances of a service that should receive traffic. Cheap to clone.
+///
+/// A member gets one from [`Node::follow_service`]. A program beside an agent gets one from
+/// `follower::AgentClient::follow_service`.
+///
+/// Additions, drains, leaves and confirmed failures apply at once. If the node or the agent loses
+/// contact with its cluster, or the agent is away, the list keeps the instances that are out of sight.
+/// A member of a cluster of two cannot tell that it is isolated, and drops the other's instances.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = rumord::Node::builder().name("n1").service("web", 8080).spawn().await?;
+/// let web = node.follow_service(&rumord::Selection::all().with_service("web"));
+/// web.wait_for(1).await?;
+///
+/// let backend = web.pick().ok_or("web has no instance")?;
+/// println!("calling {} at {:?}", backend.member, backend.address());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct FollowedService {
+    shared: Arc<Shared>,
+    pub(super) changes: watch::Receiver<u64>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    list: ArcSwap<List>,
+    /// The position of the next pick within the total weight, as a fraction of 2^64.
+    position: AtomicU64,
+}
+
+#[derive(Clone, Default, PartialEq, Debug)]
+struct List {
+    instances: Arc<[Arc<DiscoveredInstance>]>,
+    /// The sum of the weights up to and including each instance.
+    cumulative_weights: Vec<u64>,
+    stale_reason: Option<String>,
+}
+
+impl FollowedService {
+    /// The latest list, sorted by member. Never blocks.
+    #[must_use]
+    pub fn instances(&self) -> Arc<[Arc<DiscoveredInstance>]> {
+        Arc::clone(&self.shared.list.load().instances)
+    }
+
+    /// Picks an instance for one request, or returns `None` if there is none. Never blocks or allocates.
+    ///
+    /// Each instance's share of the picks follows its [weight](DiscoveredInstance::weight). If all weights
+    /// are 0, the shares are equal.
+    #[must_use]
+    pub fn pick(&self) -> Option<Arc<DiscoveredInstance>> {
+        let list = self.shared.list.load();
+        let total = *list.cumulative_weights.last()?;
+
+        let position = self.shared.position.fetch_add(STRIDE, Ordering::Relaxed);
+        let point = (u128::from(position) * u128::from(total)) >> u64::BITS;
+        let index = list
+            .cumulative_weights
+            .partition_point(|&sum| u128::from(sum) <= point);
+        list.instances.get(index).cloned()
+    }
+
+    /// Whether the list reflects the whole cluster. If not, it is still the best one to use.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.shared.list.load().stale_reason.is_none()
+    }
+
+    /// The reason why the list is not [current](Self::is_current), for people to read.
+    #[must_use]
+    pub fn stale_reason(&self) -> Option<String> {
+        self.shared.list.load().stale_reason.clone()
+    }
+
+    /// Waits until the list or its [`stale_reason`](Self::stale_reason) has changed since the last call on
+    /// this clone.
+    ///
+    /// # Errors
+    /// [`Stopped`] once the node or the runtime has stopped. The last list stays readable.
+    pub async fn changed(&mut self) -> Result<(), Stopped> {
+        self.changes.changed().await.map_err(|_| Stopped)
+    }
+
+    /// Waits until the list has at least `count` instances. Use `tokio::time::timeout` to limit the wait.
+    ///
+    /// # Errors
+    /// As for [`changed`](Self::changed).
+    pub async fn wait_for(&self, count: usize) -> Result<(), Stopped> {
+        let mut service = self.clone();
+        while service.instances().len() < count {
+            service.changed().await?;
+        }
+        Ok(())
+    }
+}
+
+/// The writing end of a [`FollowedService`].
+pub(crate) struct Feed {
+    tracker: Tracker,
+    shared: Arc<Shared>,
+    changes: watch::Sender<u64>,
+}
+
+impl Feed {
+    /// `seed` decides the first pick, so that short-lived clients do not all call the same instance.
+    pub(crate) fn new(selection: &Selection, seed: u64) -> Self {
+        let shared = Shared {
+            list: ArcSwap::default(),
+            position: AtomicU64::new(seed),
+        };
+        Feed {
+            tracker: Tracker::new(selection.clone()),
+            shared: Arc::new(shared),
+            changes: watch::Sender::new(0),
+        }
+    }
+
+    pub(crate) fn handle(&self) -> FollowedService {
+        FollowedService {
+            shared: Arc::clone(&self.shared),
+            changes: self.changes.subscribe(),
+        }
+    }
+
+    pub(crate) fn selection(&self) -> &Selection {
+        self.tracker.selection()
+    }
+
+    /// Ends when the last handle has been dropped.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let changes = self.changes.clone();
+        async move { changes.closed().await }
+    }
+
+    pub(crate) fn update(&mut self, observation: Observation) {
+        let is_incomplete = observation.coverage != Coverage::All;
+        let instances = self.tracker.update(observation);
+        self.publish(List {
+            cumulative_weights: cumulative_weights(&instances),
+            instances: instances.into_iter().map(Arc::new).collect(),
+            stale_reason: is_incomplete.then(|| INCOMPLETE.into()),
+        });
+    }
+
+    /// Keeps the instances, and marks them as outdated. Returns whether the `reason` is new.
+    pub(crate) fn set_stale(&self, reason: String) -> bool {
+        let mut list = List::clone(&self.shared.list.load());
+        list.stale_reason = Some(reason);
+        self.publish(list)
+    }
+
+    /// Returns whether `list` differs from the previous one.
+    fn publish(&self, mut list: List) -> bool {
+        if self.selection().service().is_none() {
+            list.stale_reason = Some(NO_SERVICE.into());
+        }
+
+        let has_changed = **self.shared.list.load() != list;
+        if has_changed {
+            self.shared.list.store(Arc::new(list));
+            self.changes.send_modify(|count| *count += 1);
+        }
+        has_changed
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.set_stale("the node or its runtime has stopped".into());
+    }
+}
+
+fn cumulative_weights(instances: &[DiscoveredInstance]) -> Vec<u64> {
+    let are_all_zero = instances.iter().all(|found| found.weight() == 0);
+    let mut sum = 0;
+    let sums = instances.iter().map(|found| {
+        sum += if are_all_zero {
+            1
+        } else {
+            u64::from(found.weight())
+        };
+        sum
+    });
+    sums.collect()
+}
+
+impl Node {
+    /// Follows the instances of the service that `selection` must name. Route requests by this, because
+    /// [`instances`](Self::instances) loses all remote instances while this node is isolated.
+    ///
+    /// Keep the handle, since each one runs a task. It does not keep the node running.
+    #[must_use]
+    pub fn follow_service(&self, selection: &Selection) -> FollowedService {
+        // The channel is read before the snapshot, so that no change falls between the two.
+        let mut changes = self.changes();
+        changes.mark_unchanged();
+
+        let observe = self.service_observer();
+        let mut feed = Feed::new(selection, self.snapshot().node.node_id.0);
+        feed.update(observe(selection));
+        let handle = feed.handle();
+
+        let closed = feed.closed();
+        let follow = async move {
+            while changes.changed().await.is_ok() {
+                feed.update(observe(feed.selection()));
+            }
+        };
+        self.runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                () = closed => {}
+                () = follow => {}
+            }
+        });
+        handle
+    }
+
+    /// Reads the latest snapshot, without keeping the node running.
+    pub(super) fn service_observer(&self) -> impl Fn(&Selection) -> Observation + use<> {
+        let snapshot = Arc::clone(&self.snapshot);
+        let authority = self.authority.clone();
+        let cache = self.services.clone();
+        move |selection| snapshot.load().observe(selection, &authority, &cache)
+    }
+}

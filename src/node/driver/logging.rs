@@ -1,0 +1,140 @@
+//! Logs the conditions that keep a node from working, once per change.
+//!
+//! Only the agent logs the changes of other members, in the same format.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::member::Status;
+use crate::node::discovery::attempt::JOURNAL;
+use crate::node::snapshot::loopback::LOOPBACK_REMEDY;
+use crate::node::snapshot::{Readiness, Snapshot};
+use crate::protocol::{EventKind, MemberEvent};
+
+/// The conditions that have been logged and still hold.
+#[derive(Default)]
+pub(super) struct ConditionLog {
+    /// The latest report of the name conflict. The core repeats it.
+    conflict: Option<MemberEvent>,
+    /// Whether another process has held this node's name since the node was last ready.
+    has_yielded: bool,
+    has_warned_of_loopback: bool,
+}
+
+impl ConditionLog {
+    pub(super) fn on_event(&mut self, event: &MemberEvent) {
+        if event.kind == EventKind::Conflict {
+            let previous = self.conflict.replace(event.clone());
+            if previous.is_some_and(|previous| previous.rival == event.rival) {
+                return;
+            }
+        }
+        if is_about_own_condition(event) {
+            log_member(event);
+        }
+    }
+
+    /// Examines a new `snapshot`, in which the members at the `changed` addresses differ.
+    pub(super) fn review(&mut self, snapshot: &Snapshot, changed: &BTreeSet<SocketAddr>) {
+        if snapshot.node.rival.is_none() {
+            self.conflict = None;
+        }
+
+        self.has_yielded |= snapshot.node.readiness == Readiness::Conflict;
+        if snapshot.node.readiness == Readiness::Ready && std::mem::take(&mut self.has_yielded) {
+            tracing::warn!(
+                member = %snapshot.local,
+                "this node has taken over its name from a process that no longer answers; rename \
+                 this node if that process will return"
+            );
+        }
+
+        if !self.has_warned_of_loopback
+            && changed.iter().any(|address| !address.ip().is_loopback())
+            && let Some(address) = snapshot.own_address().filter(|own| own.ip().is_loopback())
+            && snapshot.spans_hosts()
+        {
+            self.has_warned_of_loopback = true;
+            tracing::warn!(
+                %address,
+                "this node advertises a loopback address, so members on other hosts cannot reach it \
+                 or its services; {LOOPBACK_REMEDY}"
+            );
+        }
+    }
+}
+
+/// Whether every node logs `event` itself.
+pub(crate) fn is_about_own_condition(event: &MemberEvent) -> bool {
+    matches!(event.kind, EventKind::Conflict | EventKind::Isolated)
+}
+
+pub(crate) fn is_metadata_update(event: &MemberEvent) -> bool {
+    event.kind == EventKind::MemberUpdated && event.from == Some(event.to)
+}
+
+pub(crate) fn log_member(event: &MemberEvent) {
+    // tracing needs a constant level at each call site.
+    macro_rules! line {
+        ($level:ident) => {{
+            let evidence = event.evidence.as_ref();
+            tracing::$level!(
+                target: JOURNAL,
+                kind = event.kind.as_str(),
+                member = %event.member,
+                address = event.address.map(tracing::field::display),
+                other_address = event.rival.map(tracing::field::display),
+                generation = event.generation.0,
+                incarnation = event.incarnation.0,
+                from = event.from.map(tracing::field::display),
+                to = %event.to,
+                rule = evidence.map(|evidence| &*evidence.rule),
+                decided_by = evidence.and_then(|it| Some(it.decided_by()?.as_str())),
+                phi = evidence.map(|evidence| evidence.phi),
+                witnesses = evidence.map(|evidence| evidence.witnesses),
+                silence = evidence.map(|evidence| tracing::field::debug(evidence.silence)),
+                "{} {}", event.member, phrase(event)
+            )
+        }};
+    }
+    match event.kind {
+        EventKind::Isolated if regained_contact(event) => line!(info),
+        EventKind::MemberSuspect
+        | EventKind::MemberDead
+        | EventKind::MemberForgotten
+        | EventKind::Conflict
+        | EventKind::Isolated => line!(warn),
+        _ if is_metadata_update(event) => line!(debug),
+        _ => line!(info),
+    }
+}
+
+fn regained_contact(event: &MemberEvent) -> bool {
+    event
+        .evidence
+        .as_ref()
+        .is_some_and(|evidence| evidence.rule == "contact-regained")
+}
+
+fn phrase(event: &MemberEvent) -> &'static str {
+    match event.kind {
+        EventKind::MemberUp => "is alive",
+        EventKind::MemberSuspect if event.evidence.as_ref().is_some_and(|it| it.is_exit()) => {
+            "is suspected: its process exited"
+        }
+        EventKind::MemberSuspect => "is suspected",
+        EventKind::MemberDead => "is dead",
+        EventKind::MemberLeft => "has left",
+        EventKind::MemberForgotten => "was forgotten",
+        EventKind::MemberRestarted => "has restarted",
+        EventKind::MemberUpdated
+            if (event.from, event.to) == (Some(Status::Suspect), Status::Alive) =>
+        {
+            "is no longer suspected"
+        }
+        EventKind::MemberUpdated => "was updated",
+        EventKind::Conflict => "is the name of two processes; rename or stop one",
+        EventKind::Isolated if regained_contact(event) => "regained contact with the cluster",
+        EventKind::Isolated => "lost contact with all other members",
+    }
+}

@@ -1,0 +1,27 @@
+//! Tells whether a loopback address is a mistake. It is correct in a cluster on one machine.
+
+use std::net::SocketAddr;
+
+use super::Snapshot;
+use crate::member::Status;
+use crate::node::net::interfaces::is_of_this_host;
+
+pub(crate) const LOOPBACK_REMEDY: &str =
+    "bind it to a network address, with `Builder::bind` in a program or --bind for an agent";
+
+impl Snapshot {
+    pub(in crate::node) fn own_address(&self) -> Option<SocketAddr> {
+        self.member(self.local.as_str())?.address
+    }
+
+    /// Whether a member advertises an address of another host. This consults the routing table.
+    pub(crate) fn spans_hosts(&self) -> bool {
+        // Behind NAT, no interface has this node's own address.
+        let own = self.own_address().map(|address| address.ip());
+
+        let members = self.members.iter();
+        let listed = members.filter(|member| member.status != Status::Left && !member.stored);
+        let mut ips = listed.filter_map(|member| Some(member.address?.ip()));
+        ips.any(|ip| Some(ip) != own && is_of_this_host(ip) == Some(false))
+    }
+}

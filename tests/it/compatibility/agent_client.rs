@@ -1,0 +1,46 @@
+//! Programs that register and follow services through a released agent.
+
+use rumord::ServiceInstance;
+use support::Cluster;
+
+use super::Release;
+use crate::library::agent_client::{check_isolation, client, run, web};
+use crate::library::fixtures::await_ports;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn instances_are_registered_replaced_and_followed() {
+    for program in Release::V0_4.and_later().filter_map(Release::program) {
+        let [agent] = Cluster::new(&[]).persistent().program(&program).start();
+        let client = client(&agent);
+        let register = async |port| {
+            client
+                .register(ServiceInstance::new("web", port))
+                .await
+                .unwrap()
+        };
+        let service = client.follow_service(&web().nearby().keeping_suspects());
+
+        let first = register(1).await;
+        await_ports(&service, &[1]).await;
+        let second = register(2).await;
+        first.deregister().await.unwrap();
+        await_ports(&service, &[2]).await;
+
+        run(&agent, "service disable web");
+        second.deregister().await.unwrap();
+        let third = register(3).await;
+        await_ports(&service, &[]).await;
+        run(&agent, "service enable web");
+        await_ports(&service, &[3]).await;
+
+        third.deregister().await.unwrap();
+        await_ports(&service, &[]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_isolated_agent_changes_only_its_own_instances() {
+    if let Some(program) = Release::V0_6.program() {
+        check_isolation(&Cluster::new(&[]).program(&program)).await;
+    }
+}

@@ -1,0 +1,172 @@
+//! Instances that a program registers with a real agent.
+
+use std::time::Duration;
+
+use rumord::follower::{AgentClient, AgentError, Credentials, Registration, RegistrationOptions};
+use rumord::{Health, ServiceInstance};
+use serde_json::Value;
+use support::{Agent, Cluster, Dir, poll};
+
+use super::agent_client::{client, run};
+
+async fn register(agent: &Agent) -> Registration {
+    client(agent)
+        .register(ServiceInstance::new("web", 80))
+        .await
+        .unwrap()
+}
+
+/// Registers an instance that the agent removes within seconds of the last renewal.
+async fn register_briefly(agent: &Agent, name: &str) -> Registration {
+    let options = RegistrationOptions::default()
+        .ttl(Duration::from_secs(1))
+        .deregister_after(Duration::from_secs(4));
+    client(agent)
+        .register_with(ServiceInstance::new(name, 80), options)
+        .await
+        .unwrap()
+}
+
+/// The first instance of `service`, or null.
+fn listed(agent: &Agent, service: &str) -> Value {
+    agent.json(&format!("/v1/services?service={service}"))["instances"][0].clone()
+}
+
+fn await_health(agent: &Agent, health: &str) {
+    poll(health, || {
+        (listed(agent, "web")["health"] == health).then_some(())
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_instance_reports_its_health_until_it_is_deregistered() {
+    let agent = Agent::start("n1", &[]);
+    let starting = ServiceInstance::new("web", 80).with_health(Health::Critical, "starting");
+    let registration = client(&agent).register(starting).await.unwrap();
+    assert_eq!(listed(&agent, "web")["routable"], false);
+
+    registration
+        .set_health(Health::Warning, "slow")
+        .await
+        .unwrap();
+    assert_eq!(listed(&agent, "web")["checks"][0]["output"], "slow");
+
+    for _ in 0..2 {
+        registration.deregister().await.unwrap();
+        registration.set_health(Health::Passing, "").await.unwrap();
+        assert_eq!(listed(&agent, "web"), Value::Null);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_the_instance_of_a_crashed_program_expires() {
+    let agent = Agent::start("n1", &[]);
+    let _running = register_briefly(&agent, "web").await;
+
+    let stopped = register_briefly(&agent, "stopped").await;
+    run(&agent, "service disable stopped");
+    stopped.deregister().await.unwrap();
+
+    let failing = register_briefly(&agent, "failing").await;
+    run(&agent, "service disable failing");
+    failing.set_health(Health::Critical, "").await.unwrap();
+
+    drop(register_briefly(&agent, "crashed").await);
+    poll("the end of the TTL", || {
+        (listed(&agent, "crashed")["routable"] == false).then_some(())
+    });
+    poll("the removal", || {
+        listed(&agent, "crashed").is_null().then_some(())
+    });
+
+    await_health(&agent, "passing");
+    assert_eq!(listed(&agent, "stopped")["drained"], true);
+    assert_eq!(listed(&agent, "failing")["drained"], true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_instance_returns_with_its_latest_health_after_a_crash_of_the_agent() {
+    for cluster in [Cluster::new(&[]), Cluster::new(&[]).persistent()] {
+        let mut agents: [Agent; 1] = cluster.start();
+        let registration = register(&agents[0]).await;
+
+        agents[0].kill();
+        registration
+            .set_health(Health::Warning, "slow")
+            .await
+            .unwrap_err();
+        cluster.restart(&mut agents, 0);
+        await_health(&agents[0], "warning");
+
+        registration.deregister().await.unwrap();
+        assert_eq!(listed(&agents[0], "web"), Value::Null);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_predecessor_changes_nothing_while_its_successor_is_registered() {
+    let agent = Agent::start("n1", &[]);
+    let first = register(&agent).await;
+    let second = register(&agent).await;
+    let third = register(&agent).await;
+
+    let report = first.set_health(Health::Critical, "stopping").await;
+    assert_eq!(report, Err(AgentError::Replaced));
+    first.deregister().await.unwrap();
+    assert_eq!(listed(&agent, "web")["health"], "passing");
+    third.set_health(Health::Passing, "").await.unwrap();
+
+    // The deployment is rolled back.
+    third.deregister().await.unwrap();
+    await_health(&agent, "passing");
+    second.set_health(Health::Passing, "").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_drain_outlasts_a_restart_of_the_program_and_a_crash_of_the_agent() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents: [Agent; 1] = cluster.start();
+    let first = register(&agents[0]).await;
+    run(&agents[0], "service disable web");
+    first.deregister().await.unwrap();
+
+    let second = register(&agents[0]).await;
+    agents[0].kill();
+    cluster.restart(&mut agents, 0);
+    second.set_health(Health::Passing, "").await.unwrap();
+    assert_eq!(listed(&agents[0], "web")["drained"], true);
+
+    // The end of the drain sends no traffic to a stopped program.
+    second.deregister().await.unwrap();
+    run(&agents[0], "service enable web");
+    assert_eq!(listed(&agents[0], "web")["routable"], false);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_scoped_token_is_enough_and_a_refusal_names_its_cause() {
+    let dir = Dir::new();
+    let token = "t".repeat(32);
+    let tokens = dir.secret("tokens", &format!("web:{token} read services:web\n"));
+    let agent = Agent::start(
+        "n1",
+        &[
+            "--http-token-file",
+            &tokens,
+            "--http-reads",
+            "authenticated",
+        ],
+    );
+    let client =
+        AgentClient::with_credentials(&agent.http, &Credentials::default().token(token)).unwrap();
+
+    let registration = client.register(ServiceInstance::new("web", 80)).await;
+    registration.unwrap().deregister().await.unwrap();
+
+    for (name, port, cause) in [("db", 80, "scope"), ("web", 0, "port")] {
+        let error = client
+            .register(ServiceInstance::new(name, port))
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
