@@ -12,6 +12,7 @@ mod shutdown;
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -22,6 +23,8 @@ use tokio::net::TcpListener;
 
 /// The service name that this program registers.
 const SERVICE: &str = "members";
+/// The time that clients get to hear of a withdrawal.
+const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 /// `/peers` lists where the service runs; `/owner/{key}` says which instance owns a key.
 pub fn router(node: Node) -> Router {
@@ -80,6 +83,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (node, address) = serve(&name, gossip.parse()?, words.collect()).await?;
     println!("http://{address}/peers");
     stop.await;
+
+    node.deregister_instance(SERVICE).await?;
+    tokio::time::sleep(NOTICE_TIME).await;
     node.leave().await?;
     Ok(())
 }

@@ -18,6 +18,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -29,6 +30,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 const QUERY: &str = "visits";
+/// The time that clients get to hear of a withdrawal.
+const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 struct App {
@@ -85,8 +88,12 @@ impl Service {
         })
     }
 
-    /// Leaves the cluster and waits for the requests in progress.
+    /// Withdraws the instance, leaves the cluster, and waits for the requests in progress.
     pub async fn shut_down(self) -> Result<(), Box<dyn Error>> {
+        self.agent.deregister_instance("web").await?;
+        tokio::time::sleep(NOTICE_TIME).await;
+
+        // The server cannot finish first, because the status page's event streams end only with the node.
         self.agent.leave().await?;
         Ok(self.server.await??)
     }

@@ -20,6 +20,7 @@ mod docker_host;
 mod doctor;
 mod exits;
 mod fault_injection;
+mod greeter;
 mod imported_host;
 mod layouts;
 #[cfg(feature = "locks")]
@@ -56,7 +57,9 @@ fn loaded_cases() -> Vec<Case> {
     #[cfg(feature = "locks")]
     all.extend(cases![locks::histories_under_faults_are_linearizable]);
     all.extend(cases![
-        sites::a_lossy_link_leaves_a_small_site_its_own_instances
+        sites::a_lossy_link_leaves_a_small_site_its_own_instances,
+        greeter::programs_beside_agents_fail_no_request,
+        greeter::members_fail_no_request,
     ]);
     all.extend(scenario_files::cases());
     all
@@ -95,6 +98,8 @@ fn slow_cases() -> Vec<Case> {
         problems::failed_udp_sends_are_a_problem,
         problems::the_lost_route_of_an_ephemeral_member_is_no_problem,
         problems::an_isolated_agent_reports_no_remote_service_as_down,
+        greeter::a_member_logs_each_cause_once,
+        greeter::a_loopback_address_is_a_problem_only_among_several_hosts,
         exits::rejects_and_stalls_are_not_exits,
         exits::a_firewall_that_rejects_both_ways_isolates,
         exits::a_kill_is_found_even_if_its_signs_are_lost,
