@@ -22,7 +22,7 @@ fn main() {
     let of_tokio = |line: &&str| !line.starts_with("rumord");
     let tokio_alone: Vec<&str> = dependencies.lines().filter(of_tokio).collect();
     let reference = build("tokio-alone", &tokio_alone.join("\n"), TOKIO_ALONE);
-    let embedding = build("embedding", &dependencies, block("rust"));
+    let embedding = build("embedding", &dependencies, block("rust,no_run"));
     println!("clean release build, seconds");
     println!(
         "  tokio alone                    {:5.1}",
