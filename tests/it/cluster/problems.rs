@@ -131,14 +131,22 @@ fn slow_processes_that_exit_together_are_no_partition_but_silent_ones_are() {
 #[test]
 #[ignore = "slow"]
 fn slow_deaths_found_at_a_restart_are_a_partition_only_if_they_are_half_of_the_cluster() {
-    for (size, is_partition) in [(5, false), (4, true)] {
+    // Only frozen agents look cut off, because the news of an exit may still reach the restarted agent.
+    for (size, failure, is_partition) in [
+        (5, Signal::KILL, false),
+        (5, Signal::STOP, false),
+        (4, Signal::STOP, true),
+    ] {
         let cluster = Cluster::new(&[]).persistent();
         let mut agents = cluster.start_many(size);
         run(&agents[0], "wait --converged");
-        agents[2..4].iter_mut().for_each(Agent::kill);
+        for agent in &agents[2..4] {
+            agent.signal(failure);
+        }
 
-        for name in ["n3", "n4"] {
-            await_status(&agents[0], name, "dead");
+        for survivor in agents[..2].iter().chain(&agents[4..]) {
+            await_status(survivor, "n3", "dead");
+            await_status(survivor, "n4", "dead");
         }
         for signal in [Signal::USR2, Signal::TERM] {
             agents[1].signal(signal);
