@@ -41,7 +41,7 @@ jobs:
           key: ci/${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: ci/
       - run: .ci/run ${{ github.event_name == 'schedule' && '--full' || '' }}
-        timeout-minutes: 90
+        timeout-minutes: ${{ github.event_name == 'schedule' && 180 || 90 }}
       # The builds of a failed run help the next one too.
       - uses: actions/cache/save@v4
         if: ${{ !cancelled() && github.event_name != 'pull_request' }}
