@@ -12,7 +12,7 @@ use super::service_cache::ServiceCache;
 use super::{MemberView, Snapshot};
 use crate::member::{NodeName, Status};
 
-/// What a node or an agent knows of a service at one time.
+/// The instances of a service in one snapshot of a node, or in one response of an agent.
 pub(crate) struct Observation {
     pub(crate) candidates: Vec<Candidate>,
     pub(crate) coverage: Coverage,
