@@ -199,7 +199,10 @@ impl Subsystems {
     pub(super) fn on_exchange_ended(&mut self, cx: &mut Context, exchange: ExchangeId) {
         self.prober.on_stream_ended(cx, exchange);
         match cx.close_exchange(exchange) {
-            Some(Exchange::Join { address, .. }) => self.lifecycle.on_join_failed(cx, address),
+            Some(Exchange::Join { address, .. }) => {
+                let events = &mut self.piggyback.events;
+                self.lifecycle.on_join_failed(cx, events, address);
+            }
             Some(Exchange::Tables) => self.sync.on_stream_ended(cx, &mut self.prober, exchange),
             Some(Exchange::Query { id, member }) => {
                 self.queries.origin.on_stream_ended(cx, id, member)

@@ -18,6 +18,10 @@ use crate::protocol::stats::Queue;
 use crate::situation;
 use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
+/// The timeout of a join through the node's advertised address, which a NAT may not route back to it.
+/// The join is still tried, because the address may lead to another member.
+const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
@@ -187,13 +191,11 @@ impl Lifecycle {
         };
         let exchange = cx.new_exchange_id();
         let purpose = Exchange::Join { address, asked };
-        cx.open_exchange(
-            exchange,
-            purpose,
-            asked,
-            &[Message::Join(join)],
-            TABLE_TIMEOUT,
-        );
+        let timeout = match is_own_address(cx, asked) {
+            true => OWN_ADDRESS_TIMEOUT,
+            false => TABLE_TIMEOUT,
+        };
+        cx.open_exchange(exchange, purpose, asked, &[Message::Join(join)], timeout);
     }
 
     fn arm_join(&mut self, cx: &mut Context) {
@@ -239,12 +241,18 @@ impl Lifecycle {
     }
 
     /// Handles a join without an answer: tries the next redirect, or retries later.
-    pub fn on_join_failed(&mut self, cx: &mut Context, address: SocketAddr) {
+    pub fn on_join_failed(
+        &mut self,
+        cx: &mut Context,
+        events: &mut UserEvents,
+        address: SocketAddr,
+    ) {
         match self.seeds.next_redirect(address, cx.now) {
             Some(other) => {
                 self.send_join(cx, address, other);
                 self.arm_join(cx);
             }
+            None if is_own_address(cx, address) => self.on_reached_itself(cx, events, address),
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
                 self.seeds.note_refusal(address, false);
@@ -294,7 +302,7 @@ impl Lifecycle {
                 return self.retry_after_move(cx, address, asked);
             }
             if asked != address {
-                return self.on_join_failed(cx, address);
+                return self.on_join_failed(cx, &mut piggyback.events, address);
             }
             return self.on_reached_itself(cx, &mut piggyback.events, address);
         }
@@ -322,14 +330,14 @@ impl Lifecycle {
         }
     }
 
-    /// Handles a join that was routed to this node. If all seeds lead here, it founds the cluster.
+    /// Handles a seed that is this node. If all seeds lead here, it founds the cluster.
     fn on_reached_itself(
         &mut self,
         cx: &mut Context,
         events: &mut UserEvents,
         address: SocketAddr,
     ) {
-        let is_own = Some(address) == cx.address_of(cx.local.hash);
+        let is_own = is_own_address(cx, address);
         if self
             .seeds
             .on_itself(address, is_own, cx.now, &mut cx.rngs.join)
@@ -363,6 +371,10 @@ impl Lifecycle {
 /// Whether another member has sent `ping` to any run of this node's name.
 pub fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
     ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
+}
+
+fn is_own_address(cx: &Context, address: SocketAddr) -> bool {
+    cx.address_of(cx.local.hash) == Some(address)
 }
 
 fn joined_outcome(cx: &Context) -> JoinOutcome {

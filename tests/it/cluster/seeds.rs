@@ -184,3 +184,24 @@ fn a_seed_that_was_forgotten_and_removed_by_a_reload_is_not_dialled() {
         clean(&agent.command(&["forget", "n1", "--wait"]));
     });
 }
+
+#[test]
+fn a_seed_recognises_an_advertised_address_that_it_cannot_reach() {
+    // A NAT either rejects such a connection or drops it.
+    let silent = TcpListener::bind(own_address()).unwrap();
+    for public in [support::NOBODY, &silent.local_addr().unwrap().to_string()] {
+        let seed = Agent::start("n1", &["--advertise", public, "--join", public]);
+        let started = Instant::now();
+
+        seed.wait_for_status("/readyz", 200);
+        assert!(started.elapsed() < REJOINED_WITHIN);
+        assert_eq!(seed.json("/v1/self")["join_attempts"][0]["outcome"], "itself");
+    }
+}
+
+#[test]
+fn an_advertised_address_that_leads_to_another_member_founds_no_cluster() {
+    let seed = Agent::start("n1", &[]);
+    let copy = Agent::start("n2", &["--advertise", &seed.gossip, "--join", &seed.gossip]);
+    copy.wait_for("the seed", |table| !member(table, "n1").is_null());
+}
