@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
 
 use super::state::{LocalCheck, State};
 use crate::daemon::checks::{Check, CheckSlots, Demand, History, Kind, Outcome, Status};
@@ -18,6 +18,9 @@ use crate::daemon::descriptors;
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
+/// The minimum time between a run that a repeated registration causes and the runs around it. A failing
+/// check's own script may register it again.
+const RERUN_GAP: Duration = Duration::from_secs(1);
 /// Steps of the golden ratio spread any number of consecutive phases evenly.
 const PHASE_STEP: f64 = 0.618_033_988_749_895;
 
@@ -159,8 +162,13 @@ impl Task {
         let mut ticks = interval_at(Instant::now() + interval.mul_f64(phase), interval);
         // The phase is kept after a delay.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut last_start = None;
+
         loop {
             let early = async {
+                if let Some(start) = last_start {
+                    sleep_until(start + RERUN_GAP).await;
+                }
                 self.early.notified().await;
                 self.turn.lock().await
             };
@@ -168,6 +176,9 @@ impl Task {
                 _ = ticks.tick() => None,
                 turn = early => Some(turn),
             };
+            let is_rerun = turn.is_some() && last_start.is_some();
+            let started = *last_start.insert(Instant::now());
+
             // A run is a large future, which a waiting check should not have to store.
             let start = || Box::pin(target.run(limit));
             let (outcome, page) = {
@@ -179,6 +190,7 @@ impl Task {
                     Err(_) => run.await,
                 }
             };
+
             let failed = outcome.status == Status::Critical;
             failures = if failed {
                 failures.saturating_add(1)
@@ -194,12 +206,16 @@ impl Task {
             if self.shared.results.send(run).await.is_err() {
                 return;
             }
+
             // The service may handle only one request at a time, so the next run waits for the page.
             if let Some(page) = page
                 && let Ok(_permit) = self.shared.pages.try_acquire()
             {
                 Box::pin(page.drain()).await;
                 ticks.reset();
+            }
+            if is_rerun {
+                sleep_until(started + RERUN_GAP.min(interval)).await;
             }
         }
     }

@@ -343,3 +343,33 @@ fn a_reload_restores_configured_services_and_checks() {
         assert_restored(&api, &|| api.put("reload", &json!({})));
     }
 }
+
+#[test]
+fn repeated_registrations_run_a_failing_check_at_most_once_a_second() {
+    let agent = Agent::start("n1", &[]);
+    let api = Api::of(&agent);
+    let (sender, runs) = mpsc::channel();
+    let backend = Backend::start(move |_| {
+        let _ = sender.send(());
+        UNAVAILABLE
+    });
+
+    let started = Instant::now();
+    for _ in 0..4 {
+        api.register("web", &json!({"HTTP": backend.url(""), "Interval": "1h"}));
+        runs.recv_timeout(BOUND).unwrap();
+    }
+    assert!(started.elapsed() >= Duration::from_secs(3));
+
+    // A changed check does not wait, so two runs can follow each other within that second.
+    let mut versions = 0..;
+    poll("two prompt runs", || {
+        let started = Instant::now();
+        for version in versions.by_ref().take(2) {
+            let url = backend.url(&version.to_string());
+            api.register("web", &json!({"HTTP": url, "Interval": "1h"}));
+            runs.recv_timeout(BOUND).unwrap();
+        }
+        (started.elapsed() < Duration::from_secs(1)).then_some(())
+    });
+}
