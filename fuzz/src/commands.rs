@@ -61,10 +61,12 @@ pub enum Opcode {
     RejectEvents,
     /// The text is the key, and from the number on also the value. A larger number removes the tag.
     SetTag,
+    /// The number is the timeout in seconds.
+    HandOver,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 24] = [
+pub const OPCODES: [Opcode; 25] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -89,6 +91,7 @@ pub const OPCODES: [Opcode; 24] = [
     Opcode::RestoreView,
     Opcode::RejectEvents,
     Opcode::SetTag,
+    Opcode::HandOver,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -169,6 +172,9 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
         Opcode::SetTag => execute(Command::SetTag(&text, text.get(number.into()..))),
         Opcode::RestoreView => restore_view(number, execute),
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
+        Opcode::HandOver => execute(Command::HandOver {
+            timeout: Duration::from_secs(number.into()),
+        }),
         Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
             timeout: Duration::from_secs(number.into()),
         }),

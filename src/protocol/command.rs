@@ -148,6 +148,13 @@ pub enum Command<'a> {
     /// Sets one tag of the local member, or removes it. The result is reported as
     /// [`Event::MetadataSet`](super::Event::MetadataSet).
     SetTag(&'a str, Option<&'a str>),
+    /// Hands over the local events as [`Input::Leave`] does, but announces nothing, so that members
+    /// list the node as dead once it stops. The end is reported as
+    /// [`Event::LeaveCompleted`](super::Event::LeaveCompleted), after which the caller stops the node.
+    HandOver {
+        /// The maximum wait for the members to store the events.
+        timeout: Duration,
+    },
 }
 
 impl<'a> From<Input<'a>> for Command<'a> {

@@ -110,6 +110,10 @@ impl Subsystems {
                 self.lifecycle
                     .begin_handover(cx, Departure::Restart, timeout);
             }
+            Command::HandOver { timeout } => {
+                self.lifecycle
+                    .begin_handover(cx, Departure::Unannounced, timeout);
+            }
             Command::RetainSeeds(addresses) => {
                 let events = &mut self.piggyback.events;
                 self.lifecycle.retain_seeds(cx, events, addresses);
@@ -236,8 +240,7 @@ impl Subsystems {
         }
     }
 
-    /// Announces a departure whose handover is over. The watches end then, so that nobody takes it for a
-    /// process exit.
+    /// Announces a departure whose handover is over.
     fn depart_after_handover(&mut self, cx: &mut Context) {
         let Some((departure, timeout)) =
             self.lifecycle.end_handover(cx, &mut self.piggyback.events)
@@ -248,7 +251,11 @@ impl Subsystems {
         piggyback.gossip.flush_local(cx);
         self.lifecycle
             .depart(cx, piggyback, prober, departure, timeout);
-        self.watches.on_leave(cx);
+
+        // The watchers must not take an announced departure for a crash.
+        if departure != Departure::Unannounced {
+            self.watches.on_leave(cx);
+        }
     }
 
     fn advance(&mut self, cx: &mut Context, now: Instant) {

@@ -59,6 +59,7 @@ phrases! { Step:
     [Self::Start(node, Some(join), ppm)] ["start" node "joining" join "drifting" {ppm} "ppm"]
     [Self::Fault(fault)]                 [fault]
     [Self::AnnounceRestart(node)]        [node "announces a restart"]
+    [Self::HandOver(node)]               [node "stops without leaving"]
     [Self::ExpectScaleDowns(node)]       [node "expects scale-downs"]
     [Self::Describe(node, change)]       [node change]
     [Self::SetZone(node, Some(zone))]    [node "moves to zone" {zone}]

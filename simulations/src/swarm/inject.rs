@@ -30,7 +30,16 @@ impl Run<'_> {
         }
     }
 
-    /// Has a process leave or announce a restart, and end soon after.
+    /// Has the node hand over its events and end, if it is healthy.
+    pub(super) fn hand_over(&mut self, slot: Slot) {
+        if let Some(id) = self.healthy(slot) {
+            self.depart(id, |world, id, timeout| {
+                world.command(id, rumord::protocol::Command::HandOver { timeout });
+            });
+        }
+    }
+
+    /// Has a process begin a departure, and end soon after.
     fn depart(&mut self, id: ProcessId, begin: fn(&mut World, ProcessId, Duration)) {
         let now = self.world.now();
         self.claims

@@ -113,6 +113,8 @@ pub(super) enum Step {
     Start(Slot, Option<Vec<Slot>>, i32),
     Fault(Fault),
     AnnounceRestart(Slot),
+    /// Hands over the events, and stops without an announcement.
+    HandOver(Slot),
     ExpectScaleDowns(Slot),
     Describe(Slot, What),
     /// Sets or removes the tag `zone`, until the node restarts or replaces its tags.

@@ -30,6 +30,7 @@ impl Run<'_> {
             }
             Step::Fault(ref fault) => self.begin(fault),
             Step::AnnounceRestart(slot) => self.announce_restart(slot),
+            Step::HandOver(slot) => self.hand_over(slot),
             Step::ExpectScaleDowns(slot) => {
                 if let Some(id) = self.healthy(slot) {
                     self.world

@@ -77,13 +77,14 @@ impl Workload {
         }
     }
 
-    /// An origin leaves or restarts while its last events are being written.
+    /// An origin departs while its last events are being written.
     fn departure_after_events(&mut self) {
         let (at, origin) = (self.time(), self.node());
         self.publish(at, origin);
-        let step = match self.rng.random() {
-            true => Step::Fault(Fault::Leave(origin)),
-            false => Step::AnnounceRestart(origin),
+        let step = match self.rng.random_range(0..4) {
+            0 => Step::AnnounceRestart(origin),
+            1 => Step::HandOver(origin),
+            _ => Step::Fault(Fault::Leave(origin)),
         };
         let at = at + self.delay(6);
         self.add(at, step);

@@ -1,4 +1,4 @@
-//! Delays a leave or restart until the other members have stored the local events.
+//! Delays a departure until the other members have stored the local events.
 //!
 //! Members ignore the events of a node that has left, so the announcement must come last. A leave also
 //! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
@@ -27,7 +27,7 @@ pub(super) struct Handover {
 }
 
 impl Lifecycle {
-    /// Starts to depart. A leave replaces a restart.
+    /// Starts to depart. A leave replaces any other departure.
     pub fn begin_handover(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
         let sent_at = cx.local.metadata_sent_at;
         let sent_at = sent_at.filter(|_| departure == Departure::Leave);

@@ -28,6 +28,8 @@ pub enum Departure {
     Leave,
     /// Its status stays, and members expect its next generation.
     Restart,
+    /// Members are not notified, and detect a failure.
+    Unannounced,
 }
 
 /// The state of leaving.
@@ -39,7 +41,7 @@ pub(super) struct Leaving {
     /// The members that have not acknowledged.
     unconfirmed: SortedSet<NameHash>,
     acknowledged: SortedSet<NameHash>,
-    /// Whether to notify nobody, because another process holds the name.
+    /// Whether to notify nobody, for example because another process holds the name.
     silent: bool,
     since: Instant,
     until: Instant,
@@ -54,7 +56,7 @@ impl Leaving {
         let is_known = self.acknowledged.iter().any(stays);
         let is_skipped = |member| match self.departure {
             Departure::Leave => is_known && is_between_runs(cx, member),
-            Departure::Restart => cx.has_exited(member),
+            Departure::Restart | Departure::Unannounced => cx.has_exited(member),
         };
         let is_needed = |member| cx.is_awaited(member) && !is_skipped(member);
 
@@ -81,9 +83,9 @@ impl Lifecycle {
     ) {
         let silent = match &self.leaving {
             // A silent node must not announce anything on behalf of the name's holder.
-            None => cx.life == Life::Silent,
+            None => cx.life == Life::Silent || departure == Departure::Unannounced,
             Some(it) if it.completed || it.departure == Departure::Leave => return,
-            Some(_) if departure == Departure::Restart => return,
+            Some(_) if departure != Departure::Leave => return,
             Some(it) => it.silent,
         };
         cx.life = Life::Leaving;
@@ -139,6 +141,7 @@ impl Lifecycle {
             match leaving.departure {
                 Departure::Leave => send_leave(cx, piggyback, prober, member),
                 Departure::Restart => send_restart(cx, prober, member),
+                Departure::Unannounced => {}
             }
         }
         cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
