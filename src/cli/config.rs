@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{Import, Product, default_file};
+use crate::daemon::settings::{Import, ImportMode, Product, default_file};
 
 use super::output::{count, escape, print_stderr};
 use super::{Failure, print};
@@ -32,12 +32,17 @@ pub(super) enum Command {
     /// Convert a Serf or Consul configuration and print it as TOML
     ///
     /// Options that cannot be converted or need attention are listed on stderr. If one of them
-    /// restricted access, the result refuses to start until you have decided what replaces it.
-    /// Gossip keys and API tokens are never printed, but the headers of checks are.
+    /// restricted access or was the only way to join, the result refuses to start until you have
+    /// decided what replaces it. Gossip keys and API tokens are never printed, but the headers of
+    /// copied checks are.
     Import {
         /// The program that the files are for. Detected from their options by default
         #[arg(long, value_enum, value_name = "PROGRAM")]
         from: Option<Product>,
+        /// Refer to Consul's services and checks instead of copying them, so that each start and
+        /// reload reads them again
+        #[arg(long)]
+        link: bool,
         /// JSON or HCL files, or directories, merged in order
         #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
         paths: Vec<PathBuf>,
@@ -52,20 +57,24 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
             let paths = or_default(paths)?;
-            let (warnings, skipped) = check::findings(&paths)?;
+            let (warnings, config) = check::findings(&paths)?;
             for warning in warnings {
                 print_stderr(&format!("warning: {}", escape(&warning)));
             }
-            paths.iter().try_for_each(|path| {
-                let verdict = match skipped.count_in(path) {
+            paths.iter().chain(&config.link.paths).try_for_each(|path| {
+                let verdict = match config.skipped.count_in(path) {
                     0 => "ok".into(),
                     skipped => format!("incomplete: {} skipped", count(skipped, "part")),
                 };
                 print(&format!("{}: {verdict}\n", path.display()))
             })
         }
-        Command::Import { paths, from } => {
-            let import = Import::read(paths, *from)?;
+        Command::Import { paths, from, link } => {
+            let mode = match link {
+                true => ImportMode::Link,
+                false => ImportMode::Copy,
+            };
+            let import = Import::read(paths, *from, mode)?;
             for note in &import.notes {
                 print_stderr(&format!("warning: {}", escape(note)));
             }

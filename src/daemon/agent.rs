@@ -135,6 +135,7 @@ pub(crate) async fn run_configured(
         supervisor,
         leave_timeout: settings.leave_timeout,
         restart_on_sigterm: settings.restart_on_sigterm,
+        leave_on_sigterm: settings.leave_on_sigterm,
     };
     reloading.spawn(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;

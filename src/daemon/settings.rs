@@ -18,6 +18,7 @@ mod file;
 mod flags;
 mod import;
 mod keys;
+mod link;
 mod listen_addresses;
 mod metadata;
 mod optional;
@@ -36,7 +37,7 @@ mod write_networks;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ pub use compat::{Settings, check_file, check_text, check_text_as};
 pub use error::SettingsError;
 pub(crate) use error::without_value;
 pub use flags::Flags;
-pub(crate) use import::{Import, Product};
+pub(crate) use import::{Import, ImportMode, Product};
 pub use keys::{Key, Kind, all as keys};
 pub(crate) use listen_addresses::ListenAddresses;
 pub(crate) use metadata::{add_tag, tag_list_warning};
@@ -68,6 +69,7 @@ pub(crate) use values::{Text, parse_member_name};
 pub(crate) use write_networks::WriteNetworks;
 
 use clients::Clients;
+use link::Link;
 use security::HttpReads;
 use sources::RawSettings;
 
@@ -109,10 +111,14 @@ pub(crate) struct AgentConfig {
     pub(crate) gossip: GossipAddresses,
     /// The services and checks defined in tables or files of their own.
     pub(crate) definitions: Definitions,
+    /// The files of Consul from which some of those come.
+    pub(crate) link: Link,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
     /// Whether SIGTERM announces a restart instead of a leave.
     pub(crate) restart_on_sigterm: bool,
+    /// Whether SIGTERM otherwise leaves, or only stops the agent.
+    pub(crate) leave_on_sigterm: bool,
     /// Whether HTTP reads need credentials.
     http_reads: HttpReads,
     /// Maximum open HTTP connections. The default depends on TLS.
@@ -190,8 +196,10 @@ impl AgentConfig {
             ephemeral: None,
             join_command: None,
             definitions: Definitions::default(),
+            link: Link::default(),
             keep_suspects: false,
             restart_on_sigterm: false,
+            leave_on_sigterm: true,
             http_reads: HttpReads::Open,
             http_connections: None,
             event_retention_size: None,
@@ -220,7 +228,7 @@ impl AgentConfig {
     ) -> Result<Self, SettingsError> {
         let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
         let paths = overrides.all("config").iter().map(|path| &path.text);
-        let raw = file::read(paths.clone(), phase, &overrides)?;
+        let raw = read_files(paths.clone(), phase, &overrides)?;
         let mut config = raw.apply()?.with_default_data_dir(&env);
         config.origin = Origin {
             paths: paths.flat_map(std::path::absolute).collect(),
@@ -264,7 +272,7 @@ impl AgentConfig {
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
         let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
-        let raw = file::read(paths, Phase::Startup, &overrides)?;
+        let raw = read_files(paths, Phase::Startup, &overrides)?;
         let mut config = raw.apply()?.with_default_data_dir(&env).validated(&raw)?;
         config.warnings.extend(warnings::missing_files(&raw));
         Ok(config)
@@ -304,6 +312,18 @@ impl AgentConfig {
         self.skipped.clone_from(&raw.skipped);
         Ok(self)
     }
+}
+
+/// Reads the files in `paths`, and those of Consul that they or the `overrides` refer to.
+fn read_files(
+    paths: impl IntoIterator<Item = impl AsRef<Path>>,
+    phase: Phase,
+    overrides: &RawSettings,
+) -> Result<RawSettings, SettingsError> {
+    let mut raw = file::read(paths, phase, overrides)?;
+    link::add_definitions(&mut raw)?;
+    raw.warnings.extend(raw.skipped.messages());
+    Ok(raw)
 }
 
 /// Whether the variable `name` locates a secret, a certificate or the data directory.

@@ -8,15 +8,15 @@ use crate::daemon::credentials::expiry::Expiry;
 use crate::daemon::credentials::file::exposure;
 use crate::daemon::credentials::tls::client_ca_problem;
 use crate::daemon::keyring::key_file::foreign_start_problem;
-use crate::daemon::settings::{AgentConfig, Flags, SettingsError, Skipped, is_location_variable};
+use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
 use crate::daemon::start_problems;
 
-/// Validates `paths` and returns the warnings and the skipped definitions.
+/// Validates `paths` and returns the warnings and the settings.
 ///
 /// The service's own files get all of its flags and variables. Other files, such as a draft of the
 /// next version, are checked by themselves. If that fails, they get the locations of secrets and
 /// data, from this process or from the service.
-pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), SettingsError> {
+pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, AgentConfig), SettingsError> {
     let unit = Unit::installed().unwrap_or_default();
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
     let is_of_unit = unit.reads(paths);
@@ -40,10 +40,10 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, Skipped), Sett
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
-    let files = unit.with_sources(config.http_security);
+    let files = unit.with_sources(config.http_security.clone());
     warnings.extend(Expiry::of(&files).finding().map(|it| it.to_string()));
     warnings.extend(client_ca_problem(&files).map(|it| it.to_string()));
-    Ok((warnings, config.skipped))
+    Ok((warnings, config))
 }
 
 /// Adds the steps of a start that would fail on this host, except for files that have a warning.
@@ -92,6 +92,15 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
             ));
         }
     }
+    let mut linked = config.link.paths.iter().chain(&config.link.found.files);
+    problems.extend(linked.find_map(|path| {
+        let user = unit.user_who_cannot_read(path)?;
+        Some(format!(
+            "{}: the service's user {user} cannot read it; add that user to its group, as in: \
+             usermod -aG consul {user}",
+            path.display()
+        ))
+    }));
     problems
 }
 

@@ -32,6 +32,7 @@ pub(super) struct Serving {
     /// How long leaving may take.
     pub(super) leave_timeout: Duration,
     pub(super) restart_on_sigterm: bool,
+    pub(super) leave_on_sigterm: bool,
 }
 
 /// The process's next step after the agent has stopped.
@@ -100,6 +101,10 @@ impl Serving {
                 tracing::info!(cause = request.as_str(), "announcing a restart");
                 announce("restart", node.announce_restart(), limit).await;
             }
+            Cause::Signal(request @ Request::Terminate) if !self.leave_on_sigterm => {
+                tracing::info!(cause = request.as_str(), "stopping without a leave");
+                announce("handover", node.hand_over_and_stop(), limit).await;
+            }
             Cause::Signal(request) => {
                 tracing::info!(cause = request.as_str(), "leaving");
                 announce("leave", node.leave(), limit).await;
@@ -142,7 +147,7 @@ fn has_left(node: &Node) -> bool {
     members.any(|member| member.local && member.status == Status::Left)
 }
 
-/// Waits for the announcement of a leave or restart.
+/// Waits for a departure, and warns if members have missed its announcement.
 async fn announce(
     what: &str,
     announcement: impl Future<Output = Result<LeaveReport, Stopped>>,

@@ -5,6 +5,7 @@ use crate::daemon::checks::Check;
 use crate::daemon::registry::Definition;
 
 const UNNAMED: &str = "without a name";
+const NO_MESH: &str = "there is no service mesh, so clients connect without a sidecar";
 
 /// One definition in a file.
 pub(crate) struct Entry {
@@ -20,13 +21,40 @@ pub(crate) struct Entry {
 impl Entry {
     /// Whether it defines a check that runs a command.
     pub(crate) fn has_command(&self) -> bool {
-        let is_command = |check: &Check| check.spec.command.is_some();
         match &self.content {
             Ok(Content::Service(service)) => service.checks.iter().any(is_command),
             Ok(Content::Check(check)) => is_command(check),
             Err(_) => false,
         }
     }
+
+    /// Makes the checks that run a command unusable. Returns an entry for each that was inside a service.
+    pub(crate) fn refuse_commands(&mut self, problem: &str) -> Vec<Entry> {
+        let refused = |check: Check| Entry {
+            label: format!("check {}", check.spec.id.unwrap_or_default()),
+            id: None,
+            checks_of: None,
+            content: Err(problem.into()),
+        };
+        match &mut self.content {
+            Ok(Content::Service(service)) => {
+                let commands = service.checks.extract_if(.., |check| is_command(check));
+                return commands.map(refused).collect();
+            }
+            Ok(Content::Check(check)) if is_command(check) => self.content = Err(problem.into()),
+            Ok(Content::Check(_)) | Err(_) => {}
+        }
+        Vec::new()
+    }
+
+    /// The effect of leaving it out, if it is a `connect` block.
+    pub(crate) fn mesh_warning(&self) -> Option<&str> {
+        matches!(&self.content, Err(problem) if problem == NO_MESH).then_some(NO_MESH)
+    }
+}
+
+fn is_command(check: &Check) -> bool {
+    check.spec.command.is_some()
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,7 +136,7 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
             label: format!("the connect block of service {id}"),
             id: None,
             checks_of: None,
-            content: Err("there is no service mesh, so clients connect without a sidecar".into()),
+            content: Err(NO_MESH.into()),
         });
     }
     let checks: Vec<_> = match fields.one_and_many("Check", "Checks") {

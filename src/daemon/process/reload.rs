@@ -30,7 +30,9 @@ use crate::node::Node;
 pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
 /// Settings that can change at run time, in addition to handlers and webhooks.
-const RELOADABLE: [&str; 7] = [
+const RELOADABLE: [&str; 9] = [
+    "consul_config",
+    "consul_script_checks",
     "event_handler",
     "join",
     "join_command",
@@ -151,6 +153,10 @@ impl Reloader {
         for warning in &read.warnings {
             report.warn(warning.clone());
         }
+        if let Some(warning) = settings.link.ignored_edits(&read.link) {
+            report.warn(warning);
+        }
+
         let differing = settings.differing(&read);
         let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
@@ -174,6 +180,8 @@ impl Reloader {
         self.seeds.reload(&read);
         settings.join.clone_from(&read.join);
         settings.join_command.clone_from(&read.join_command);
+        settings.link.clone_from(&read.link);
+
         // Unchanged services are applied too, which restores those that were deregistered.
         if !changed.contains(&"service") {
             changed.push("service");
@@ -182,6 +190,8 @@ impl Reloader {
             let result = match key {
                 // Applied above.
                 "event_handler" | "join" | "join_command" => Ok(()),
+                // These take effect through the services.
+                "consul_config" | "consul_script_checks" => Ok(()),
                 "tag" => metadata::apply_tags(&self.node, &self.registry, settings, &read).await,
                 "service" => metadata::apply_services(&self.registry, settings, &read).await,
                 "sealing" => self.apply_sealing(settings, &read).await,

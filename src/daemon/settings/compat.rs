@@ -184,6 +184,8 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
         ("http_hosts", !config.http_hosts.is_empty()),
         ("recursors", !config.recursors.is_empty()),
         ("keep_suspects", config.keep_suspects),
+        ("consul_config", !config.link.paths.is_empty()),
+        ("leave_on_sigterm", !config.leave_on_sigterm),
         ("voter", config.voter),
     ];
     if let Some((name, _)) = agent_only.iter().find(|(_, is_set)| *is_set) {
@@ -219,7 +221,7 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
 /// # Errors
 /// The first invalid line, or the first conflict between values.
 pub fn check_file(path: impl AsRef<Path>) -> Result<Settings, SettingsError> {
-    assemble(&file::read(
+    assemble(&super::read_files(
         [path],
         Phase::Startup,
         &RawSettings::default(),

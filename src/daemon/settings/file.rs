@@ -123,7 +123,6 @@ fn merge_optional(files: &[PathBuf], phase: Phase, raw: &mut RawSettings) {
         }
     }
     raw.add_usable(entries);
-    raw.warnings.extend(raw.skipped.messages());
 }
 
 /// Parses `text` as if it were the file at `path`.

@@ -6,21 +6,21 @@
 mod consul;
 mod definitions;
 mod duplicates;
+mod files;
 mod serf;
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub(super) use self::consul::SCRIPT_SWITCHES;
+pub(super) use self::files::Files;
 use super::addresses::is_cloud_auto_join;
-use super::consul::{has_hcl_name, parse};
 use super::error::SettingsError;
 use super::keys::{self, Kind};
-use super::{Phase, check_text, file, undecided};
-use crate::daemon::consul_format::file::{Entry, Purpose};
+use super::{check_text, undecided};
 use crate::daemon::credentials::redact::redact;
 use crate::node::DEFAULT_GOSSIP_PORT;
 
@@ -37,6 +37,16 @@ const RESTRICTING: [&str; 7] = [
     "tls_cert",
     "tls_client_ca",
     "tls_key",
+];
+
+/// The options through which an agent finds its cluster.
+const JOINING: [&str; 6] = [
+    "retry_join",
+    "start_join",
+    "discover",
+    "retry_join_azure",
+    "retry_join_ec2",
+    "retry_join_gce",
 ];
 
 /// The merged options of all files, by lower-case name.
@@ -58,11 +68,12 @@ impl Product {
     }
 }
 
-/// The definitions and the other options of one file.
-#[derive(Default)]
-struct Contents {
-    entries: Vec<Entry>,
-    options: Vec<(String, Value)>,
+/// The way in which the result gets the services and checks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ImportMode {
+    Copy,
+    /// The result refers to their files.
+    Link,
 }
 
 /// The result of a conversion.
@@ -76,60 +87,45 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    /// Reads files, and directories of them, and merges them as their product does.
-    pub(crate) fn read(paths: &[PathBuf], product: Option<Product>) -> Result<Self, SettingsError> {
-        let files = paths.iter().map(|path| files_in(path));
-        let files = files.collect::<Result<Vec<_>, _>>()?.concat();
-        let mut files = Vec::from_iter(files.iter().map(|path| (path.as_path(), read_file(path))));
-        let product = product.unwrap_or_else(|| detect(&files));
-        files.retain(|(path, contents)| {
-            let is_named = paths.iter().any(|it| it == path);
-            // Editors and macOS leave such files, which are not configuration.
-            let is_stray =
-                contents.is_err() && [".#", "._"].iter().any(|it| name_of(path).starts_with(it));
-            match product {
-                Product::Serf if has_hcl_name(path) => false,
-                Product::Serf => is_named || !is_stray,
-                Product::Consul => is_named || (has_suffix(&name_of(path)) && !is_stray),
+    /// Converts files, and directories of them.
+    pub(crate) fn read(
+        paths: &[PathBuf],
+        product: Option<Product>,
+        mode: ImportMode,
+    ) -> Result<Self, SettingsError> {
+        let files = Files::read(paths, product, mode)?;
+        let reject = |problem| {
+            let path = paths.first().cloned().unwrap_or_default();
+            Err(SettingsError::file(path, problem))
+        };
+        match (files.product, mode) {
+            (Product::Serf, ImportMode::Link) => {
+                return reject("Serf has no services to link; import without --link");
             }
-        });
-        if files.is_empty() && product == Product::Consul {
-            let problem = "Consul reads only *.json and *.hcl, in lower case; rename the files";
-            return Err(SettingsError::file(
-                paths.first().cloned().unwrap_or_default(),
-                problem,
-            ));
+            (Product::Consul, ImportMode::Copy) if files.paths.is_empty() => {
+                return reject(
+                    "Consul reads only *.json and *.hcl, in lower case; rename the files",
+                );
+            }
+            _ => {}
         }
-        let (mut entries, mut options) = (Vec::new(), Vec::new());
-        for (path, contents) in files {
-            let contents = contents?;
-            entries.extend(contents.entries.into_iter().map(|entry| (path, entry)));
-            options.extend(contents.options);
-        }
+
         let mut import = Import {
-            product,
+            product: files.product,
             settings: toml::Table::new(),
             decisions: BTreeMap::new(),
             notes: Vec::new(),
         };
-        match import.product {
-            Product::Serf => {
-                // For Serf, an empty value does not replace an earlier one.
-                options.retain(|(_, value)| value != "");
-                import.convert_serf(merge(options));
-            }
-            Product::Consul => {
-                let options = merge(consul::flatten(options));
-                if consul::forbids_commands(&options) && entries.iter().any(|it| it.1.has_command())
-                {
-                    let decision = "checks could not run commands, but those in this file would; \
-                                    allow that, or remove them";
-                    import.refuse("enable_local_script_checks", decision);
-                }
-                import.convert_consul(options);
-            }
+        match files.product {
+            Product::Serf => import.convert_serf(files.options.clone()),
+            Product::Consul => import.convert_consul(files.options.clone()),
         }
-        import.convert_definitions(entries);
+        import.require_join(&files.options);
+        match mode {
+            ImportMode::Copy => import.copy_definitions(files),
+            ImportMode::Link => import.link_definitions(files, paths)?,
+        }
+
         if let Err(error) = check_text(&import.settings.to_string()) {
             import
                 .notes
@@ -144,6 +140,23 @@ impl Import {
         } = self;
         let decisions = undecided::render(&self.decisions);
         format!("# Converted from a {product:?} configuration.\n\n{decisions}{settings}")
+    }
+
+    /// An agent that has lost its only way to join would be a healthy cluster of one.
+    fn require_join(&mut self, options: &Options) {
+        let is_set = |option: &&str| {
+            options
+                .get(*option)
+                .is_some_and(|value| !consul::is_empty(value))
+        };
+        if let Some(option) = JOINING.into_iter().find(is_set)
+            && !self.settings.contains_key("join")
+            && !consul::is_lone_server(options)
+        {
+            let decision = "no join address was converted, so the agent would form a cluster of its \
+                            own; set join or join_command";
+            self.refuse(option, decision);
+        }
     }
 
     /// Naming a file that does not exist yet keeps the agent from starting unprotected.
@@ -274,71 +287,4 @@ impl Import {
             self.notes.push(note);
         }
     }
-}
-
-/// Unlike `--config`, both products read hidden files, which may hold their secrets.
-fn files_in(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
-    if !path.is_dir() {
-        return Ok(vec![path.into()]);
-    }
-    let listed = fs::read_dir(path).and_then(|all| all.map(|it| Ok(it?.path())).collect());
-    let mut files: Vec<PathBuf> = listed.map_err(|error| file::unreadable(path, &error))?;
-    files.retain(|file| has_suffix(&name_of(file).to_ascii_lowercase()) && !file.is_dir());
-    files.sort();
-    if files.is_empty() {
-        let problem = "directory has no *.json files and no *.hcl files; check the path";
-        return Err(SettingsError::file(path.into(), problem));
-    }
-    Ok(files)
-}
-
-fn name_of(path: &Path) -> String {
-    let name = path.file_name().unwrap_or_default();
-    name.to_string_lossy().into_owned()
-}
-
-fn has_suffix(name: &str) -> bool {
-    name.ends_with(".json") || name.ends_with(".hcl")
-}
-
-fn read_file(path: &Path) -> Result<Contents, SettingsError> {
-    let bytes = file::contents(path, Phase::Startup)?;
-    if bytes.trim_ascii().is_empty() {
-        return Ok(Contents::default());
-    }
-    let (entries, rest) = parse(path, file::decode(path, &bytes)?, Purpose::Import)?;
-    let options = rest.into_unread().into_iter();
-    let options = options
-        .map(|(name, value)| (name.to_ascii_lowercase(), value))
-        .collect();
-    Ok(Contents { entries, options })
-}
-
-/// Files are Consul's if something in them is, and nothing is Serf's.
-fn detect(files: &[(&Path, Result<Contents, SettingsError>)]) -> Product {
-    let readable = || files.iter().flat_map(|(_, contents)| contents);
-    let options = || readable().flat_map(|it| &it.options).map(|it| &*it.0);
-    let is_consul = files.iter().any(|(path, _)| has_hcl_name(path))
-        || readable().any(|it| !it.entries.is_empty())
-        || options().any(consul::is_distinctive);
-    match is_consul && !options().any(|it| serf::DISTINCTIVE.contains(&it)) {
-        true => Product::Consul,
-        false => Product::Serf,
-    }
-}
-
-/// Lists and tags accumulate, and other values replace earlier ones.
-fn merge(all: Vec<(String, Value)>) -> Options {
-    let mut options = Options::new();
-    for (option, value) in all {
-        if value.is_null() {
-            continue;
-        }
-        match (options.entry(option).or_default(), value) {
-            (Value::Array(earlier), Value::Array(items)) => earlier.extend(items),
-            (Value::Object(earlier), Value::Object(tags)) => earlier.extend(tags),
-            (earlier, value) => *earlier = value,
-        }
-    }
-    options
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Location, SettingsError};
 use super::keys::{self, Key, Kind};
+use super::link::Linked;
 use super::optional::Skipped;
 use super::{AgentConfig, Profile};
 use crate::daemon::handlers::Recipient;
@@ -32,6 +33,7 @@ pub(super) struct RawSettings {
     /// Service and check definitions, which only files can contain.
     pub(super) definitions: Definitions,
     pub(super) last_definition: Option<Location>,
+    pub(super) linked: Linked,
     pub(super) warnings: Vec<String>,
     pub(super) skipped: Skipped,
 }
@@ -99,6 +101,7 @@ impl RawSettings {
             }
         }
         settings.definitions.clone_from(&self.definitions);
+        settings.link.found.clone_from(&self.linked);
         Ok(settings)
     }
 }

@@ -7,7 +7,7 @@ use toml::de::DeValue;
 pub(super) const KEY: &str = "undecided";
 
 const HEAD: &str = "\
-# These restrictions could not be converted, so the agent refuses to start. Decide on each, edit the
+# These options could not be converted, so the agent refuses to start. Decide on each, edit the
 # settings below, and delete its line.
 ";
 
@@ -31,7 +31,7 @@ pub(super) fn problem(value: &DeValue<'_>) -> String {
         format!(" ({number}) {}: {decision}.", option.get_ref())
     });
     format!(
-        "the import could not convert every restriction; decide on each, and delete its line \
+        "the import could not convert every option; decide on each, and delete its line \
          that starts with {KEY}:{}",
         String::from_iter(decisions)
     )

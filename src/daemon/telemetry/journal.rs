@@ -71,6 +71,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
                     "resumed after a long suspension; cleared the member table and rejoining"
                 );
             }
+            Event::LeaveCompleted { expected: 0, .. } => {}
             Event::LeaveCompleted {
                 acknowledged,
                 expected,

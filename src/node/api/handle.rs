@@ -312,6 +312,12 @@ impl Node {
         self.depart(Driver::announce_restart).await
     }
 
+    /// Like [`leave`](Self::leave), without the announcement. Members list this one as dead.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn hand_over_and_stop(&self) -> Result<LeaveReport, Stopped> {
+        self.depart(Driver::hand_over).await
+    }
+
     async fn depart(
         &self,
         begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),

@@ -55,6 +55,14 @@ impl Driver {
         self.execute(Command::AnnounceRestart { timeout });
     }
 
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn hand_over(&mut self, reply: Sender<LeaveReport>) {
+        self.waiters.await_leave(reply);
+        self.expect_last_events();
+        let timeout = self.leave_timeout;
+        self.execute(Command::HandOver { timeout });
+    }
+
     /// Stops accepting events, and tells the core how many are still in the store.
     pub(super) fn expect_last_events(&mut self) {
         self.execute(Command::ExpectEvents(self.events.backlog().close()));

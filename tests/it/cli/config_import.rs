@@ -46,7 +46,7 @@ fn files_are_merged_into_a_valid_configuration() {
 fn dropped_options_are_listed_and_secrets_are_not_printed() {
     let (output, notes) = import(&[r#"{"encrypt_key": "SECRET", "rpc_auth": "SECRET",
         "discover": "web", "node_name": "a b", "tags": 3, "colour": "red",
-        "interface": "eth1", "bind": "0.0.0.0:5000"}"#]);
+        "interface": "eth1", "bind": "0.0.0.0:5000", "retry_join": ["seed"]}"#]);
     let text = clean(&output);
     for option in ["discover", "node_name", "tags", "colour"] {
         assert!(

@@ -323,3 +323,62 @@ fn an_id_that_differs_only_in_case_is_renamed_with_a_warning() {
     assert!(text.contains("id = \"web-82\""), "{text}");
     assert!(notes.contains("its ID is web-82"), "{notes}");
 }
+
+#[test]
+fn an_agent_that_has_lost_its_only_way_to_join_does_not_start() {
+    let cloud = r#"retry_join = ["provider=aws secret_access_key=SECRET"]"#;
+    let server = |peers| format!("{cloud} server = true bootstrap_expect = {peers}");
+    for (option, name, original) in [
+        ("retry_join", "consul.hcl", cloud),
+        ("retry_join", "consul.hcl", &server(3)),
+        (
+            "start_join",
+            "consul.hcl",
+            r#"start_join = ["{{ GetPrivateIP }}"]"#,
+        ),
+        (
+            "retry_join_ec2",
+            "consul.hcl",
+            r#"retry_join_ec2 { tag_key = "a" }"#,
+        ),
+        ("discover", "serf.json", r#"{"discover": "web"}"#),
+    ] {
+        assert_undecided(option, name, original);
+    }
+
+    for (name, original) in [
+        ("consul.hcl", server(1).as_str()),
+        ("consul.hcl", "server = true retry_join = []"),
+        ("consul.hcl", r#"retry_join = ["provider=aws", "seed"]"#),
+        ("consul.hcl", r#"retry_join_wan = ["provider=aws"]"#),
+        (
+            "serf.json",
+            r#"{"discover": "web", "start_join": ["seed"]}"#,
+        ),
+        ("serf.json", r#"{"discover": "", "retry_join": []}"#),
+    ] {
+        assert_valid(&import(&[(name, original)]).0);
+    }
+}
+
+#[test]
+fn the_locality_and_an_explicit_refusal_to_leave_are_converted() {
+    let locality = r#"locality { region = "eu" zone = "a" }"#;
+    let stays = r#"leave_on_sigterm = "off""#;
+    assert_converted(&[
+        (locality, &["region=eu", "zone=a"], &[]),
+        (
+            &format!(r#"node_meta {{ zone = "b" }} {locality}"#),
+            &["region=eu", "zone=b"],
+            &["zone=a"],
+        ),
+        ("leave_on_terminate = false", &[stays], &[]),
+        ("leave_on_terminate = true", &[], &[stays]),
+        ("server = true", &[], &[stays]),
+    ]);
+    let (serf, _) = import(&[(
+        "serf.json",
+        r#"{"role": "web", "leave_on_terminate": false}"#,
+    )]);
+    assert!(serf.contains(stays), "{serf}");
+}

@@ -97,3 +97,23 @@ fn a_host_that_follows_a_replaced_seed_logs_the_way_back() {
     clean(&host.command_line(command.trim_start_matches("rumord ")));
     all_alive([&new_seed, &host, &peer]);
 }
+
+#[test]
+fn an_agent_that_stops_without_leaving_hands_over_its_events_and_is_listed_as_dead() {
+    let flags = ["--leave-on-sigterm", "off", "--leave-timeout", "30s"];
+    let [mut stopping, peer, mut leaver] = Cluster::new(&flags).persistent().start();
+
+    // The event is too large for a datagram, so the paused peer must fetch it from its origin.
+    peer.signal(Signal::STOP);
+    clean(&stopping.command(&["event", "deploy", &"x".repeat(5000)]));
+    stopping.signal(Signal::TERM);
+    stopping.wait_for_status("/readyz", 503);
+    peer.signal(Signal::CONT);
+    assert!(stopping.wait_for_end().success());
+    assert_eq!(support::event_log::user_events(&peer).len(), 1);
+    peer.wait_for("the death", |table| member(table, "n1")["status"] == "dead");
+
+    clean(&leaver.command_line("leave"));
+    assert!(leaver.wait_for_end().success());
+    peer.wait_for("the leave", |table| member(table, "n3")["status"] == "left");
+}

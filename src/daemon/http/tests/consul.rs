@@ -483,7 +483,12 @@ async fn isolation_ends_a_blocking_query_with_an_error() {
 async fn key_value_and_session_routes_explain_their_absence() {
     let api = serve().await;
     for path in ["/v1/kv/?recurse", "/v1/kv/a/b?index=1", "/v1/session/list"] {
-        assert!(api.get(path).await.problem(501).contains("consensus"));
+        assert!(
+            api.get(path)
+                .await
+                .problem(501)
+                .contains("no key-value store")
+        );
     }
     api.get("/v1/kvetch").await.problem(404);
 }

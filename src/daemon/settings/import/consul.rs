@@ -13,15 +13,19 @@ use super::{DATA_DIR, Import, Options, serf};
 use crate::daemon::settings::values::on_or_off;
 
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
+/// The options of which either allows commands as checks.
+pub(in crate::daemon::settings) const SCRIPT_SWITCHES: [&str; 2] =
+    ["enable_script_checks", "enable_local_script_checks"];
 
 /// The blocks whose options are converted one by one.
-const SECTIONS: [&str; 11] = [
+const SECTIONS: [&str; 12] = [
     "acl",
     "addresses",
     "auto_config",
     "auto_encrypt",
     "dns_config",
     "http_config",
+    "locality",
     "ports",
     "tls",
     "tls.defaults",
@@ -55,12 +59,19 @@ pub(super) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
     options.into_iter().flat_map(expand).collect()
 }
 
-/// Whether the options say that no command may run as a check. Their absence does not, because it is
-/// usual to allow commands with a flag.
-pub(super) fn forbids_commands(options: &Options) -> bool {
-    let switches = ["enable_script_checks", "enable_local_script_checks"];
-    let values = switches.map(|it| options.get(it).and_then(Value::as_bool));
-    values.contains(&Some(false)) && !values.contains(&Some(true))
+/// Whether commands may run as checks. `None` if the options do not say, because it is usual to allow
+/// them with a flag.
+pub(super) fn allows_commands(options: &Options) -> Option<bool> {
+    let values = SCRIPT_SWITCHES.iter().filter_map(|&name| options.get(name));
+    values.map(|value| value == true || value == "true").max()
+}
+
+/// Whether the agent is a server that needs no other to start a cluster.
+pub(super) fn is_lone_server(options: &Options) -> bool {
+    options.get("bootstrap").is_some_and(|value| value == true)
+        || options
+            .get("bootstrap_expect")
+            .is_some_and(|value| value == 1)
 }
 
 impl Import {
@@ -78,6 +89,12 @@ impl Import {
         ] {
             self.set(name, name, default);
         }
+        for tag in ["region", "zone"] {
+            if let Some(value) = options.remove(&format!("locality.{tag}")) {
+                options.entry(format!("node_meta.{tag}")).or_insert(value);
+            }
+        }
+
         let access = self.convert_credentials(&mut options);
         self.convert_listeners(&mut options, &access);
         let port = self.convert_gossip(&mut options);
@@ -117,6 +134,9 @@ impl Import {
             }
             ("dns_config.enable_truncate", &Value::Bool(on)) => {
                 self.set(option, "dns_trim", &on_or_off(!on))
+            }
+            ("leave_on_terminate", &Value::Bool(on)) => {
+                self.set(option, "leave_on_sigterm", &on_or_off(on))
             }
             ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
             ("log_level", Value::String(text)) => {
@@ -168,7 +188,7 @@ impl Import {
     }
 }
 
-fn is_empty(value: &Value) -> bool {
+pub(super) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().all(is_empty),
         Value::Object(fields) => fields.values().all(is_empty),

@@ -1,25 +1,67 @@
-//! Converts Consul's definitions to `[[service]]` and `[[check]]` tables.
+//! Converts Consul's definitions to `[[service]]` and `[[check]]` tables, or links to them.
 
-use std::path::Path;
+use std::path::{self, PathBuf};
 
 use toml::{Table, Value};
 
-use super::Import;
+use super::{Files, Import, Product, consul};
 use crate::daemon::checks::{Check, CheckSpec};
-use crate::daemon::consul_format::file::Entry;
 use crate::daemon::registry::{Definition, Definitions};
+use crate::daemon::settings::error::SettingsError;
 use crate::daemon::settings::sources::RawSettings;
 use crate::member::ServiceInstance;
 
 impl Import {
-    pub(super) fn convert_definitions(&mut self, entries: Vec<(&Path, Entry)>) {
+    /// Refers to the `paths` of `files`, and notes the definitions that a start would skip.
+    pub(super) fn link_definitions(
+        &mut self,
+        mut files: Files,
+        paths: &[PathBuf],
+    ) -> Result<(), SettingsError> {
+        for path in paths {
+            let absolute = path::absolute(path)
+                .map_err(|error| SettingsError::unreadable(path.clone(), &error))?;
+            self.set("--link", "consul_config", &absolute.to_string_lossy());
+        }
+
+        // Consul would not have started with these files unless a flag had allowed their commands.
+        let has_flag = files.has_commands() && consul::allows_commands(&files.options).is_none();
+        if has_flag {
+            let name = "consul_script_checks";
+            self.set(name, name, "on");
+            self.note(name, "turned on, because the files contain script checks");
+        }
+
         let mut raw = RawSettings::default();
-        raw.add_usable(self.keep_last(entries));
+        files.link_into(&mut raw, has_flag);
+        self.notes.extend(raw.warnings);
         self.notes.extend(raw.skipped.messages());
-        let (all, mut services) = (raw.definitions, Vec::new());
+        Ok(())
+    }
+
+    pub(super) fn copy_definitions(&mut self, mut files: Files) {
+        if files.product == Product::Consul {
+            let note = "copied, so later edits of Consul's files are ignored; import with --link to \
+                        follow them";
+            self.note("services and checks", note);
+        }
+        if files.has_commands() && consul::allows_commands(&files.options) == Some(false) {
+            let decision = "checks could not run commands, but those in this file would; allow \
+                            that, or remove them";
+            self.refuse("enable_local_script_checks", decision);
+        }
+
+        let mut raw = RawSettings::default();
+        raw.add_usable(files.take_definitions(&mut self.notes));
+        self.notes.extend(raw.skipped.messages());
+        self.add_tables(&raw.definitions);
+    }
+
+    fn add_tables(&mut self, all: &Definitions) {
+        let mut services = Vec::new();
         for service in &all.services {
-            let (id, checks) = (&service.instance.id, checks_of(service, &all));
-            let ServiceInstance { name, port, .. } = &service.instance;
+            let checks = checks_of(service, all);
+            let ServiceInstance { id, name, port, .. } = &service.instance;
             if *id == format!("{name}-{port}")
                 && all.service(name).is_some_and(|it| it.instance.id != *name)
             {

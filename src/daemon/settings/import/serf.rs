@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{DATA_DIR, Import, Options, WRONG_TYPE, consul};
+use crate::daemon::settings::values::on_or_off;
 
 /// The options that are converted, and that Consul lacks.
 pub(super) const DISTINCTIVE: [&str; 11] = [
@@ -51,6 +52,9 @@ impl Import {
                 self.set(option, option, &text.to_ascii_lowercase())
             }
             ("event_handlers", Value::String(text)) => self.set(option, "event_handler", text),
+            ("leave_on_terminate", &Value::Bool(on)) => {
+                self.set(option, "leave_on_sigterm", &on_or_off(on))
+            }
             ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
             ("bind" | "advertise", Value::String(text)) => self.set_address(option, option, text),
             ("start_join" | "retry_join", Value::String(text)) => {
@@ -110,7 +114,7 @@ pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
         "statsd_addr" | "statsite_addr" => "metrics are served at /metrics for Prometheus",
         "enable_syslog" | "syslog_facility" => "logs go to stderr",
         "leave_on_terminate" | "skip_leave_on_interrupt" => {
-            "the agent leaves on SIGINT, and on SIGTERM unless restart_on_sigterm is on"
+            "the agent leaves on SIGINT, and on SIGTERM unless leave_on_sigterm is off"
         }
         "retry_interval" | "retry_max_attempts" | "reconnect_interval" => {
             "joins and reconnections are retried indefinitely, with backoff"

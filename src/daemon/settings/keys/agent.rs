@@ -150,6 +150,16 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
     Key {
+        name: "leave_on_sigterm",
+        value_name: "on|off",
+        heading: NODE,
+        help: "Leave the cluster on SIGTERM. If off, other members list the stopped agent as dead",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "off",
+        default: |settings| Some(on_or_off(settings.leave_on_sigterm)),
+        set: |settings, text| put(&mut settings.leave_on_sigterm, text),
+    },
+    Key {
         name: "restart_on_sigterm",
         value_name: "on|off",
         heading: NODE,
@@ -370,6 +380,30 @@ pub(super) static KEYS: &[Key] = &[
         example: "web=8080",
         default: |_| None,
         set: |settings, text| metadata::add_services(&mut settings.services, text),
+    },
+    Key {
+        name: "consul_config",
+        value_name: "PATH",
+        heading: METADATA,
+        help: "Consul configuration file or directory whose services and checks are read at each \
+               start and reload",
+        kind: Kind::List("consul_config"),
+        example: "/etc/consul.d",
+        default: |_| None,
+        set: |settings, text| {
+            settings.link.paths.push(Text::read(text)?);
+            Ok(())
+        },
+    },
+    Key {
+        name: "consul_script_checks",
+        value_name: "on|off",
+        heading: METADATA,
+        help: "Run the script checks in consul_config if its files neither allow nor forbid them",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(on_or_off(settings.link.allows_commands)),
+        set: |settings, text| put(&mut settings.link.allows_commands, text),
     },
     Key {
         name: "keep_suspects",

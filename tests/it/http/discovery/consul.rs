@@ -10,6 +10,7 @@ mod files;
 mod freshness;
 mod indexes;
 mod lifecycle;
+mod linked;
 mod nomad;
 mod proxies;
 mod registration;

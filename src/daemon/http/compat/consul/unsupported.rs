@@ -10,8 +10,7 @@ pub(crate) fn unsupported(path: &str) -> Option<Problem> {
     let mut segments = path.strip_prefix("/v1/")?.split('/');
     let reason = match (segments.next()?, segments.next()) {
         ("kv" | "session" | "txn", _) => {
-            "its key-value store and sessions need consensus, which gossip cannot provide; keep \
-             Consul or etcd for them"
+            "there are no sessions and no key-value store; keep Consul or etcd for them"
         }
         ("connect" | "discovery-chain" | "config", _)
         | ("agent" | "catalog" | "health", Some("connect" | "ingress" | "gateway-services")) => {

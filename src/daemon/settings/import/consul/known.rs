@@ -43,7 +43,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ),
     (
         "enable_script_checks enable_local_script_checks",
-        "command checks are allowed in files, and never over HTTP",
+        "command checks can be defined in files, and never over HTTP",
     ),
     (
         "disable_remote_exec",
@@ -73,7 +73,7 @@ const HARMLESS: &[(&str, &str)] = &[
          auto_reload_config cache check_* default_query_time \
          disable_anonymous_signature disable_host_node_id disable_http_unprintable_char_filter \
          disable_keyring_file disable_kv_key_validation disable_update_check discovery_max_stale \
-         enable_agent_tls_for_checks enable_debug experiments gossip_lan license_path locality \
+         enable_agent_tls_for_checks enable_debug experiments gossip_lan license_path locality.* \
          max_query_time node_id pid_file reporting retry_join_* retry_max tagged_addresses \
          use_streaming_backend http_api_response_headers http_config.response_headers \
          http_config.use_cache dns_config.a_record_limit dns_config.allow_stale \
@@ -90,8 +90,8 @@ const RESTRICTIONS: &str = "acl acl_* addresses auto_config auto_encrypt bind_ad
     serf_lan_* tls verify_*";
 
 /// The other top-level options that are converted, and that Serf lacks.
-const CONVERTED: &str =
-    "advertise_addr data_dir datacenter dns_config domain log_json node_meta recursor recursors";
+const CONVERTED: &str = "advertise_addr data_dir datacenter dns_config domain locality log_json \
+    node_meta recursor recursors";
 
 pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
     let row = HARMLESS.iter().find(|row| includes(row.0, option));

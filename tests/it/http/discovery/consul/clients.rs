@@ -19,10 +19,18 @@ pub(super) fn run<'a>(
     agent: &Agent,
     arguments: impl IntoIterator<Item = &'a str>,
 ) -> Output {
+    run_at(program, &agent.http, arguments)
+}
+
+pub(super) fn run_at<'a>(
+    program: &Path,
+    http: &str,
+    arguments: impl IntoIterator<Item = &'a str>,
+) -> Output {
     Command::new(program)
         .args(arguments)
         .env_clear()
-        .env("CONSUL_HTTP_ADDR", &agent.http)
+        .env("CONSUL_HTTP_ADDR", http)
         .env("CHECKPOINT_DISABLE", "1")
         .run()
 }

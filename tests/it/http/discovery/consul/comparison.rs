@@ -86,23 +86,41 @@ impl Pair {
 
     /// Like `start`, but appends both command lines to `wrapper`.
     pub(super) fn start_by(wrapper: &[&str], program: &Path, definitions: &Dir) -> Self {
-        Self::start_with(wrapper, program, definitions, &definitions.path(""))
+        Self::start_with(
+            wrapper,
+            program,
+            definitions,
+            &definitions.path(""),
+            Dir::new(),
+        )
     }
 
     /// Starts Consul with the files in `config`, and rumord with their import.
     pub(super) fn start_imported(program: &Path, config: &Dir) -> Self {
-        let imported = clean(&binary::run(&["config", "import", &config.path("")], &[]));
-        let dir = Dir::new();
-        Self::start_with(
-            &["env"],
-            program,
-            config,
-            &dir.write("rumord.toml", &imported),
-        )
+        Self::start_converted(program, config, &[])
     }
 
-    fn start_with(wrapper: &[&str], program: &Path, for_consul: &Dir, for_rumord: &str) -> Self {
-        let (address, dir) = (own_address(), Dir::new());
+    /// Like `start_imported`, with `--link`.
+    pub(super) fn start_linked(program: &Path, config: &Dir) -> Self {
+        Self::start_converted(program, config, &["--link"])
+    }
+
+    fn start_converted(program: &Path, config: &Dir, flags: &[&str]) -> Self {
+        let path = config.path("");
+        let line = [&["config", "import", &path], flags].concat();
+        let dir = Dir::new();
+        let imported = dir.write("rumord.toml", &clean(&binary::run(&line, &[])));
+        Self::start_with(&["env"], program, config, &imported, dir)
+    }
+
+    fn start_with(
+        wrapper: &[&str],
+        program: &Path,
+        for_consul: &Dir,
+        for_rumord: &str,
+        dir: Dir,
+    ) -> Self {
+        let address = own_address();
         let (process, consul) = start_consul(wrapper, program, address, &dir, &for_consul.path(""));
         let flags = format!(
             "--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address} --config"

@@ -1,0 +1,187 @@
+//! After `config import --link`, an agent follows the edits in Consul's directory.
+
+use std::fs;
+
+use serde_json::json;
+use support::tools::{clean, failed};
+use support::{Agent, Dir, binary, poll, unstartable};
+
+use super::clients::run_at;
+use super::comparison::{Pair, compare};
+use super::{find, get};
+
+const WEB: &str = r#"service { name = "web" port = 80 }"#;
+
+/// Consul's directory, and a directory for the imported settings.
+struct Host {
+    consul: Dir,
+    own: Dir,
+}
+
+impl Host {
+    fn new() -> Self {
+        Host {
+            consul: Dir::new(),
+            own: Dir::new(),
+        }
+    }
+
+    /// Imports the directory and starts an agent. Also returns the import's warnings.
+    fn start(&self, flags: &[&str]) -> (Agent, String) {
+        let path = self.consul.path("");
+        let output = binary::run(&[&["config", "import", &path], flags].concat(), &[]);
+        let file = self.own.write("rumord.toml", &clean(&output));
+        let agent = Agent::start("n1", &["--config", &file, "--dns", "off"]);
+        (agent, String::from_utf8_lossy(&output.stderr).into())
+    }
+
+    /// Defines a service check and a node check that both leave a mark.
+    fn add_scripts(&self) {
+        let check =
+            json!({"name": "mark", "args": ["touch", self.own.path("ran")], "interval": "1s"});
+        let file = json!({"service": {"name": "job", "check": check}, "check": check});
+        self.consul.write("job.json", &file.to_string());
+    }
+
+    fn has_run_a_script(&self) -> bool {
+        fs::exists(self.own.path("ran")).unwrap()
+    }
+}
+
+#[test]
+fn edits_and_reloads_have_the_same_effect_as_in_consul() {
+    let Some(program) = find("consul") else {
+        return;
+    };
+    let dir = Dir::new();
+    dir.write("agent.json", r#"{"disable_update_check": true}"#);
+    dir.write("web.hcl", WEB);
+    let pair = Pair::start_linked(&program, &dir);
+
+    let db = r#"{"service": {"name": "db", "port": 5432, "check": {"ttl": "1h"}}}"#;
+    for (name, text) in [
+        ("db.json", Some(db)),
+        ("web.hcl", Some(&WEB.replace("80", "81"))),
+        (
+            "z-override.json",
+            Some(r#"{"service": {"name": "web", "port": 82}}"#),
+        ),
+        (".hidden.hcl", Some(r#"service { name = "cache" }"#)),
+        ("db.json", Some(&db.replace("5432", "5433"))),
+        ("web.hcl.bak", Some("{")),
+        ("z-override.json", None),
+        (".hidden.hcl", Some("")),
+        ("db.json", None),
+        ("web.hcl", None),
+    ] {
+        match text {
+            Some(text) => drop(dir.write(name, text)),
+            None => fs::remove_file(dir.path(name)).unwrap(),
+        }
+        for server in &pair.servers {
+            clean(&run_at(&program, &server.http, ["reload"]));
+        }
+        compare("200 GET agent/services", &pair.servers);
+        compare("200 GET agent/checks", &pair.servers);
+    }
+}
+
+#[test]
+fn a_plain_import_copies_and_says_that_edits_are_ignored() {
+    let host = Host::new();
+    let file = host.consul.write("web.hcl", WEB);
+    let (agent, notes) = host.start(&[]);
+    assert!(
+        notes.contains("later edits") && notes.contains("--link"),
+        "{notes}"
+    );
+
+    fs::remove_file(file).unwrap();
+    clean(&agent.command(&["reload"]));
+    assert_eq!(get(&agent, "agent/service/web")["Port"], 80);
+}
+
+#[test]
+fn only_an_empty_directory_removes_the_services() {
+    let host = Host::new();
+    host.consul.write("web.hcl", WEB);
+    let (agent, _) = host.start(&["--link"]);
+    let assert_refused = |cause: &str| {
+        assert!(failed(&agent.command(&["reload"]), 1).contains(cause));
+        assert_eq!(get(&agent, "agent/service/web")["Port"], 80);
+    };
+
+    host.consul.write("web.hcl", &WEB.replace("port", "prot"));
+    assert_refused("prot");
+    host.consul.write("web.hcl", "service {");
+    assert_refused("invalid HCL");
+    assert!(unstartable(&["--config", &host.own.path("rumord.toml")]).contains("web.hcl"));
+    fs::remove_dir_all(host.consul.path("")).unwrap();
+    assert_refused("cannot be read");
+
+    fs::create_dir(host.consul.path("")).unwrap();
+    clean(&agent.command(&["reload"]));
+    assert_eq!(get(&agent, "agent/services"), json!({}));
+}
+
+#[test]
+fn a_reload_warns_of_the_edits_that_it_ignores() {
+    let host = Host::new();
+    let (agent, _) = host.start(&["--link"]);
+    host.consul.write("agent.hcl", r#"encrypt = "SECRET""#);
+    host.consul.write(
+        "web.hcl",
+        r#"service { name = "web" connect { sidecar_service {} } }"#,
+    );
+
+    let output = agent.command(&["reload"]);
+    let said = clean(&output) + &String::from_utf8_lossy(&output.stderr);
+    assert!(
+        said.contains("change of encrypt") && said.contains("connect block"),
+        "{said}"
+    );
+    assert!(!said.contains("SECRET"));
+    assert_eq!(get(&agent, "agent/service/web")["Service"], "web");
+}
+
+#[test]
+fn forbidden_scripts_never_run_and_their_instance_is_not_offered() {
+    let host = Host::new();
+    host.consul
+        .write("agent.hcl", "enable_script_checks = false");
+    host.add_scripts();
+    let (agent, notes) = host.start(&["--link"]);
+
+    assert!(notes.contains("do not allow script checks"), "{notes}");
+    assert_eq!(get(&agent, "agent/service/job")["Service"], "job");
+    assert_eq!(get(&agent, "health/service/job?passing"), json!([]));
+    let checks = get(&agent, "agent/checks");
+    assert!(
+        checks["mark"].is_null() && checks["service:job"].is_null(),
+        "{checks}"
+    );
+    assert!(!host.has_run_a_script());
+}
+
+#[test]
+fn the_first_script_needs_the_permission_of_the_files() {
+    let host = Host::new();
+    let (agent, _) = host.start(&["--link"]);
+    host.add_scripts();
+    assert!(failed(&agent.command(&["reload"]), 1).contains("enable_local_script_checks"));
+    assert!(!host.has_run_a_script());
+
+    host.consul
+        .write("agent.hcl", "enable_local_script_checks = true");
+    clean(&agent.command(&["reload"]));
+    poll("a run", || host.has_run_a_script().then_some(()));
+}
+
+#[test]
+fn scripts_that_a_flag_allowed_keep_running() {
+    let host = Host::new();
+    host.add_scripts();
+    let (_agent, notes) = host.start(&["--link"]);
+    assert!(notes.contains("consul_script_checks"), "{notes}");
+    poll("a run", || host.has_run_a_script().then_some(()));
+}
