@@ -30,9 +30,7 @@ use crate::node::Node;
 pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
 /// Settings that can change at run time, in addition to handlers and webhooks.
-const RELOADABLE: [&str; 9] = [
-    "consul_config",
-    "consul_script_checks",
+const RELOADABLE: [&str; 7] = [
     "event_handler",
     "join",
     "join_command",
@@ -122,8 +120,12 @@ impl Reloader {
 
     async fn reload(&mut self, settings: &mut AgentConfig, keys: &mut KeyFile) -> api::Reload {
         let mut report = Report::default();
-        let read = self.read().await;
-        match read.and_then(|read| settings.skipped.accept(&read.skipped).map(|()| read)) {
+        let read = self.read().await.and_then(|read| {
+            settings.link.check_edits(&read.link)?;
+            settings.skipped.accept(&read.skipped)?;
+            Ok(read)
+        });
+        match read {
             Ok(read) => {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
@@ -153,7 +155,8 @@ impl Reloader {
         for warning in &read.warnings {
             report.warn(warning.clone());
         }
-        if let Some(warning) = settings.link.ignored_edits(&read.link) {
+        // The link's settings take effect through the services.
+        if let Some(warning) = settings.link.reload(&read.link) {
             report.warn(warning);
         }
 
@@ -180,7 +183,6 @@ impl Reloader {
         self.seeds.reload(&read);
         settings.join.clone_from(&read.join);
         settings.join_command.clone_from(&read.join_command);
-        settings.link.clone_from(&read.link);
 
         // Unchanged services are applied too, which restores those that were deregistered.
         if !changed.contains(&"service") {
@@ -190,8 +192,6 @@ impl Reloader {
             let result = match key {
                 // Applied above.
                 "event_handler" | "join" | "join_command" => Ok(()),
-                // These take effect through the services.
-                "consul_config" | "consul_script_checks" => Ok(()),
                 "tag" => metadata::apply_tags(&self.node, &self.registry, settings, &read).await,
                 "service" => metadata::apply_services(&self.registry, settings, &read).await,
                 "sealing" => self.apply_sealing(settings, &read).await,

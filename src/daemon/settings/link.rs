@@ -23,11 +23,31 @@ pub(crate) struct Linked {
     pub(crate) files: Vec<PathBuf>,
     /// A hash of each option that only an import converts. The values may be secrets.
     options: BTreeMap<String, u64>,
+    unknown: Vec<(PathBuf, String)>,
 }
 
 impl Link {
-    /// A warning about the edits in `reloaded` that have no effect.
-    pub(crate) fn ignored_edits(&self, reloaded: &Link) -> Option<String> {
+    /// Fails if an edit has added an unknown key, because a mistyped `service` must not remove a running one.
+    pub(crate) fn check_edits(&self, reloaded: &Link) -> Result<(), String> {
+        let mut unknown = reloaded.found.unknown.iter();
+        match unknown.find(|key| !self.found.unknown.contains(key)) {
+            Some(key) => Err(format!(
+                "{}; correct it, or restart the agent to ignore it",
+                describe_unknown(key)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Takes over the settings of a reload. Returns a warning about the edits that have had no effect since
+    /// the paths were first read.
+    pub(crate) fn reload(&mut self, reloaded: &Link) -> Option<String> {
+        if self.paths != reloaded.paths {
+            self.clone_from(reloaded);
+        }
+        self.allows_commands = reloaded.allows_commands;
+        self.found.unknown.clone_from(&reloaded.found.unknown);
+
         let old = &self.found.options;
         let new = &reloaded.found.options;
         let edited: BTreeSet<_> = old
@@ -37,10 +57,10 @@ impl Link {
             .map(String::as_str)
             .collect();
 
-        (self.paths == reloaded.paths && !edited.is_empty()).then(|| {
+        (!edited.is_empty()).then(|| {
             format!(
                 "consul_config: the change of {} has no effect, because only services and checks \
-                 are linked; import the files again",
+                 are linked; import the files again, and restart the agent",
                 Vec::from_iter(edited).join(", ").escape_debug()
             )
         })
@@ -52,18 +72,39 @@ pub(super) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
     if raw.last("consul_config").is_none() {
         return Ok(());
     }
-    let link = raw.apply()?.link;
-    let mut files = Files::read(&link.paths, Some(Product::Consul), ImportMode::Link)?;
-    files.link_into(raw, link.allows_commands);
+    let config = raw.apply()?;
+    let mut files = Files::read(&config.link.paths, Some(Product::Consul), ImportMode::Link)?;
+
+    // A copy from an earlier import would outlast the edits of its original.
+    let own = config.all_definitions().unwrap_or_default();
+    if let Some((path, id)) = files.services().find(|(_, id)| own.service(id).is_some()) {
+        let problem = format!(
+            "service {id:?} is also in rumord's own settings; delete it there, or replace them by a \
+             new import with --link"
+        );
+        return Err(SettingsError::file(path.into(), &problem));
+    }
+
+    files.link_into(raw, config.link.allows_commands);
+    raw.warnings
+        .extend(files.unknown.iter().map(describe_unknown));
 
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let options = files.options.into_iter();
     raw.linked = Linked {
         files: files.paths,
+        unknown: files.unknown,
         options: options
             .filter(|(name, _)| !SCRIPT_SWITCHES.contains(&name.as_str()))
             .map(|(name, value)| (name, hasher.hash_one(value)))
             .collect(),
     };
     Ok(())
+}
+
+fn describe_unknown((path, key): &(PathBuf, String)) -> String {
+    format!(
+        "{}: the key {key:?} is not a service, a check or a known option",
+        path.display()
+    )
 }

@@ -8,7 +8,7 @@ mod listeners;
 use serde_json::Value;
 
 use self::hosts::bracketed;
-pub(super) use self::known::{is_distinctive, is_restriction};
+pub(super) use self::known::{is_distinctive, is_known, is_restriction};
 use super::{DATA_DIR, Import, Options, serf};
 use crate::daemon::settings::values::on_or_off;
 

@@ -24,12 +24,17 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
-        // Consul would not have started with these files unless a flag had allowed their commands.
-        let has_flag = files.has_commands() && consul::allows_commands(&files.options).is_none();
+        // Consul would not have started with commands unless the files or a flag had allowed them.
+        let permission = consul::allows_commands(&files.options);
+        let has_flag = files.has_commands() && permission.is_none();
         if has_flag {
             let name = "consul_script_checks";
             self.set(name, name, "on");
             self.note(name, "turned on, because the files contain script checks");
+        } else if files.has_commands() && permission == Some(false) {
+            let decision = "the files forbid their own script checks; set this option to true in \
+                            them, or let the agent skip those checks";
+            self.refuse("enable_local_script_checks", decision);
         }
 
         let mut raw = RawSettings::default();

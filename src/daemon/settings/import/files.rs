@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{ImportMode, Options, Product, consul, duplicates, serf};
-use crate::daemon::consul_format::file::{Entry, Purpose};
+use crate::daemon::consul_format::file::{Entry, Id, Purpose};
 use crate::daemon::files::is_special;
 use crate::daemon::settings::consul::{has_hcl_name, parse};
 use crate::daemon::settings::error::SettingsError;
@@ -21,6 +21,8 @@ pub(in crate::daemon::settings) struct Files {
     pub product: Product,
     pub paths: Vec<PathBuf>,
     pub options: Options,
+    /// The top-level keys that are not known as options of Consul, with their files.
+    pub unknown: Vec<(PathBuf, String)>,
     /// The definitions, each with the index of its path.
     entries: Vec<(usize, Entry)>,
 }
@@ -63,8 +65,12 @@ impl Files {
         let mut paths = Vec::new();
         let mut entries = Vec::new();
         let mut options = Vec::new();
+        let mut unknown = Vec::new();
         for (index, (path, contents)) in files.into_iter().enumerate() {
             let contents = contents?;
+            let keys = contents.options.iter().map(|(key, _)| key);
+            let keys = keys.filter(|key| !consul::is_known(key));
+            unknown.extend(keys.map(|key| (path.clone(), key.clone())));
             paths.push(path);
             entries.extend(contents.entries.into_iter().map(|entry| (index, entry)));
             options.extend(contents.options);
@@ -78,12 +84,23 @@ impl Files {
             product,
             paths,
             options: merge(options),
+            unknown,
             entries,
         })
     }
 
     pub(super) fn has_commands(&self) -> bool {
         self.entries.iter().any(|(_, entry)| entry.has_command())
+    }
+
+    /// The IDs of the services, with their files.
+    pub fn services(&self) -> impl Iterator<Item = (&Path, &str)> {
+        self.entries
+            .iter()
+            .filter_map(|(index, entry)| match &entry.id {
+                Some(Id::Service(id)) => Some((self.paths[*index].as_path(), id.as_str())),
+                _ => None,
+            })
     }
 
     /// Takes the definitions that no later one replaces, with their files.

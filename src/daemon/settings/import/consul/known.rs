@@ -93,6 +93,9 @@ const RESTRICTIONS: &str = "acl acl_* addresses auto_config auto_encrypt bind_ad
 const CONVERTED: &str = "advertise_addr data_dir datacenter dns_config domain locality log_json \
     node_meta recursor recursors";
 
+/// The options that are converted, and that Serf has too.
+const SHARED: &str = "log_level node_name reconnect_timeout retry_join start_join";
+
 pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
     let row = HARMLESS.iter().find(|row| includes(row.0, option));
     row.map(|row| row.1)
@@ -105,6 +108,13 @@ pub(in crate::daemon::settings::import) fn is_restriction(option: &str) -> bool 
 /// Whether Consul has this top-level option and Serf does not.
 pub(in crate::daemon::settings::import) fn is_distinctive(option: &str) -> bool {
     is_restriction(option) || includes(CONVERTED, option) || reason_to_skip(option).is_some()
+}
+
+/// Whether the import knows this top-level option.
+pub(in crate::daemon::settings::import) fn is_known(option: &str) -> bool {
+    is_distinctive(option)
+        || includes(SHARED, option)
+        || super::serf::reason_to_skip(option).is_some()
 }
 
 fn includes(patterns: &str, option: &str) -> bool {

@@ -30,7 +30,8 @@ impl Host {
     fn start(&self, flags: &[&str]) -> (Agent, String) {
         let path = self.consul.path("");
         let output = binary::run(&[&["config", "import", &path], flags].concat(), &[]);
-        let file = self.own.write("rumord.toml", &clean(&output));
+        let decided = clean(&output).replace("undecided.", "# ");
+        let file = self.own.write("rumord.toml", &decided);
         let agent = Agent::start("n1", &["--config", &file, "--dns", "off"]);
         (agent, String::from_utf8_lossy(&output.stderr).into())
     }
@@ -96,6 +97,14 @@ fn a_plain_import_copies_and_says_that_edits_are_ignored() {
         "{notes}"
     );
 
+    let both = [
+        "--config",
+        &host.own.path("rumord.toml"),
+        "--consul-config",
+        &file,
+    ];
+    assert!(unstartable(&both).contains("also in rumord's own settings"));
+
     fs::remove_file(file).unwrap();
     clean(&agent.command(&["reload"]));
     assert_eq!(get(&agent, "agent/service/web")["Port"], 80);
@@ -113,6 +122,9 @@ fn only_an_empty_directory_removes_the_services() {
 
     host.consul.write("web.hcl", &WEB.replace("port", "prot"));
     assert_refused("prot");
+    host.consul
+        .write("web.hcl", &WEB.replace("service", "servce"));
+    assert_refused("servce");
     host.consul.write("web.hcl", "service {");
     assert_refused("invalid HCL");
     assert!(unstartable(&["--config", &host.own.path("rumord.toml")]).contains("web.hcl"));
@@ -134,6 +146,8 @@ fn a_reload_warns_of_the_edits_that_it_ignores() {
         r#"service { name = "web" connect { sidecar_service {} } }"#,
     );
 
+    // The warning lasts as long as the difference.
+    clean(&agent.command(&["reload"]));
     let output = agent.command(&["reload"]);
     let said = clean(&output) + &String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -152,7 +166,7 @@ fn forbidden_scripts_never_run_and_their_instance_is_not_offered() {
     host.add_scripts();
     let (agent, notes) = host.start(&["--link"]);
 
-    assert!(notes.contains("do not allow script checks"), "{notes}");
+    assert!(notes.contains("until you decide"), "{notes}");
     assert_eq!(get(&agent, "agent/service/job")["Service"], "job");
     assert_eq!(get(&agent, "health/service/job?passing"), json!([]));
     let checks = get(&agent, "agent/checks");
