@@ -173,6 +173,7 @@ impl Task {
                 self.turn.lock().await
             };
             let turn = tokio::select! {
+                biased;
                 _ = ticks.tick() => None,
                 turn = early => Some(turn),
             };
