@@ -100,6 +100,8 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
     let (number, payload) = (script.byte(), script.piece());
     let text = String::from_utf8_lossy(payload).into_owned();
     let instance = instance(number);
+    let seconds = Duration::from_secs(number.into());
+
     match opcode {
         Opcode::Register => {
             let change = ServiceChange::Put(instance.with_tag(text));
@@ -118,7 +120,7 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
             name: "echo",
             payload,
             members: &[1, 2, 3, 4, 5].map(name),
-            timeout: Duration::from_secs(number.into()),
+            timeout: seconds,
         }),
         Opcode::RefreshCoordinates => execute(Command::RefreshCoordinates),
         Opcode::SetAddress => {
@@ -143,9 +145,8 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
             execute(Input::Publish { events }.into());
         }
         Opcode::RestoreEventAges => {
-            let age = Duration::from_secs(number.into());
             let event = event(1, 1, Vec::new()).event_ref();
-            execute(Command::RestoreEventAges(&[(event, age)]));
+            execute(Command::RestoreEventAges(&[(event, seconds)]));
         }
         Opcode::RejectEvents => {
             let event = event(1, number.into(), Vec::new()).event_ref();
@@ -157,12 +158,11 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
             execute(Command::RestoreHandover(upto));
         }
         Opcode::RestorePeerAges => {
-            let age = Duration::from_secs(number.into());
-            execute(Command::RestorePeerAges(&[(name(1), age)]));
+            execute(Command::RestorePeerAges(&[(name(1), seconds)]));
         }
         Opcode::AwaitCheckpoint => execute(Command::AwaitCheckpoint {
             mark: number.into(),
-            length: Duration::from_secs(number.into()),
+            length: seconds,
         }),
         Opcode::SetTags => {
             let tags = (0..2 * u16::from(number)).map(|key| (key.to_string(), text.clone()));
@@ -172,12 +172,8 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
         Opcode::SetTag => execute(Command::SetTag(&text, text.get(number.into()..))),
         Opcode::RestoreView => restore_view(number, execute),
         Opcode::ExpectEvents => execute(Command::ExpectEvents(number.into())),
-        Opcode::HandOver => execute(Command::HandOver {
-            timeout: Duration::from_secs(number.into()),
-        }),
-        Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
-            timeout: Duration::from_secs(number.into()),
-        }),
+        Opcode::HandOver => execute(Command::HandOver { timeout: seconds }),
+        Opcode::AnnounceRestart => execute(Command::AnnounceRestart { timeout: seconds }),
     }
 }
 

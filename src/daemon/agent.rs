@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
-use self::shutdown::Serving;
+use self::shutdown::{OnSigterm, Serving};
 use super::catalog::{Views, retirement};
 use super::credentials::Credentials;
 use super::descriptors;
@@ -134,8 +134,7 @@ pub(crate) async fn run_configured(
         store,
         supervisor,
         leave_timeout: settings.leave_timeout,
-        restart_on_sigterm: settings.restart_on_sigterm,
-        leave_on_sigterm: settings.leave_on_sigterm,
+        on_sigterm: OnSigterm::of(&settings),
     };
     reloading.spawn(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;

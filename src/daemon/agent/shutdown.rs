@@ -11,6 +11,7 @@ use crate::daemon::http::RestartReply;
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
 use crate::daemon::registry::Registry;
+use crate::daemon::settings::AgentConfig;
 use crate::daemon::store::SqliteStore;
 use crate::member::Status;
 use crate::node::{LeaveReport, Node, StopCause, Stopped};
@@ -31,8 +32,27 @@ pub(super) struct Serving {
     pub(super) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
     pub(super) leave_timeout: Duration,
-    pub(super) restart_on_sigterm: bool,
-    pub(super) leave_on_sigterm: bool,
+    pub(super) on_sigterm: OnSigterm,
+}
+
+/// The departure that SIGTERM causes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnSigterm {
+    Leave,
+    Restart,
+    Stop,
+}
+
+impl OnSigterm {
+    pub(super) fn of(settings: &AgentConfig) -> Self {
+        if settings.restart_on_sigterm {
+            OnSigterm::Restart
+        } else if settings.leave_on_sigterm {
+            OnSigterm::Leave
+        } else {
+            OnSigterm::Stop
+        }
+    }
 }
 
 /// The process's next step after the agent has stopped.
@@ -94,14 +114,15 @@ impl Serving {
         let limit = self.leave_timeout + LEAVE_MARGIN;
         let mut outcome = Ok(Ending::Exit);
         let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
-            || (self.restart_on_sigterm && matches!(cause, Cause::Signal(Request::Terminate)));
+            || (self.on_sigterm == OnSigterm::Restart
+                && matches!(cause, Cause::Signal(Request::Terminate)));
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
             Cause::Signal(request) if is_restart => {
                 tracing::info!(cause = request.as_str(), "announcing a restart");
                 announce("restart", node.announce_restart(), limit).await;
             }
-            Cause::Signal(request @ Request::Terminate) if !self.leave_on_sigterm => {
+            Cause::Signal(request @ Request::Terminate) if self.on_sigterm == OnSigterm::Stop => {
                 tracing::info!(cause = request.as_str(), "stopping without a leave");
                 announce("handover", node.hand_over_and_stop(), limit).await;
             }
