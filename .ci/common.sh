@@ -13,8 +13,6 @@ declare -A releases=(
 )
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 oldest_bin=$cache/rust-$oldest_rust/bin
-# The feature `runtime` must compile for these targets. No test runs on them.
-other_systems=(x86_64-apple-darwin x86_64-pc-windows-msvc)
 
 export RUMORD_CI_STARTED=${RUMORD_CI_STARTED:-$EPOCHSECONDS}
 step() { printf '\n== %s (at %d s)\n' "$*" $((EPOCHSECONDS - RUMORD_CI_STARTED)); }
@@ -25,6 +23,27 @@ lint() {
     rustfmt --edition 2024 --check fuzz/fuzz_targets/*.rs
     step "clippy"
     cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+}
+
+# Installs system packages, which works only as root on Debian or Ubuntu.
+install_packages() {
+    (($#)) || return 0
+    if [[ $(id -u) -ne 0 ]] || ! command -v apt-get >/dev/null; then
+        echo "install these packages first: $*" >&2
+        exit 1
+    fi
+    # The tests start these programs themselves, so their services must not start.
+    (
+        policy=/usr/sbin/policy-rc.d
+        if [[ ! -e $policy ]]; then
+            trap 'rm -f "$policy"' EXIT
+            printf '#!/bin/sh\nexit 101\n' >"$policy"
+            chmod +x "$policy"
+        fi
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive \
+            apt-get install -qq -y --no-install-recommends "$@"
+    )
 }
 
 # Removes the builds of the workspace's own crates, and passes its arguments to `cargo clean`. Cargo

@@ -25,6 +25,7 @@
 //! | [`wire`] | frames, messages, bounded decoding and encryption |
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
 //! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
+//! | `system` | the calls that differ between operating systems |
 //! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
 //! | `connector` | outgoing TCP, TLS and HTTP for webhooks, checks and the follower |
 //! | `follower` | HTTP clients for programs that are not members |
@@ -90,14 +91,22 @@
 
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(all(feature = "store", not(unix)), allow(unused))]
+
+// The modules that need Unix are left out below, so that this is the only error.
+#[cfg(all(feature = "store", not(unix)))]
+compile_error!(
+    "rumord's agent, and its features `store`, `status`, `daemon` and `locks`, need Linux or macOS; to \
+     embed a node here, set `default-features = false, features = [\"runtime\"]`"
+);
 
 #[cfg(any(feature = "follower", feature = "serde"))]
 mod api;
-#[cfg(feature = "daemon")]
+#[cfg(all(feature = "daemon", unix))]
 pub mod cli;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 mod connector;
-#[cfg(feature = "serde")]
+#[cfg(all(feature = "serde", any(unix, not(feature = "store"))))]
 pub mod daemon;
 #[cfg(feature = "follower")]
 pub mod follower;
@@ -114,6 +123,8 @@ pub mod security {}
 pub mod situation;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod sorted;
+#[cfg(feature = "runtime")]
+mod system;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod time;
 #[cfg(feature = "serde-config")]

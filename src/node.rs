@@ -39,8 +39,6 @@ pub use api::peer::Peer;
 pub use api::ring_changes::{RingChange, RingChanges};
 pub use api::subscription::{Notice, Subscription};
 pub use api::tag_changes::TagChanges;
-#[cfg(feature = "store")]
-pub(crate) use clock::uptime;
 pub use crypto::key_text;
 pub use discovery::attempt::JoinAttempt;
 #[cfg(feature = "daemon")]
@@ -66,8 +64,6 @@ pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 pub(crate) use net::channels::connection::Channel;
 #[cfg(feature = "daemon")]
 pub(crate) use net::network::Network;
-#[cfg(feature = "daemon")]
-pub(crate) use net::packet_info;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 pub(crate) use net::resolver::{Resolver, Stale};
 #[cfg(feature = "daemon")]

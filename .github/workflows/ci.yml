@@ -1,4 +1,5 @@
-# Runs .ci/run for every pull request, and .ci/run --full once a week.
+# Runs .ci/run for every pull request, and .ci/run --full once a week. Two more jobs test macOS and
+# Windows.
 name: ci
 
 on:
@@ -48,3 +49,24 @@ jobs:
         with:
           path: ${{ env.RUMORD_CI_CACHE }}
           key: ${{ steps.cache.outputs.cache-primary-key }}
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      # This is the README's command.
+      - run: cargo test --all-features --no-fail-fast
+
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      - run: cargo test --locked --package rumord-portable

@@ -1,15 +1,9 @@
 //! `rumord lock`, `rumord locks` and `rumord voters`.
 
-mod descendants;
-mod guard;
-mod holder;
-mod link;
+mod arguments;
 mod list;
-mod process;
-mod signals;
 mod voters;
-mod waiter;
-mod witness;
+#[cfg(target_os = "linux")]
 mod wrapper;
 
 use clap::Subcommand;
@@ -19,7 +13,7 @@ use super::Failure;
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
     /// Run a command while holding a cluster-wide lock
-    Lock(wrapper::Arguments),
+    Lock(arguments::Arguments),
     /// List the held locks
     Locks(list::Arguments),
     /// Show, set up or replace the voters that grant locks
@@ -31,5 +25,18 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         Command::Lock(arguments) => wrapper::run(arguments),
         Command::Locks(arguments) => list::run(arguments),
         Command::Voters(arguments) => voters::run(arguments),
+    }
+}
+
+/// Only Linux lets the wrapper find all descendants of its command, to end them before the lease does.
+#[cfg(not(target_os = "linux"))]
+mod wrapper {
+    use super::arguments::Arguments;
+    use crate::cli::Failure;
+
+    pub(super) fn run(_: &Arguments) -> Result<(), Failure> {
+        let message = "`rumord lock` needs Linux, because the command could outlive its lock on this \
+                       system; take the lock through the HTTP API or the library instead";
+        Err(Failure::new(1, message.to_owned()))
     }
 }

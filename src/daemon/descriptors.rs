@@ -5,6 +5,8 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 /// Enough for all HTTP connections, checks and gossip. The agent asks for no more, because its
 /// children inherit the limit and some programs loop over every possible descriptor.
 const WANTED: u64 = 16_384;
+/// macOS reports no hard limit, but may refuse more than this.
+const UNSTATED_MAX: u64 = 10_240;
 
 /// The descriptors that clients can cause the agent to hold. The rest is reserved for gossip,
 /// voters and the parts with small fixed limits: the store, lookups and handlers.
@@ -43,7 +45,7 @@ pub(super) fn shares() -> Shares {
 /// Raises the soft limit, which is often 1,024, as far as the hard limit allows.
 pub(super) fn raise_limit() {
     let mut limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED));
+    let wanted = limit.maximum.unwrap_or(UNSTATED_MAX).min(WANTED);
     if limit.current.is_some_and(|current| current < wanted) {
         limit.current = Some(wanted);
         if let Err(error) = setrlimit(Resource::Nofile, limit) {

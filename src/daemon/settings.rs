@@ -44,6 +44,7 @@ use std::time::Duration;
 use crate::member::{Attribute, NodeName, Service, Tags};
 use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
+use crate::system::host::host_name;
 
 use super::dns::{Policy, Zone};
 use super::handlers::Recipient;
@@ -237,10 +238,7 @@ impl AgentConfig {
         addresses::resolve_listeners(&mut config, &raw)?;
         let mut config = config.validated(&raw)?;
         if raw.last("name").is_none() {
-            let host = rustix::system::uname();
-            config
-                .set_name(&host.nodename().to_string_lossy())
-                .map_err(SettingsError::host)?;
+            config.set_name(&host_name()).map_err(SettingsError::host)?;
         }
         Ok(config)
     }

@@ -4,9 +4,10 @@ use std::io;
 use std::time::{Duration, SystemTime};
 
 use crate::node::error::StartError;
+use crate::system::clock::uptime;
 use crate::time::Instant;
 
-/// The first reading of a clock that is not the system's uptime. It leaves room for earlier instants.
+/// The first reading of a virtual clock. It leaves room for earlier instants.
 const UPTIME: Duration = Duration::from_secs(24 * 3600);
 /// The Unix time at which virtual time begins: 2040-01-01.
 const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
@@ -22,7 +23,7 @@ pub(in crate::node) enum TimeSource {
 impl TimeSource {
     fn monotonic(self) -> Instant {
         match self {
-            TimeSource::System => read(),
+            TimeSource::System => Instant::ORIGIN + uptime(),
             TimeSource::Virtual(start) => Instant::ORIGIN + UPTIME + start.elapsed(),
         }
     }
@@ -108,35 +109,4 @@ impl Clock {
         self.origin = origin;
         WallClock::Stepped
     }
-}
-
-/// The monotonic clock, which all processes on the host share until it reboots.
-#[cfg(feature = "store")]
-pub(crate) fn uptime() -> Duration {
-    read().since(Instant::ORIGIN)
-}
-
-#[cfg(unix)]
-fn read() -> Instant {
-    use rustix::time::{ClockId, Timespec, clock_gettime};
-
-    /// Includes time spent suspended, so that the node notices a long sleep.
-    #[cfg(target_os = "linux")]
-    const CLOCK: ClockId = ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    const CLOCK: ClockId = ClockId::Monotonic;
-
-    let Timespec { tv_sec, tv_nsec } = clock_gettime(CLOCK);
-    let seconds = u64::try_from(tv_sec).unwrap_or(0);
-    let nanos = u64::try_from(tv_nsec).unwrap_or(0);
-    Instant::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
-}
-
-#[cfg(not(unix))]
-fn read() -> Instant {
-    use std::sync::LazyLock;
-
-    static FIRST_READ: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-
-    Instant::ORIGIN + UPTIME + FIRST_READ.elapsed()
 }

@@ -12,7 +12,6 @@ pub(super) mod memory;
 pub(super) mod network;
 pub(super) mod nonces;
 pub(super) mod outbound;
-pub(crate) mod packet_info;
 pub(super) mod rate_limit;
 mod recent;
 pub(super) mod resolver;

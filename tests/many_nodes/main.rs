@@ -37,6 +37,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn fifty_nodes_converge_in_one_process() {
     let sockets = usage::open_sockets();
     let nodes = cluster::start().await;

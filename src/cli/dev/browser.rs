@@ -1,10 +1,9 @@
 //! Opens the web UI in the user's browser.
 
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::{io, thread};
 
-/// Opens addresses in the browser that the user prefers (Debian package xdg-utils).
-const OPENER: &str = "xdg-open";
+use crate::system::host::OPENER;
 
 /// Opens `page` in the background. A failure is only reported on stderr.
 pub(super) fn open(page: &str) {
@@ -19,23 +18,17 @@ pub(super) fn open(page: &str) {
 }
 
 fn run(page: &str) -> Result<(), String> {
-    let mut command = Command::new(OPENER);
+    let (program, package) = OPENER;
+    let mut command = Command::new(program);
     command.arg(page).stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let status = command.status().map_err(|error| describe(&error))?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(failed(status)),
-    }
-}
 
-fn describe(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound => format!("{OPENER} not found; it is part of xdg-utils"),
-        _ => format!("{OPENER}: {error}"),
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("{program} failed: {status}")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(format!("{program} not found; it is part of {package}"))
+        }
+        Err(error) => Err(format!("{program}: {error}")),
     }
-}
-
-fn failed(status: ExitStatus) -> String {
-    format!("{OPENER} failed: {status}")
 }

@@ -1,73 +1,36 @@
 //! `rumord lock`: holds a lock while a [`guard`] runs the command.
 
+mod descendants;
+mod guard;
+mod holder;
+mod link;
+mod process;
+mod signals;
+mod waiter;
+mod witness;
+
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use clap::Args;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::low_level::emulate_default_handler;
 
-use super::descendants::Descendants;
-use super::holder::{EXIT_NOT_ACQUIRED, Holder, Identity, Renewal};
-use super::link::{Instruction, Link, OWN_PROGRAM, Report};
-use super::signals::{self, Burst, Latest, TERMINATING};
-use super::waiter::{Refusal, Waiter};
-use super::witness::Witness;
-use super::{guard, witness};
-use crate::cli::client::Target;
+use self::descendants::Descendants;
+use self::holder::{Holder, Identity, Renewal};
+use self::link::{Instruction, Link, OWN_PROGRAM, Report};
+use self::signals::{Burst, Latest, TERMINATING};
+use self::waiter::{Refusal, Waiter};
+use self::witness::Witness;
+use super::arguments::{Arguments, EXIT_NOT_ACQUIRED};
+use crate::cli::Failure;
 use crate::cli::output::print_stderr;
-use crate::cli::{Failure, input};
 use crate::daemon::locks::lease::{self, Grant, now};
 
 const EXIT_LOST: u8 = 69;
-const AFTER_HELP: &str = "\
-The command gets RUMORD_LOCK_NAME and the fencing token RUMORD_LOCK_TOKEN. If the lease cannot be \
-renewed, the command and all its descendants get SIGTERM after 80% of the TTL and SIGKILL after 90%.
-
-Exits with the command's status, with 75 if the lock was not acquired, and with 69 if it was lost.
-
-Example for cron: rumord lock backup --wait 0s --min-hold 1m -E 0 -- ./backup.sh";
-
-/// Arguments of `rumord lock`.
-#[derive(Args, Debug)]
-#[command(after_help = AFTER_HELP)]
-pub(in crate::cli) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    /// The lock's name
-    #[arg(value_parser = lease::parse_name)]
-    name: String,
-    /// Length of the lease, from 5s to 5m; it is renewed while the command runs
-    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = lease::parse_ttl)]
-    ttl: Duration,
-    /// Wait this long for the lock and for the agent; 0s tries once [default: no limit for the
-    /// lock]
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-    wait: Option<Duration>,
-    /// Text for readers of the lock, such as this host's address
-    #[arg(long, value_name = "TEXT", value_parser = lease::parse_value)]
-    value: Option<String>,
-    /// Keep the lock for at least this long, even if the command ends earlier
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-    min_hold: Option<Duration>,
-    /// Exit code if somebody else holds the lock; 0 also omits the message
-    #[arg(short = 'E', long, value_name = "CODE", default_value_t = EXIT_NOT_ACQUIRED)]
-    conflict_exit_code: u8,
-    /// Act as the witness process of another `rumord lock`
-    #[arg(long, hide = true)]
-    witness: bool,
-    /// Act as the guard process of another `rumord lock`
-    #[arg(long, hide = true)]
-    guard: bool,
-    /// The program to run, and its arguments
-    #[arg(last = true, required = true)]
-    command: Vec<OsString>,
-}
 
 enum Event {
     Acquired(Box<Holder>, Result<Grant, Refusal>),

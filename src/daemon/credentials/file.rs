@@ -126,8 +126,6 @@ fn check(
 
 #[cfg(test)]
 mod tests {
-    use rustix::fs::{CWD, Mode, mkfifoat};
-
     use super::*;
 
     /// A FIFO without a writer must not block startup or a reload.
@@ -135,7 +133,7 @@ mod tests {
     fn pipe_is_refused_for_a_reloadable_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pipe");
-        mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("made");
+        support::system::make_fifo(&path);
         let error = read(&path, Access::Owner, 100).expect_err("a pipe");
         assert!(error.to_string().contains("not a regular file"), "{error}");
     }

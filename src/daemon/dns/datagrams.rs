@@ -9,7 +9,7 @@ use tokio::net::UdpSocket;
 
 use super::answer::STREAM_BYTES_MAX;
 use crate::daemon::listen::Endpoint;
-use crate::node::packet_info;
+use crate::system::packet_info;
 
 /// The socket and its receive buffer.
 pub(super) struct Datagrams {
@@ -44,9 +44,12 @@ impl Datagrams {
 
     /// Sends a reply without blocking.
     pub(super) fn answer(&self, answer: &[u8], sender: &Sender) -> io::Result<usize> {
-        match sender.to {
-            Some(source) => packet_info::try_send(&self.socket, answer, source, sender.from),
-            None => self.socket.try_send_to(answer, sender.from),
+        // If the system refuses this source address, the kernel chooses one.
+        if let Some(source) = sender.to
+            && let Ok(sent) = packet_info::try_send(&self.socket, answer, source, sender.from)
+        {
+            return Ok(sent);
         }
+        self.socket.try_send_to(answer, sender.from)
     }
 }

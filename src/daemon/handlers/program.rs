@@ -203,6 +203,7 @@ mod tests {
 
     /// See hashicorp/serf#369.
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn timeout_kills_the_process_group() {
         let pid_file = tempfile::NamedTempFile::new().unwrap();
         let script = format!(

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use crate::system::clock::uptime;
 
 pub(crate) const TTL_MIN: Duration = Duration::from_secs(5);
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(15);
@@ -17,9 +17,7 @@ const VALUE_BYTES_MAX: usize = 256;
 
 /// A holder's clock: the time since boot, which keeps running while the host is suspended.
 pub(crate) fn now() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    Duration::from_secs(time.tv_sec.unsigned_abs())
-        + Duration::from_nanos(time.tv_nsec.unsigned_abs())
+    uptime()
 }
 
 /// A random holder id for one acquisition.
@@ -59,6 +57,10 @@ impl Lease {
         self.sent + self.ttl * 8 / 10
     }
 
+    #[cfg_attr(
+        not(target_os = "linux"),
+        allow(dead_code, reason = "only `rumord lock` kills")
+    )]
     pub(crate) fn kill_at(self) -> Duration {
         self.sent + self.ttl * 9 / 10
     }

@@ -6,8 +6,6 @@ mod watchdog;
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::io;
-#[cfg(target_os = "linux")]
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +15,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 pub(in crate::daemon) use self::watchdog::{report, watch};
+use crate::system::sockets::abstract_address;
 
 /// The variable that names the manager's socket.
 const SOCKET: &str = "NOTIFY_SOCKET";
@@ -161,8 +160,7 @@ impl Supervisor {
 /// Creates a socket for sending to `path`. A leading `@` selects the abstract namespace.
 fn connect(path: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let manager = match path.as_bytes() {
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => abstract_address(name)?,
         [b'/', ..] => SocketAddr::from_pathname(path)?,
         _ => {
             let problem = "expected an absolute path or an abstract name starting with @";
@@ -212,7 +210,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn notifications_are_retried_after_a_full_socket() {
         let name = format!("rumord-busy-manager-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).expect("a name");
+        let address = abstract_address(name.as_bytes()).expect("a name");
         let manager = UnixDatagram::bind_addr(&address).expect("a fresh name");
         // Use a new socket each time: one sender's buffer fills before the receive queue does.
         let crowds = || {

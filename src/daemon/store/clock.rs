@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use rusqlite::{Connection, Transaction};
 
 use super::rows::{has_column, millis};
-use crate::node::uptime;
 use crate::protocol::RELEASE_UNIX_SECONDS;
+use crate::system::clock::uptime;
 
 /// The tables whose rows expire.
 const TABLES: [&str; 4] = ["event", "user_event", "event_key", "idempotency"];

@@ -297,8 +297,9 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open_with_flags(path, flags)?;
     connection.busy_timeout(BUSY_TIMEOUT)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
-    // Sync every commit to disk before it returns.
+    // Sync every commit to disk before it returns. On macOS, only a full sync flushes the drive's cache.
     connection.pragma_update(None, "synchronous", "full")?;
+    connection.pragma_update(None, "fullfsync", true)?;
     connection.pragma_update(None, "mmap_size", 0)?;
     connection.pragma_update(None, "cache_size", CACHE_PAGES)?;
     connection.pragma_update(None, "cache_spill", DIRTY_PAGES_MAX)?;

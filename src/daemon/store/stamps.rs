@@ -4,7 +4,6 @@
 //! only within the same boot. Releases before 0.4.0 ignore the columns and leave them null, so their
 //! rows have only the local wall-clock time.
 
-use std::fs;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +11,9 @@ use rusqlite::{Connection, Transaction};
 
 use super::{event_rows, rows};
 use crate::member::{Delivery, EventRef, Generation, keyed_hash};
-use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry, StoredAges, uptime};
+use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry, StoredAges};
+use crate::system::clock::uptime;
+use crate::system::host::boot_id;
 
 const BOOT_DOMAIN: u64 = 0x626f_6f74;
 /// A stamp that belongs to no boot.
@@ -22,7 +23,7 @@ const DISORDER_MAX: Duration = Duration::from_secs(1);
 
 /// `None` on systems without a boot id.
 static OFFSET: LazyLock<Option<u64>> = LazyLock::new(|| {
-    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+    let boot = boot_id()?;
     Some(keyed_hash(BOOT_DOMAIN, &boot))
 });
 

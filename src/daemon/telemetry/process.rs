@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::fs;
 
+use crate::system::host;
+
 /// Length of the kernel's accounting tick: /proc shows hundredths of a second on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -102,8 +104,7 @@ fn status_bytes(key: &str) -> Option<f64> {
 
 /// None where there is no limit.
 fn open_files_max() -> Option<f64> {
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    u32::try_from(limit.current?).ok().map(f64::from)
+    u32::try_from(host::open_files_max()?).ok().map(f64::from)
 }
 
 fn boot_seconds() -> Option<f64> {

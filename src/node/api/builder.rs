@@ -16,6 +16,7 @@ use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
 use crate::node::options::{NodeConfig, Observer};
 use crate::protocol::Config;
+use crate::system::host::host_name;
 use crate::wire::SealingMode;
 
 /// Configures a node. Create one with [`Node::builder`]; [`spawn`](Builder::spawn) validates the
@@ -300,17 +301,6 @@ fn service_name(name: String) -> Result<NodeName, StartError> {
 fn ring(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
     let ring = Keyring::of_file(keys).map(Arc::new);
     ring.ok_or(StartError::Keys { given: keys.len() })
-}
-
-#[cfg(unix)]
-fn host_name() -> String {
-    let system = rustix::system::uname();
-    system.nodename().to_string_lossy().into_owned()
-}
-
-#[cfg(not(unix))]
-fn host_name() -> String {
-    std::env::var("COMPUTERNAME").unwrap_or_default()
 }
 
 #[cfg(test)]

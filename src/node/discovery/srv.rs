@@ -36,6 +36,11 @@ struct Target {
 
 /// The hosts and ports of the service `name`, according to the system's name servers.
 pub(super) async fn hosts(name: &str) -> Result<Vec<(String, u16)>, String> {
+    if !crate::system::host::USES_RESOLV_CONF {
+        return Err(
+            "no name server for SRV lookups is known on this system; use a host name".into(),
+        );
+    }
     let targets = look_up(name, &ResolvConf::read().await).await?;
     Ok(targets.into_iter().map(|it| (it.host, it.port)).collect())
 }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use super::interfaces::{self, Interface};
 use super::network::Network;
 use crate::node::error::AddressError;
+use crate::system::host::interface_index;
 
 /// The gossip port of an address that has no port.
 pub const DEFAULT_GOSSIP_PORT: u16 = 7480;
@@ -170,17 +171,6 @@ impl AddressSpec {
             _ => interfaces::best(&matching),
         }
     }
-}
-
-#[cfg(unix)]
-fn interface_index(name: &str) -> Option<u32> {
-    nix::net::if_::if_nametoindex(name).ok()
-}
-
-#[cfg(not(unix))]
-fn interface_index(name: &str) -> Option<u32> {
-    let all = if_addrs::get_if_addrs().ok()?;
-    all.into_iter().find(|it| it.name == name)?.index
 }
 
 fn look_up(name: &str, usable: impl Fn(IpAddr) -> bool) -> Result<IpAddr, AddressError> {

@@ -7,6 +7,8 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+use crate::system::sockets;
+
 /// A connection of the system or of an in-memory network.
 pub(in crate::node) trait Connection:
     AsyncRead + AsyncWrite + Unpin + Send
@@ -37,10 +39,8 @@ impl Connection for TcpStream {
         TcpStream::set_nodelay(self, true)
     }
 
-    #[cfg(target_os = "linux")]
     fn limit_unsent(&self) {
-        // Some sandboxes lack the option.
-        let _ = SockRef::from(self).set_tcp_notsent_lowat(16 * 1024);
+        sockets::limit_unsent(&SockRef::from(self), 16 * 1024);
     }
 
     fn set_keepalive(&self, interval: Duration) -> io::Result<()> {

@@ -12,6 +12,7 @@ use super::memory::VirtualHost;
 use super::tcp::Listener;
 use super::udp::Udp;
 use crate::node::error::StartError;
+use crate::system::sockets::allow_rebinding;
 
 /// Requested size of the UDP send and receive buffers.
 const BUFFER_BYTES: usize = 2 * 1024 * 1024;
@@ -129,10 +130,9 @@ fn bind_udp(listening: Listening) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-/// Sets `SO_REUSEADDR`, so that connections in `TIME_WAIT` do not block a restart.
 fn bind_tcp(listening: Listening) -> io::Result<TcpListener> {
     let socket = new_socket(listening, Type::STREAM)?;
-    socket.set_reuse_address(true)?;
+    allow_rebinding(&socket)?;
     socket.bind(&listening.address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())

@@ -9,9 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 
+use super::memory;
 use super::recent::Recent;
 use super::send_failures::SendTally;
-use super::{memory, packet_info};
+use crate::system::packet_info;
 use crate::time::Instant;
 
 /// Maximum datagrams discarded at a time; more than the largest kernel buffer holds.

@@ -8,9 +8,15 @@ use std::process::Stdio;
 use rustix::process::Signal;
 use support::{Dir, Lines, Process, binary, http, poll};
 
-/// Installs a fake `xdg-open` in `dir` that records its argument.
+const OPENER: &str = if cfg!(target_os = "macos") {
+    "open"
+} else {
+    "xdg-open"
+};
+
+/// Installs a fake [`OPENER`] in `dir` that records its argument.
 fn write_opener(dir: &Path) {
-    let path = dir.join("xdg-open");
+    let path = dir.join(OPENER);
     let script = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";
     fs::write(&path, script).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -34,7 +40,7 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
     let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
     let page = page.expect("the output must name the page");
 
-    let opened = folder.join("xdg-open.opened");
+    let opened = folder.join(format!("{OPENER}.opened"));
     let opened = poll("a browser", || fs::read_to_string(&opened).ok());
     assert_eq!(opened, page);
     let mut answer = http::config()
@@ -91,6 +97,7 @@ fn a_sample_instance_fails_and_recovers_as_the_hints_say() {
 
 #[cfg(feature = "locks")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn voters_are_set_up_and_their_data_is_removed() {
     let dir = Dir::new();
     let temporary = dir.path("tmp");

@@ -139,6 +139,7 @@ fn a_dead_member_is_named() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     if !tools::has("faketime", "faketime") {
         return;

@@ -115,6 +115,7 @@ fn commands_accept_and_show_a_long_name() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn agent_and_client_use_the_same_default_port() {
     let host = own_address().ip().to_string();
     let agent = Agent::start("n1", &["--http", &host]);

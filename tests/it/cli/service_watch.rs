@@ -148,6 +148,7 @@ fn slow_an_isolated_agent_yields_no_empty_list() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn changes_during_a_run_become_one_run_after_it() {
     let agent = Agent::start("n1", &["--service=web=1"]);
     let script = "cat; timeout 60 sh -c 'until [ -e go ]; do sleep 0.05; done'; echo end";

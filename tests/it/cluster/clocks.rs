@@ -15,6 +15,7 @@ fn wait_for_refusal(agent: &Agent) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_joiner_with_a_slow_clock_sees_the_cluster() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -55,6 +56,7 @@ fn a_joiner_with_a_slow_clock_sees_the_cluster() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_remedy_for_a_fast_clock_works() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -70,6 +72,7 @@ fn the_remedy_for_a_fast_clock_works() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_join_succeeds_once_the_seeds_clock_is_set() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -83,6 +86,7 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_seed_that_its_peers_refuse_accepts_no_events() {
     if !tools::has("faketime", "faketime") {
         return;

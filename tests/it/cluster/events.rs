@@ -129,6 +129,7 @@ fn a_restarted_receiver_catches_up_without_duplicates() {
 /// hashicorp/serf#369, psviderski/uncloud PR#291, moby#5456: an unread stream blocked the agent or
 /// exhausted its memory.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_stalled_stream_resumes_or_gets_a_reset() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);

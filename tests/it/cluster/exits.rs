@@ -18,6 +18,7 @@ fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
@@ -51,6 +52,7 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
 
 /// A handler that inherited the agent's sockets would keep them open.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_surviving_child_process_does_not_hide_an_exit() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
@@ -75,6 +77,7 @@ fn a_surviving_child_process_does_not_hide_an_exit() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
@@ -95,6 +98,7 @@ fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_leave_is_not_an_exit() {
     let (mut leaver, others) = cluster(2, &PATIENT);
     await_watches(&leaver, 2);
@@ -111,6 +115,7 @@ fn a_leave_is_not_an_exit() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_agent_with_the_setting_off_neither_holds_nor_accepts_watches() {
     let (first, others) = cluster(1, &PATIENT);
     let mut off = Agent::start("off", &["--exit-detection", "off", "--join", &first.gossip]);
@@ -142,6 +147,7 @@ fn lose_both_peers(signal: Signal) -> (Agent, Vec<Agent>) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
     let (survivor, _peers) = lose_both_peers(Signal::KILL);
     let targets = survivor.wait_for_status("/v1/sd/prometheus", 200).json();
@@ -153,6 +159,7 @@ fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_survivor_of_two_silent_peers_is_isolated() {
     let (survivor, _peers) = lose_both_peers(Signal::STOP);
     survivor.wait_for_status("/v1/sd/prometheus", 503);

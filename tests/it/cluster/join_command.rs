@@ -117,6 +117,7 @@ fn a_host_name_is_resolved_and_survives_invalid_output() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_reload_replaces_a_hanging_command_and_removes_one() {
     let n1 = Agent::start("n1", &[]);
     let dir = Dir::new();

@@ -258,6 +258,7 @@ fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
 
 /// hashicorp/memberlist#236, grafana/pyroscope#2116: garbage, also during the start, crashed it.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn garbage_is_counted_and_changes_nothing() {
     let agents = three("lan");
     let first = &agents[0];

@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write;
 
-use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use serde_json::Value;
 use support::tools::clean;
@@ -132,8 +131,7 @@ fn invalid_file_is_logged_and_changes_nothing() {
     node.agent.signal(Signal::HUP);
     node.wait_for_log("cannot be read");
     // Opening a FIFO without a writer would block.
-    let mode = Mode::RUSR | Mode::WUSR;
-    mkfifoat(CWD, &node.settings, mode).unwrap();
+    support::system::make_fifo(&node.settings);
     node.agent.signal(Signal::HUP);
     node.wait_for_log("only regular files");
     fs::remove_file(&node.settings).unwrap();
@@ -225,7 +223,7 @@ fn a_key_file_from_before_a_rotation_gets_the_advice_to_update_it() {
 fn sighup_during_startup_is_not_fatal() {
     let dir = Dir::new();
     let settings = dir.path("settings");
-    mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).unwrap();
+    support::system::make_fifo(&settings);
     let starting = Starting::spawn("n1", &["--config", &settings]);
     // This returns once the agent has opened the FIFO.
     let mut pipe = fs::File::create(&settings).unwrap();

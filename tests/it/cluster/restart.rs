@@ -121,6 +121,7 @@ fn a_pod_that_is_replaced_keeps_its_services_in_every_answer() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn sigusr2_leaves_the_start_to_a_service_manager_and_sigterm_still_leaves() {
     let cluster = Cluster::new(&PATIENT).persistent();
     let [first, second, mut owner] = start(&cluster, &[]);
@@ -189,11 +190,12 @@ fn a_restart_that_would_fail_is_refused() {
     assert_refused(&agent, "cannot write to the data directory");
     fs::remove_file(&link).unwrap();
     assert_refused(&agent, "is not an executable file");
-    symlink("/bin/false", &link).unwrap();
+    symlink("/usr/bin/false", &link).unwrap();
     assert_refused(&agent, "does not run here");
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn restart_and_reload_find_the_settings_that_would_prevent_a_start() {
     let cluster = Cluster::new(&[]).persistent();
     let (dir, peer) = (&cluster.dir, cluster.launch(1, &[]));

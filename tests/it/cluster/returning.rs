@@ -180,6 +180,7 @@ fn end(agent: &mut Agent, signal: Signal) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_restarted_first_node_serves_no_partial_catalog() {
     let _slot = cpu::heavy();
     let (fleet, mut agents) = Fleet::start::<5>();
@@ -191,6 +192,7 @@ fn a_restarted_first_node_serves_no_partial_catalog() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_new_node_that_joins_through_a_returning_one_serves_no_partial_catalog() {
     let _slot = cpu::heavy();
     let (fleet, [mut first, peers @ ..]) = Fleet::start::<4>();
@@ -202,6 +204,7 @@ fn a_new_node_that_joins_through_a_returning_one_serves_no_partial_catalog() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn two_nodes_that_restart_at_once_serve_no_partial_catalog() {
     let _slot = cpu::heavy();
     let (fleet, [first, second, third, fourth, fifth]) = Fleet::start::<5>();
@@ -217,6 +220,7 @@ fn two_nodes_that_restart_at_once_serve_no_partial_catalog() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_node_that_has_just_restarted_keeps_the_instances_of_one_that_follows() {
     let _slot = cpu::heavy();
     let (fleet, mut agents) = Fleet::start::<6>();
@@ -274,6 +278,7 @@ fn await_whole(agent: &Agent) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_first_node_that_restarts_while_cut_off_denies_nothing() {
     let (fleet, [mut first, peers @ ..]) = Fleet::start::<3>();
     peers.iter().for_each(|it| it.signal(Signal::STOP));
@@ -288,6 +293,7 @@ fn a_first_node_that_restarts_while_cut_off_denies_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_last_of_a_join_list_serves_alone_until_the_others_are_forgotten() {
     for signal in [Signal::KILL, Signal::TERM] {
         let (mut fleet, mut agents) = Fleet::start::<3>();
@@ -304,6 +310,7 @@ fn the_last_of_a_join_list_serves_alone_until_the_others_are_forgotten() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_forced_removal_fails_if_the_member_is_running() {
     let (_fleet, agents) = Fleet::start::<3>();
     for _ in 0..2 {
@@ -318,6 +325,7 @@ fn a_forced_removal_fails_if_the_member_is_running() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_scale_down_leaves_only_a_warning() {
     let (fleet, mut agents) = Fleet::start_with::<5>(&["--restart-on-sigterm", "on"]);
     let kinds = |agent: &Agent| {
@@ -346,6 +354,7 @@ fn a_scale_down_leaves_only_a_warning() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_host_that_has_left_returns_to_its_peers_only_with_a_shared_join_address() {
     let cluster = Cluster::new(&[]).persistent();
     let [mut seed, peer, mut host] = cluster.start();

@@ -127,6 +127,7 @@ fn a_stop_and_start_joins_through_saved_peers_after_the_seed_has_died() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_joiner_that_a_balancer_routes_to_itself_tries_again() {
     let [first, second] = Cluster::new(&[]).start();
     let own = format!("{}:7480", own_address().ip());
@@ -195,7 +196,10 @@ fn a_seed_recognises_an_advertised_address_that_it_cannot_reach() {
 
         seed.wait_for_status("/readyz", 200);
         assert!(started.elapsed() < REJOINED_WITHIN);
-        assert_eq!(seed.json("/v1/self")["join_attempts"][0]["outcome"], "itself");
+        assert_eq!(
+            seed.json("/v1/self")["join_attempts"][0]["outcome"],
+            "itself"
+        );
     }
 }
 

@@ -220,6 +220,7 @@ fn record_every_event<M: Member>(ips: [IpAddr; 3]) -> Vec<Call> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_script_gets_the_same_variables_and_input_as_under_serf() {
     if !has("serf", "serf") {
         return;
@@ -232,6 +233,7 @@ fn a_script_gets_the_same_variables_and_input_as_under_serf() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn configured_retries_repeat_a_script_with_the_tags_of_a_large_member() {
     let recorder = Recorder::new();
     let gate = recorder.0.path("gate");

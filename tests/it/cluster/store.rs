@@ -3,9 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
+use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::{events, kinds};
+use support::system::limit_file_size;
 use support::tools::failed;
 use support::{Agent, Cluster, Dir, Starting, all_alive, count, member, poll, unstartable};
 
@@ -240,6 +241,7 @@ fn database_survives_kills_at_any_moment() {
 
 /// See hashicorp/consul#1744, #332 and hashicorp/serf#428.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn temporary_disk_failure_loses_nothing() {
     let dir = Dir::new();
     let data = dir.path("n1");
@@ -248,7 +250,7 @@ fn temporary_disk_failure_loses_nothing() {
     let mut first = Starting::spawn_by(&["sh", "-c", shell], "n1", &["--data-dir", &data]).ready();
     let second = Agent::start("n2", &["--join", &first.gossip]);
     second.wait_for("two alive", |table| count(table, "alive") == 2);
-    limit_files(&first, Some(0));
+    limit_file_size(first.pid(), Some(0));
     let third = Agent::start("n3", &["--join", &second.gossip]);
     all_alive([&first, &second, &third]);
     poll("the failure shows", || {
@@ -258,7 +260,7 @@ fn temporary_disk_failure_loses_nothing() {
         (reported && counted).then_some(())
     });
     assert!(first.metric("rumord_store_failures_total", &[]) >= 1.0);
-    limit_files(&first, None);
+    limit_file_size(first.pid(), None);
     poll("the recovery shows", || {
         let ready = first.get("/readyz?verbose")?;
         ready.body.contains("[+]store ok").then_some(())
@@ -267,14 +269,4 @@ fn temporary_disk_failure_loses_nothing() {
     first.kill();
     let first = Agent::start("n1", &["--data-dir", &data]);
     assert_eq!(events(&first, 0)[..before.len()], before);
-}
-
-/// Sets the agent's file size limit.
-fn limit_files(agent: &Agent, bytes: Option<u64>) {
-    let pid = i32::try_from(agent.pid()).ok().and_then(Pid::from_raw);
-    let limit = Rlimit {
-        current: bytes,
-        maximum: None,
-    };
-    prlimit(pid, Resource::Fsize, limit).unwrap();
 }

@@ -9,6 +9,7 @@ use support::{Agent, Starting, all_alive, member, poll};
 use super::Release;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_released_agent_is_not_watched_but_witnesses_an_exit() {
     let Some(released) = Release::V0_1.program() else {
         return;

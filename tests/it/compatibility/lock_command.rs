@@ -7,6 +7,7 @@ use support::locks::{Api, Wrapper, voters};
 use super::Release;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn commands_take_turns_through_released_agents() {
     let Some(program) = Release::V0_2.program() else {
         return;

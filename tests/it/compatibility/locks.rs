@@ -7,26 +7,31 @@ use support::{Agent, Cluster, binary};
 use super::Release;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rolling_upgrade_from_0_2_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_2);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rolling_upgrade_from_0_3_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_3);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rolling_upgrade_from_0_4_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_4);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rolling_upgrade_from_0_5_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_5);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rolling_upgrade_from_0_6_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_6);
 }

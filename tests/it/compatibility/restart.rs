@@ -7,6 +7,7 @@ use support::{Cluster, all_alive, binary, member, own_address, poll};
 use super::Release;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
     for release in Release::ALL {
         let Some(released) = release.program() else {

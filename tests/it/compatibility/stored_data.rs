@@ -102,6 +102,7 @@ fn identity_and_keyring_are_kept() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn events_deliveries_idempotency_keys_and_peers_are_kept() {
     for release in Release::ALL {
         let dir = copy(release);
@@ -132,6 +133,7 @@ fn events_deliveries_idempotency_keys_and_peers_are_kept() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn registrations_checks_and_saved_tags_are_kept() {
     Release::V0_2
         .and_later()
@@ -172,6 +174,7 @@ fn assert_registrations_kept(release: Release) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_announced_restart_is_resumed() {
     for release in Release::V0_3.and_later() {
         let dir = copy(release);
@@ -193,6 +196,7 @@ fn an_announced_restart_is_resumed() {
 
 /// `n1` retains an event from before the first start of `n2`, and others that `n2` already has.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
     for release in Release::V0_3.and_later() {
         let dir = copy(release);
@@ -224,6 +228,7 @@ fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
 
 /// `n1` rejected an event of `n2`, whose idempotency key belonged to an earlier event.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rejected_event_stays_a_conflict_and_is_reported_as_missed() {
     for release in Release::V0_5.and_later() {
         let dir = copy(release);
@@ -251,6 +256,7 @@ fn a_rejected_event_stays_a_conflict_and_is_reported_as_missed() {
 
 /// `n4` published three events within seconds, while its wall clock stepped by months.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn events_and_keys_keep_their_age_on_the_expiry_clock() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -309,6 +315,7 @@ fn the_time_limits_of_saved_peers_are_kept() {
 
 /// Other members have all events of `n1` but the last.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn history_notes_and_the_handover_are_kept() {
     for release in Release::V0_4.and_later() {
         let dir = copy(release);

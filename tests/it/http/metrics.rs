@@ -81,6 +81,7 @@ fn types(text: &str) -> BTreeMap<&str, &str> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn required_metrics_exist_from_the_start() {
     let agent = Agent::start("n1", &[]);
     let text = metrics(&agent);

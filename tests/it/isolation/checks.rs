@@ -124,6 +124,7 @@ fn open_files(agent: &Agent) -> usize {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn hanging_checks_leave_descriptors_for_the_api_and_for_healthy_checks() {
     let _slot = cpu::heavy();
     let agent = start_with_1024_files(&[]);
@@ -148,6 +149,7 @@ fn hanging_checks_leave_descriptors_for_the_api_and_for_healthy_checks() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_first_run_does_not_wait_for_those_of_another_backend() {
     let _slot = cpu::heavy();
     let agent = Agent::start("n1", &[]);
@@ -167,6 +169,7 @@ fn a_first_run_does_not_wait_for_those_of_another_backend() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn hanging_commands_are_limited() {
     let dir = support::Dir::new();
     let check = |number| {

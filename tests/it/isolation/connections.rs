@@ -107,6 +107,7 @@ fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn(
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_watcher_takes_a_few_kilobytes() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);

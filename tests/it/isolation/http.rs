@@ -263,6 +263,7 @@ fn pair() -> [Agent; 2] {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn patterns_are_compiled_without_delaying_other_work() {
     let _turn = cpu::heavy();
     let [agent, peer] = pair();
@@ -353,6 +354,7 @@ fn slow_clients_that_do_not_read_lose_their_share_of_the_memory() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn unfinished_uploads_share_a_budget_and_leave_room_for_small_ones() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);

@@ -55,6 +55,7 @@ async fn all_tasks_end() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn starting_and_stopping_leaves_nothing_behind() {
     alone("library::embedding::the_rounds");
 }

@@ -23,6 +23,7 @@ const FLOOD: f64 = 10_000.0;
 /// hashicorp/memberlist#71, grafana/dskit PR#1047: tasks and sockets leaked after a stop. The test
 /// runs in its own process, where nothing else opens files.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn two_hundred_stops_leave_nothing_behind() {
     let own = std::env::current_exe().unwrap();
     let output = Command::new(own)

@@ -26,6 +26,7 @@ fn await_doctor(agent: &Agent, expected: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_waiter_gets_the_current_value_and_then_the_lock() {
     let (_, agents) = start_group();
     let api = Api::new(&agents[3].http);
@@ -71,6 +72,7 @@ fn one_changed_bit_makes_a_voter_a_replaceable_spare() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn readers_tie_up_few_descriptors_while_a_follower_is_unreachable() {
     let (_, agents) = start_group();
     let leader = &agents[await_role(&agents[3], "leader")];

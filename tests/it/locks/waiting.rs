@@ -15,6 +15,7 @@ const HELD: &str = "waiting: lock job is held";
 const HOLD: &str = "echo started; exec sleep 120";
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_terminated_standby_releases_a_grant_that_was_under_way() {
     let (_, agents) = start_group();
     let (http, flags) = (&agents[3].http, ["job", "--ttl", "5m"]);
@@ -33,6 +34,7 @@ fn a_terminated_standby_releases_a_grant_that_was_under_way() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn waiters_run_in_order_of_arrival() {
     let (_, agents) = start_group();
     let script = "echo $RUMORD_LOCK_TOKEN; read _";
@@ -50,6 +52,7 @@ fn waiters_run_in_order_of_arrival() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_explicit_wait_covers_an_absent_agent() {
     let (cluster, mut agents) = start_group();
     let http = agents[3].http.clone();
@@ -67,6 +70,7 @@ fn an_explicit_wait_covers_an_absent_agent() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_minimum_hold_outlasts_the_command_and_conflicts_have_their_own_code() {
     let (_, agents) = start_group();
     let (http, api) = (&agents[3].http, Api::new(&agents[3].http));
@@ -98,6 +102,7 @@ fn a_minimum_hold_outlasts_the_command_and_conflicts_have_their_own_code() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rotated_token_is_read_again_and_a_refused_one_is_named() {
     let (cluster, agents) = start_group();
     let write = |file: &str, letter: &str| {
@@ -137,6 +142,7 @@ fn a_rotated_token_is_read_again_and_a_refused_one_is_named() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_waiting_request_ends_when_its_token_is_revoked() {
     let (cluster, agents) = start_group();
     let tokens = cluster.dir.secret("tokens", "job:first-token\n");
@@ -169,6 +175,7 @@ fn a_waiting_request_ends_when_its_token_is_revoked() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
     let (_, agents) = start_group();
     let http = &agents[3].http;
@@ -192,6 +199,7 @@ fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
     let (sender, releases) = std::sync::mpsc::channel();
     let grant = || async {

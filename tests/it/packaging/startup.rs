@@ -51,6 +51,7 @@ fn a_service_manager_retries_missing_files_but_not_invalid_ones() {
 
 #[cfg(feature = "locks")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_voter_uses_the_default_data_directory_and_retries_its_database() {
     let dir = Dir::new();
     let obstacle = dir.path("data/locks.db");

@@ -12,7 +12,7 @@ use super::{Files, read_files};
 const LAYERS: &[(&str, &str)] = &[
     (
         "crate",
-        "situation time sorted value member wire protocol api node connector follower daemon cli",
+        "situation time sorted value member wire protocol api system node connector follower daemon cli",
     ),
     (
         "crate::protocol",

@@ -32,10 +32,14 @@ pub struct Agent {
 pub const NOBODY: &str = "127.0.0.1:1";
 
 /// Port 0 on a unique loopback address. A restarted agent finds its ports free, and probes for a
-/// stopped agent never reach another test.
+/// stopped agent never reach another test. Where only 127.0.0.1 exists, all tests share that.
 pub fn own_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     watchdog::watch();
+    if !crate::system::has_loopback_network() {
+        return SocketAddr::from(([127, 0, 0, 1], 0));
+    }
+
     // Each process gets a range of a thousand addresses.
     let number = process::id() * 1000 + COUNT.fetch_add(1, Ordering::Relaxed);
     let [_, high, low, host] = number.to_be_bytes();
@@ -60,11 +64,7 @@ impl Starting {
     }
 
     /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
-    pub(crate) fn spawn_with_default_bind(
-        wrapper: &[&str],
-        name: &str,
-        arguments: &[&str],
-    ) -> Self {
+    pub fn spawn_with_default_bind(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
         Self::launch(
             &[wrapper, &[binary::path()]].concat(),
             name,

@@ -8,7 +8,7 @@ use std::sync::{Condvar, Mutex};
 
 use rustix::process::{Pid, setpriority_process};
 
-use crate::{Agent, watchdog};
+use crate::{Agent, system, watchdog};
 
 const BACKGROUND_NICENESS: i32 = 10;
 
@@ -66,8 +66,7 @@ pub fn exclusive() -> [Slot<'static>; 2] {
 /// Lowers the priority of the calling thread. For tests that only compute and have no deadline.
 pub fn background() {
     watchdog::watch();
-    // On Linux this affects one thread. It fails only if the priority is lower already.
-    let _ = setpriority_process(None, BACKGROUND_NICENESS);
+    system::set_thread_niceness(BACKGROUND_NICENESS);
 }
 
 /// Like [`background`], for the threads of `agent` that serve clients, and those that they start.

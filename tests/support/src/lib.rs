@@ -23,6 +23,7 @@ pub mod namespace;
 pub mod netns;
 pub mod problems;
 pub mod process;
+pub mod system;
 pub mod terminal;
 pub mod tools;
 pub mod usage;

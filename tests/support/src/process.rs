@@ -96,7 +96,9 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).expect("signal the process");
         // Signals are asynchronous: on a busy machine a thread could still answer a probe.
         if signal == Signal::STOP {
-            poll("the process to stop", || self.is_stopped().then_some(()));
+            poll("the process to stop", || {
+                crate::system::is_stopped(self.id()).then_some(())
+            });
         }
     }
 
@@ -135,14 +137,6 @@ impl Process {
             "timed out running {}\n{stdout}\n{stderr}",
             self.command_line
         );
-    }
-
-    fn is_stopped(&self) -> bool {
-        fs::read_dir(format!("/proc/{}/task", self.id()))
-            .expect("list the threads")
-            .flatten()
-            .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
-            .all(|stat| stat.contains(") T ") || stat.contains(") Z "))
     }
 }
 
@@ -213,6 +207,7 @@ fn copy_log(label: &str, stderr: ChildStderr) {
 /// Lets the test process open as many files as its hard limit allows.
 pub(crate) fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // macOS reports no hard limit, but may refuse more than this.
+    limit.current = limit.maximum.or(limit.current.max(Some(10_240)));
     setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
 }

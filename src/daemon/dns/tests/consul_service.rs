@@ -112,6 +112,7 @@ fn a_registered_service_keeps_the_name_even_while_unhealthy() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_wildcard_listener_knows_the_queried_address() {
     let sockets = Sockets::bind(Endpoint::among("0.0.0.0:0".parse().unwrap(), &[])).unwrap();
     let http = ["127.0.0.2:1", "127.0.0.3:1"].map(|it| it.parse().unwrap());

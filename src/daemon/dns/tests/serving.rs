@@ -200,6 +200,7 @@ async fn the_oldest_connection_is_closed_at_the_limit() {
 
 /// Resolvers accept a response only from the address they queried.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn an_answer_comes_from_the_address_that_was_asked() {
     let bytes = question("db.service.rumord.", Rtype::A, None);
     for (all, asked) in [

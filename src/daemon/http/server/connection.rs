@@ -18,6 +18,7 @@ use crate::daemon::descriptors;
 use crate::daemon::http::access::{Hosts, Peer};
 use crate::daemon::http::state::App;
 use crate::daemon::telemetry::counters::Refusal;
+use crate::system::sockets;
 
 /// The default limits on open connections. A further one evicts an idle connection or waits.
 const CONNECTIONS_MAX: usize = 5184;
@@ -29,7 +30,6 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The silence after which TCP probes a client, and after which it gives up. Linux ignores the count
 /// of probes then, so four of them must fit in between.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(20);
-#[cfg(target_os = "linux")]
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time a client may go without reading a response while others lack the memory for theirs.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -144,15 +144,14 @@ fn configure(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let socket = socket2::SockRef::from(stream);
     // The kernel would queue megabytes for each slow reader, and charge them to the container.
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(128 * 1024);
+    sockets::limit_unsent(&socket, 128 * 1024);
+
     // Keepalive and the user timeout end the connections of hosts that have vanished.
-    let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE_TIME);
-    #[cfg(target_os = "linux")]
-    let keepalive = keepalive.with_interval((SILENCE_TIMEOUT - KEEPALIVE_TIME) / 4);
+    let keepalive = socket2::TcpKeepalive::new()
+        .with_time(KEEPALIVE_TIME)
+        .with_interval((SILENCE_TIMEOUT - KEEPALIVE_TIME) / 4);
     let _ = socket.set_tcp_keepalive(&keepalive);
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
+    sockets::limit_silence(&socket, SILENCE_TIMEOUT);
 }
 
 impl Connection {

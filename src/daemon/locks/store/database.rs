@@ -27,6 +27,7 @@ const SCHEMA: &str = "
     CREATE TABLE log (position INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT;";
 const PRAGMAS: &str = "
     PRAGMA locking_mode = EXCLUSIVE;
+    PRAGMA fullfsync = ON;
     PRAGMA journal_mode = WAL;
     PRAGMA synchronous = FULL;
     PRAGMA cache_size = -512;";

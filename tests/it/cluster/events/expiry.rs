@@ -45,6 +45,7 @@ fn step_the_clock(before: &str, after: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_step_of_the_clock_expires_no_event_and_no_key() {
     if tools::has("faketime", "faketime") {
         thread::scope(|scope| {

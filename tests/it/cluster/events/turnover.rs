@@ -113,6 +113,7 @@ fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -136,6 +137,7 @@ fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() 
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_events() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -165,6 +167,7 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_event_outlives_an_origin_that_returns_empty_with_an_earlier_clock() {
     if !tools::has("faketime", "faketime") {
         return;
@@ -196,6 +199,7 @@ fn an_event_outlives_an_origin_that_returns_empty_with_an_earlier_clock() {
 
 /// A peer states for how long it has known a member, which must not grow when its clock is set.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_peer_that_restarts_with_a_later_clock_causes_no_replay() {
     if !tools::has("faketime", "faketime") {
         return;

@@ -151,6 +151,7 @@ fn slow_more_members_than_the_agent_can_track_are_forgotten_and_confirmed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn more_saved_members_than_the_agent_can_probe_at_once_are_forgotten() {
     let cluster = Cluster::new(&["--profile", "local"]).persistent();
     let mut agents: [_; 2] = cluster.start();

@@ -99,6 +99,7 @@ fn launch(name: &str, flags: &[String]) -> Agent {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_join_does_not_overtake_the_leave_before_it() {
     let mut balancer = Balancer::start(1.0);
     balancer.add("w1");
@@ -116,6 +117,7 @@ fn a_join_does_not_overtake_the_leave_before_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_failing_script_runs_once_and_is_named_with_its_output() {
     let mut balancer = Balancer::start(0.0);
     balancer.dir.write("broken", "");
@@ -133,6 +135,7 @@ fn a_failing_script_runs_once_and_is_named_with_its_output() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_quick_restart_adds_no_second_line() {
     let mut balancer = Balancer::start(0.0);
     balancer.add("w1");
@@ -143,6 +146,7 @@ fn a_quick_restart_adds_no_second_line() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_that_dies_during_the_agents_restart_is_reported_as_failed() {
     let mut balancer = Balancer::start(0.0);
     balancer.add("w1");
@@ -158,6 +162,7 @@ fn a_member_that_dies_during_the_agents_restart_is_reported_as_failed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_list_equals_the_live_members_after_random_changes() {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let given = std::env::var("LIST_SEED").map(|seed| seed.parse().unwrap());

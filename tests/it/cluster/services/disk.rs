@@ -70,11 +70,13 @@ fn drains_apply_at_once_and_are_saved_later(fault: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_full_disk_prevents_no_drain() {
     drains_apply_at_once_and_are_saved_later("full");
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_hanging_disk_prevents_no_drain() {
     drains_apply_at_once_and_are_saved_later("hanging");
 }

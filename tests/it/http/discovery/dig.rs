@@ -94,6 +94,7 @@ fn await_answer(question: &str, ask: impl Fn(&str) -> Shown, wanted: impl Fn(&Sh
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn members_and_services_resolve() {
     let Some(program) = find("dig", "bind9-dnsutils") else {
         return;

@@ -34,6 +34,7 @@ fn labels(series: &BTreeSet<String>, name: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn generated_metrics_reference_is_current() {
     let text = metrics(&Agent::start("n1", &["--service", "web=80"]));
     let series = series(&text);

@@ -53,6 +53,7 @@ fn names(query: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn dashboard_and_alerts_use_only_existing_metrics() {
     let agent = Agent::start("n1", &[]);
     clean(&agent.command(&["service", "add", "web", "--port", "80"]));

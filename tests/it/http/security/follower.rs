@@ -80,6 +80,7 @@ fn a_follower_verifies_the_agent_and_proves_itself() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_follower_trusts_a_certificate_as_openssl_makes_it() {
     if !tools::has("openssl", "openssl") {
         return;

@@ -31,6 +31,7 @@ fn assert_answer(answer: &str, status: &str, cause: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn only_listed_peers_write_and_only_within_their_scopes() {
     if !has("curl", "curl") {
         return;
@@ -56,6 +57,7 @@ fn only_listed_peers_write_and_only_within_their_scopes() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_token_takes_precedence_and_reads_stay_protected() {
     if !has("curl", "curl") {
         return;
@@ -82,6 +84,7 @@ fn a_token_takes_precedence_and_reads_stay_protected() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_health_check_does_not_borrow_the_rights_of_the_agents_host() {
     if !has("curl", "curl") {
         return;
@@ -107,6 +110,7 @@ fn a_health_check_does_not_borrow_the_rights_of_the_agents_host() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn every_spelling_of_several_addresses_is_served() {
     let dir = Dir::new();
     let (one, two) = (own_address().ip(), own_address().ip());

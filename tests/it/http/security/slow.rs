@@ -109,6 +109,7 @@ fn incomplete_requests_do_not_hold_slots() {
 
 /// Idle connections can be evicted, but blocking queries cannot.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_blocking_query_survives_a_connection_flood() {
     // With this limit on open files the agent has 576 slots, so the flood fills them.
     let limited = ["sh", "-c", r#"ulimit -n 1024 && exec "$@""#, "sh"];

@@ -109,6 +109,7 @@ fn mismatched_tls_files_are_named() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_listed_client_certificate_admits_only_itself() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -147,6 +148,7 @@ fn a_listed_client_certificate_admits_only_itself() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn only_a_ca_signs_for_others_whatever_its_path_length() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -333,8 +335,7 @@ fn a_pipe_in_place_of_a_certificate_does_not_block_reloads() {
     let reload = || support::binary::run(&["reload", "--socket", &socket], &[]);
     let saved = dir.path("saved");
     std::fs::rename(&certificate, &saved).unwrap();
-    let mode = rustix::fs::Mode::RUSR;
-    rustix::fs::mkfifoat(rustix::fs::CWD, certificate.as_str(), mode).unwrap();
+    support::system::make_fifo(certificate.as_str());
     let stderr = String::from_utf8(reload().stderr).unwrap();
     assert!(stderr.contains("not a regular file"), "{stderr}");
     std::fs::rename(&saved, &certificate).unwrap();

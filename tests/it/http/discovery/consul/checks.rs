@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::http::Client;
 use support::{Agent, BOUND, Dir, Starting, own_address, poll};
@@ -295,6 +295,7 @@ fn slow_registering_again_restarts_the_time_until_deregistration() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn deregistering_works_when_no_file_can_be_written() {
     with_both_by(&["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"], |api| {
         api.register("web", &json!({"TTL": "1h", "Status": "passing"}));
@@ -305,9 +306,7 @@ fn deregistering_works_when_no_file_can_be_written() {
             });
         };
         wait_for_instances(1);
-        let (current, maximum) = (Some(0), Some(0));
-        let pid = Pid::from_raw(api.1.try_into().unwrap());
-        prlimit(pid, Resource::Fsize, Rlimit { current, maximum }).unwrap();
+        support::system::limit_file_size(api.1, Some(0));
         api.put("service/deregister/web", &json!({}));
         wait_for_instances(0);
     });

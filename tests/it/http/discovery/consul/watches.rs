@@ -227,6 +227,7 @@ fn slow_thousands_of_queries_block_cheaply_while_other_clients_are_served() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn open_connections_keep_no_copy_of_their_last_response() {
     const CONNECTIONS: u64 = 300;
     const TAG_BYTES: usize = 100_000;

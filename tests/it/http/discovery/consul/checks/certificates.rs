@@ -80,6 +80,7 @@ fn trusting<'a>(servers: impl Iterator<Item = &'a Server>, dir: &Dir) -> Agent {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn any_certificate_passes_if_verification_is_skipped() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -102,6 +103,7 @@ fn any_certificate_passes_if_verification_is_skipped() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_self_signed_certificate_passes_only_if_trusted() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -118,6 +120,7 @@ fn a_self_signed_certificate_passes_only_if_trusted() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_trusted_certificate_passes_for_its_own_name() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -145,6 +148,7 @@ fn a_trusted_certificate_passes_for_its_own_name() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_rejected_certificate_has_its_cause_named() {
     if !tools::has("openssl", "openssl") {
         return;
@@ -174,6 +178,7 @@ fn a_rejected_certificate_has_its_cause_named() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn only_a_ca_vouches_for_other_certificates() {
     if !tools::has("openssl", "openssl") {
         return;

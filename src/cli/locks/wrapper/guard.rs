@@ -20,11 +20,12 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, setsid, wait};
 use signal_hook::iterator::Signals;
 
 use super::descendants::Descendants;
-use super::holder::{EXIT_NOT_ACQUIRED, Holder, Identity, Renewal};
+use super::holder::{Holder, Identity, Renewal};
 use super::link::{Instruction, Link, Report};
 use super::process::Process;
 use super::signals::{self, FORWARDED, SUSPENDING, TERMINATING};
 use crate::cli::client::Target;
+use crate::cli::locks::arguments::EXIT_NOT_ACQUIRED;
 use crate::daemon::locks::lease::{Grant, now};
 
 /// The guard polls, because ordinary timeouts do not count the time in which the host is suspended.

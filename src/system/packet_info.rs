@@ -108,7 +108,7 @@ mod platform {
     use tokio::net::UdpSocket;
 
     pub(crate) fn enable(_socket: &UdpSocket) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(())
     }
 
     pub(crate) fn try_receive(

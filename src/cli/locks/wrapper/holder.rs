@@ -13,8 +13,6 @@ use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
 
-/// The command was not started.
-pub(super) const EXIT_NOT_ACQUIRED: u8 = 75;
 /// Longer than the agent takes to report that there is no quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The first attempt may go to a leader that has just failed.

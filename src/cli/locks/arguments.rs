@@ -1,0 +1,56 @@
+//! The command line of `rumord lock`.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::cli::client::Target;
+use crate::cli::input;
+use crate::daemon::locks::lease;
+
+/// The command was not started.
+pub(super) const EXIT_NOT_ACQUIRED: u8 = 75;
+const AFTER_HELP: &str = "\
+The command gets RUMORD_LOCK_NAME and the fencing token RUMORD_LOCK_TOKEN. If the lease cannot be \
+renewed, the command and all its descendants get SIGTERM after 80% of the TTL and SIGKILL after 90%.
+
+Exits with the command's status, with 75 if the lock was not acquired, and with 69 if it was lost.
+
+Example for cron: rumord lock backup --wait 0s --min-hold 1m -E 0 -- ./backup.sh";
+
+/// Arguments of `rumord lock`.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    pub(super) target: Target,
+    /// The lock's name
+    #[arg(value_parser = lease::parse_name)]
+    pub(super) name: String,
+    /// Length of the lease, from 5s to 5m; it is renewed while the command runs
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = lease::parse_ttl)]
+    pub(super) ttl: Duration,
+    /// Wait this long for the lock and for the agent; 0s tries once [default: no limit for the
+    /// lock]
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    pub(super) wait: Option<Duration>,
+    /// Text for readers of the lock, such as this host's address
+    #[arg(long, value_name = "TEXT", value_parser = lease::parse_value)]
+    pub(super) value: Option<String>,
+    /// Keep the lock for at least this long, even if the command ends earlier
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    pub(super) min_hold: Option<Duration>,
+    /// Exit code if somebody else holds the lock; 0 also omits the message
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = EXIT_NOT_ACQUIRED)]
+    pub(super) conflict_exit_code: u8,
+    /// Act as the witness process of another `rumord lock`
+    #[arg(long, hide = true)]
+    pub(super) witness: bool,
+    /// Act as the guard process of another `rumord lock`
+    #[arg(long, hide = true)]
+    pub(super) guard: bool,
+    /// The program to run, and its arguments
+    #[arg(last = true, required = true)]
+    pub(super) command: Vec<OsString>,
+}

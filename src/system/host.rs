@@ -1,0 +1,62 @@
+//! The names, limits and conventions of the host.
+
+pub(crate) use platform::*;
+
+/// Whether the system's name servers are those of `/etc/resolv.conf`, or a local one by default.
+#[cfg(feature = "srv")]
+pub(crate) const USES_RESOLV_CONF: bool = cfg!(unix);
+
+/// The program that opens an address in the user's browser, and the package that has it.
+#[cfg(feature = "daemon")]
+pub(crate) const OPENER: (&str, &str) = match cfg!(target_os = "macos") {
+    true => ("open", "macOS"),
+    false => ("xdg-open", "xdg-utils"),
+};
+
+/// Bytes that stay the same until the host reboots, if the system has any.
+#[cfg(feature = "store")]
+pub(crate) fn boot_id() -> Option<Vec<u8>> {
+    if cfg!(target_os = "macos") {
+        let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+        let output = sysctl.args(["-n", "kern.bootsessionuuid"]).output().ok()?;
+        return (!output.stdout.trim_ascii().is_empty()).then_some(output.stdout);
+    }
+    std::fs::read("/proc/sys/kernel/random/boot_id").ok()
+}
+
+#[cfg(unix)]
+mod platform {
+    pub(crate) fn host_name() -> String {
+        let system = rustix::system::uname();
+        system.nodename().to_string_lossy().into_owned()
+    }
+
+    pub(crate) fn interface_index(name: &str) -> Option<u32> {
+        nix::net::if_::if_nametoindex(name).ok()
+    }
+
+    /// `None` if there is no limit.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn open_files_max() -> Option<u64> {
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current
+    }
+}
+
+#[cfg(not(unix))]
+mod platform {
+    pub(crate) fn host_name() -> String {
+        std::env::var("COMPUTERNAME").unwrap_or_default()
+    }
+
+    pub(crate) fn interface_index(name: &str) -> Option<u32> {
+        let all = if_addrs::get_if_addrs().ok()?;
+        all.into_iter()
+            .find(|interface| interface.name == name)?
+            .index
+    }
+
+    #[cfg(feature = "metrics")]
+    pub(crate) fn open_files_max() -> Option<u64> {
+        None
+    }
+}
