@@ -58,15 +58,19 @@ impl Host {
         })
     }
 
-    /// Starts a registry and registers `s0` to `s29` concurrently.
+    /// Starts a registry whose file is up to date with `s0` to `s29`.
     async fn start_filled(&self) -> Registry {
         let registry = self.start();
         assert_eq!(
-            register(&registry, &[Origin::Persistent; 30]).await,
-            [true; 30]
+            register(&registry, &[Origin::Persistent; 31]).await,
+            [true; 31]
         );
-        // The TTLs have started after the write, so the next one saves all of them.
-        registry.report("service:s0", failure()).await.unwrap();
+
+        // The TTLs of each batch start after its write. A removal rewrites the file with all of them.
+        registry
+            .deregister("s30", Precondition::NONE)
+            .await
+            .unwrap();
         registry
     }
 
@@ -121,7 +125,7 @@ async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     assert_eq!(host.saved().instances().len(), 30);
     let before = host.file();
     registry.report("service:s7", failure()).await.unwrap();
-    assert_eq!(host.published.lock().unwrap().len(), 32);
+    assert_eq!(host.published.lock().unwrap().len(), 33);
     assert_eq!(host.file(), before);
     assert_eq!(host.saved_health("s7"), Health::Critical);
     assert_eq!(host.saved_health("s8"), Health::Passing);
