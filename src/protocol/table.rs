@@ -374,6 +374,7 @@ impl<A> Table<A> {
             before: None,
             after,
             metadata: true,
+            is_routine: false,
             since: now,
         })
     }

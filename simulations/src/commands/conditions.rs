@@ -39,7 +39,7 @@ pub struct Flags {
     /// Any protocol setting of the agent, such as relays=5; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Peers in the first push round, 1 to 255 [default: 5 to 8, as the agent chooses]
+    /// Peers in the first push round, 1 to 255 [default: 4 to 8, as the agent chooses]
     #[arg(long, value_name = "PEERS")]
     fanout: Option<NonZeroU8>,
     /// Median one-way latency [default: 250us, or 40ms with the wan profile]

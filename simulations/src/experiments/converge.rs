@@ -168,8 +168,12 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     result
 }
 
-/// Starts `count` changes, each at a member of its own. Refutations do not keep to zones, so with zones a
-/// change is that of a tag.
+/// Refutations do not keep to zones, so with zones a change is that of a tag.
+fn changes_tags(environment: &Environment) -> bool {
+    environment.spec.zones.len() > 1
+}
+
+/// Starts `count` changes, each at a member of its own.
 fn change(
     environment: &Environment,
     world: &mut World,
@@ -180,7 +184,7 @@ fn change(
     let subjects = rand::seq::index::sample(rng, nodes.len(), count);
     let watched = subjects.iter().filter_map(|subject| {
         let accuser = (subject + rng.random_range(1..nodes.len())) % nodes.len();
-        let watch = if environment.spec.zones.len() > 1 {
+        let watch = if changes_tags(environment) {
             world.retag(nodes[subject])?
         } else {
             world.accuse(nodes[accuser], nodes[subject])?

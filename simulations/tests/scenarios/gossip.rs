@@ -6,4 +6,5 @@ mod latency;
 mod limits;
 mod load;
 mod push_rounds;
+mod routine_changes;
 mod zones;

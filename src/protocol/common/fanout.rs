@@ -7,6 +7,10 @@ const LOSSY: f64 = 0.15;
 const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];
 const LARGE_ROUNDS: &[Round] = &[round(3, 4, 0), round(0, 2, 4), round(0, 2, 6)];
 const LOSSY_ROUNDS: &[Round] = &[round(4, 4, 0), round(2, 4, 4)];
+/// The schedule for forwarding a change of tags or services at low loss, which usually ends after the
+/// first round. At 1 % loss, a member misses the copies of all three predecessors once in a million times.
+/// The later rounds are wide, because only some members send them.
+pub const ROUTINE_ROUNDS: &[Round] = &[round(1, 3, 0), round(2, 4, 3), round(0, 4, 7)];
 /// The number of rounds in the longest schedule.
 pub const ROUNDS_MAX: usize = 3;
 
@@ -64,13 +68,18 @@ mod tests {
 
     #[test]
     fn rounds_continue_on_the_ring_where_the_last_one_stopped() {
-        for (active, loss) in [(10, 0.0), (3000, 0.0), (10, 0.3)] {
+        for schedule in [
+            rounds(10, 0.0),
+            rounds(3000, 0.0),
+            rounds(10, 0.3),
+            ROUTINE_ROUNDS,
+        ] {
             let mut covered = 0;
-            for round in rounds(active, loss) {
+            for round in schedule {
                 assert_eq!(round.ring_offset, covered);
                 covered += round.ring;
             }
-            assert!(rounds(active, loss).len() <= ROUNDS_MAX);
+            assert!(schedule.len() <= ROUNDS_MAX);
         }
     }
 }

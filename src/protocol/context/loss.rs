@@ -6,6 +6,8 @@ const PRIOR: f64 = 0.02;
 const WEIGHT: f64 = 1.0 / 32.0;
 /// The minimum miss rate, which limits one missing ack to a phi of 2.
 const SHARE_MIN: f64 = 0.01;
+/// The miss rate from which gossip stops saving copies.
+const LOW_SHARE_MAX: f64 = 0.06;
 
 /// An exponential average of the miss rate. Only misses of members that later prove alive count, so
 /// that a dead member does not look like a bad network.
@@ -46,6 +48,12 @@ impl LossEstimate {
     #[must_use]
     pub fn share(&self) -> f64 {
         self.share
+    }
+
+    /// Whether a few copies of a message are enough to reach a member.
+    #[must_use]
+    pub fn is_low(&self) -> bool {
+        self.share < LOW_SHARE_MAX
     }
 }
 

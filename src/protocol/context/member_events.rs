@@ -93,6 +93,7 @@ mod tests {
             before: before.map(standing),
             after: standing(after),
             metadata: false,
+            is_routine: false,
             since: Instant::ORIGIN,
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Disseminator;
 use super::payload::{Payload, bare_gossip};
 use super::queue::Form;
-use crate::member::{NameHash, Status};
+use crate::member::{NameHash, Record, Status};
 use crate::protocol::common;
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
@@ -41,6 +41,20 @@ impl Disseminator {
         }
     }
 
+    /// Notes a `record` of `member` that brought nothing new.
+    pub fn on_duplicate(&mut self, cx: &Context, member: NameHash, record: &Record) {
+        let version = |record: &Record| record.current_metadata().map(|metadata| metadata.version);
+        let is_latest = || {
+            let held = cx.table.get(member);
+            held.is_some_and(|held| version(&held.record) == version(record))
+        };
+
+        if self.queue.is_routine(member) && is_latest() {
+            self.queue
+                .count_copy(member, cx.now + cx.config.push_gap / 4);
+        }
+    }
+
     /// Marks due updates as pushed when there is nobody to send them to.
     fn discard_due(&mut self, cx: &Context, until: Instant) {
         while let Some((_, batch)) = self.queue.due_batch(until) {
@@ -50,7 +64,15 @@ impl Disseminator {
     }
 
     fn push_batch(&mut self, cx: &mut Context, number: usize, batch: &[(NameHash, Form)]) {
-        let rounds = cx.push_rounds();
+        let is_routine = batch
+            .iter()
+            .all(|&(member, _)| self.queue.is_routine(member));
+        let rounds = if is_routine {
+            common::ROUTINE_ROUNDS
+        } else {
+            cx.push_rounds()
+        };
+
         let mut payload = Payload::new(cx.datagram_budget());
         let mut done = Vec::new();
         for &(member, form) in batch {

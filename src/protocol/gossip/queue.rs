@@ -4,11 +4,15 @@
 //! the hash ring, which is complete: every member is the ring target of equally many nodes. Later
 //! rounds go to further successors and reach hosts that were stalled. After its rounds an update is
 //! dropped; fingerprint comparison finds anything that was missed.
+//!
+//! A routine change skips its later rounds once as many copies have arrived as the ring should deliver.
+//! A missing copy shows new loss or failed members long before the probes do.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::member::NameHash;
+use crate::protocol::common::ROUTINE_ROUNDS;
 use crate::protocol::config::Spreading;
 use crate::time::Instant;
 
@@ -35,6 +39,8 @@ pub enum Urgency {
     Suspicion,
     /// Everything else.
     Normal,
+    /// Changes of another member's tags or services, while few copies should be enough.
+    Routine,
     /// Suspicions during congestion, which are piggybacked and sent to the suspect but not pushed.
     PiggybackOnly,
 }
@@ -46,6 +52,18 @@ struct Item {
     round: usize,
     due: Option<Instant>,
     transmits: u8,
+    /// The copies received, which are counted only for a routine change.
+    copies: usize,
+}
+
+impl Item {
+    fn needs_repeats(&self) -> bool {
+        match self.urgency {
+            Urgency::Suspicion => false,
+            Urgency::Routine => self.copies < ROUTINE_ROUNDS[0].ring,
+            _ => true,
+        }
+    }
 }
 
 /// The members whose state is being disseminated, with one entry each.
@@ -71,16 +89,23 @@ impl UpdateQueue {
 
     /// Queues an update about `member`.
     pub fn publish(&mut self, member: NameHash, form: Form, urgency: Urgency, due: Instant) {
-        let form = self
-            .items
-            .get(&member)
-            .map_or(form, |item| item.form.max(form));
+        // The new update also carries the one that it replaces.
+        let replaced = self.items.get(&member);
+        let form = replaced.map_or(form, |item| item.form.max(form));
+        let owes_rounds =
+            replaced.is_some_and(|item| item.due.is_some() && item.urgency != Urgency::Routine);
+        let urgency = match urgency {
+            Urgency::Routine if owes_rounds => Urgency::Normal,
+            urgency => urgency,
+        };
+
         let item = Item {
             form,
             urgency,
             round: 0,
             due: None,
             transmits: 0,
+            copies: 1,
         };
         self.set_due(member, None);
         self.items.insert(member, item);
@@ -144,12 +169,35 @@ impl UpdateQueue {
         Some((number, batch.collect()))
     }
 
+    /// Whether the update of `member` is [`Urgency::Routine`].
+    #[must_use]
+    pub fn is_routine(&self, member: NameHash) -> bool {
+        let item = self.items.get(&member);
+        item.is_some_and(|item| item.urgency == Urgency::Routine)
+    }
+
+    /// Records that another copy of the update of `member` has arrived, unless its repeats begin by
+    /// `soon`. Such a late copy is probably a repeat itself, so it does not show a healthy network.
+    pub fn count_copy(&mut self, member: NameHash, soon: Instant) {
+        let is_early =
+            |item: &&mut Item| item.round == 0 || (item.round == 1 && item.due > Some(soon));
+        let Some(item) = self.items.get_mut(&member).filter(is_early) else {
+            return;
+        };
+
+        item.copies += 1;
+        if item.round == 1 && !item.needs_repeats() {
+            self.set_due(member, None);
+            self.drop_if_done(member);
+        }
+    }
+
     /// Records a push of `members` and schedules their next round, if any, after `gap`.
     pub fn pushed(&mut self, members: &[NameHash], now: Instant, gap: Duration, rounds: usize) {
         for member in members {
             if let Some(item) = self.items.get_mut(member) {
                 item.round += 1;
-                let again = item.round < rounds && item.urgency != Urgency::Suspicion;
+                let again = item.round < rounds && item.needs_repeats();
                 self.set_due(*member, again.then(|| now + gap));
                 self.drop_if_done(*member);
             }
@@ -224,6 +272,47 @@ mod tests {
             queue.piggybacked(who(1));
         }
         assert_eq!(queue.len(), 0);
+    }
+
+    /// The rounds of the queued update, if further copies arrive at these times. The first round is at 1 ms.
+    fn rounds_with_copies(mut queue: UpdateQueue, copies_ms: &[u32]) -> usize {
+        let mut rounds = 0;
+        for ms in 0..400 {
+            let now = Instant::ORIGIN + ms * MS;
+            for _ in copies_ms.iter().filter(|&&at| at == ms) {
+                queue.count_copy(who(1), now + 30 * MS);
+            }
+            if queue.due_batch(now).is_some() {
+                queue.pushed(&[who(1)], now, 120 * MS, 3);
+                rounds += 1;
+            }
+        }
+        rounds
+    }
+
+    fn queue_after(urgencies: &[Urgency]) -> UpdateQueue {
+        let mut queue = UpdateQueue::new(Spreading::Prompt);
+        for &urgency in urgencies {
+            queue.publish(who(1), Form::Record, urgency, Instant::ORIGIN + MS);
+        }
+        queue
+    }
+
+    #[test]
+    fn a_routine_change_is_repeated_unless_three_copies_arrive_early() {
+        let rounds = |copies_ms| rounds_with_copies(queue_after(&[Urgency::Routine]), copies_ms);
+        assert_eq!(rounds(&[0, 0]), 1);
+        assert_eq!(rounds(&[0, 50]), 1);
+        assert_eq!(rounds(&[2]), 3);
+        assert_eq!(rounds(&[2, 120, 125]), 3);
+    }
+
+    #[test]
+    fn a_routine_change_keeps_the_rounds_of_the_update_that_it_replaces() {
+        let rounds = |first| rounds_with_copies(queue_after(&[first, Urgency::Routine]), &[2, 2]);
+        assert_eq!(rounds(Urgency::Normal), 3);
+        assert_eq!(rounds(Urgency::First), 3);
+        assert_eq!(rounds(Urgency::Routine), 1);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Broadcasts routine changes of large metadata with two copies per member instead of ten.
+//! Broadcasts routine changes of large metadata with two copies per member instead of four or more.
 //!
 //! The owner splits the hash ring into segments and sends the announcement to the first member of
 //! each, with the number of successors that it must inform in the same way. A member forwards once
@@ -24,8 +24,6 @@ use crate::wire::{Announcement, Attachment, MetadataDigest, Patch, Span};
 
 /// The maximum number of changes sent before the byte budget is checked again.
 const BATCH_MAX: usize = 16;
-/// The probe miss rate from which repeats are sent sooner, and to two ring successors as well.
-const LOSSY: f64 = 0.06;
 /// The time for which a broadcast and its patch are kept.
 const RETENTION: Duration = Duration::from_secs(10);
 
@@ -286,8 +284,9 @@ impl Disseminator {
     }
 }
 
+/// Whether repeats are sent sooner, and to two ring successors as well.
 fn is_lossy(cx: &Context) -> bool {
-    cx.loss.share() >= LOSSY
+    !cx.loss.is_low()
 }
 
 /// The minimum time between forwarding a change and repeating it. Three times this would save about 12 % of

@@ -73,6 +73,7 @@ impl Membership {
             self.report_conflict(cx, member, incoming);
         }
         let Some(change) = cx.merge(incoming) else {
+            gossip.on_duplicate(cx, member, &incoming.record);
             self.answer_with_tombstone(cx, member, incoming);
             self.check_age(cx, member, incoming);
             return false;
@@ -336,6 +337,7 @@ fn urgency(cx: &Context, member: NameHash, change: &Change) -> Urgency {
         (_, Status::Suspect) => Urgency::Suspicion,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
+        (_, Status::Alive) if change.is_routine && cx.is_ring_reliable() => Urgency::Routine,
         (_, Status::Alive) => Urgency::Normal,
     }
 }

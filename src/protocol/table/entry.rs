@@ -139,6 +139,8 @@ pub struct Change {
     pub after: Standing,
     /// Whether the name's spelling, address, tags, services or wire versions changed.
     pub metadata: bool,
+    /// Whether only the tags or services changed, and they fit into a datagram.
+    pub is_routine: bool,
     /// The start of the previous status.
     pub since: Instant,
 }
@@ -159,8 +161,20 @@ pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<
         before: Some(before.standing),
         after: after.standing,
         metadata,
+        is_routine: is_routine(before, after),
         since,
     })
+}
+
+fn is_routine(before: &Record, after: &Record) -> bool {
+    let (Some(old), Some(new)) = (before.current_metadata(), after.current_metadata()) else {
+        return false;
+    };
+
+    before.standing == after.standing
+        && old.address == new.address
+        && old.maintenance == new.maintenance
+        && !new.is_large()
 }
 
 /// A record's contribution to the fingerprint.

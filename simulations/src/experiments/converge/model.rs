@@ -3,7 +3,7 @@
 //! Every member pings a random member once per probe period, at a phase of its own. The ping and
 //! its ack both carry the change. With rumord, an informed member also pushes the change after the
 //! push delay, to its successors on a ring and to random members, and repeats that at intervals of
-//! the push gap. Anti-entropy, batching and the detector's extra probes are left out.
+//! the push gap. Anti-entropy, batching, skipped repeats and the detector's extra probes are left out.
 //!
 //! Ring neighbours share most of their successors, and chains overtake each other because latency
 //! varies. A formula such as `fanout^k` captures neither, so the model is evaluated by sampling.
@@ -17,7 +17,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::{Deserialize, Serialize};
 
-use super::{NARROW_MAX, ROUNDS_MAX, Spreader, Trial, count_informed};
+use super::{NARROW_MAX, ROUNDS_MAX, Spreader, Trial, changes_tags, count_informed};
 use crate::environment::Environment;
 use crate::net::topology::Topology;
 use crate::rng::{Consumer, fork};
@@ -26,6 +26,8 @@ use crate::rng::{Consumer, fork};
 const SAMPLES: usize = 40;
 /// The share of missed acks from which members push to more peers.
 const LOSSY: f64 = 0.15;
+/// The share below which members forward a change of a tag to fewer peers.
+const LOW_LOSS: f64 = 0.06;
 
 /// The model's counterpart of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,16 +40,20 @@ pub struct Prediction {
 
 /// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
 pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
-    let pushes = match trial.spreader {
+    let (full_pushes, forwards) = match trial.spreader {
         _ if trial.loss >= 1.0 => return None,
         Spreader::Product if trial.concurrency() > 1 => return None,
-        Spreader::Product => pushes(environment, trial),
-        Spreader::Infection => Vec::new(),
+        Spreader::Product => (
+            pushes(environment, trial, false),
+            pushes(environment, trial, changes_tags(environment)),
+        ),
+        Spreader::Infection => Default::default(),
     };
     let mut model = Model {
         environment,
         trial,
-        pushes,
+        full_pushes,
+        forwards,
         topology: environment.topology(trial.nodes),
         rng: fork(trial.seed, Consumer::Scenario),
         rings: Vec::new(),
@@ -76,10 +82,12 @@ struct Push {
 }
 
 /// rumord's push schedule, as in `protocol::common::fanout`.
-fn pushes(environment: &Environment, trial: &Trial) -> Vec<Push> {
+fn pushes(environment: &Environment, trial: &Trial, is_routine: bool) -> Vec<Push> {
     let acked = (1.0 - trial.loss) * (1.0 - trial.loss);
     let mut schedule = if 1.0 - acked >= LOSSY {
         vec![(4, 4, 0), (2, 4, 4)]
+    } else if is_routine && 1.0 - acked < LOW_LOSS {
+        vec![(1, 3, 0), (2, 4, 3), (0, 4, 7)]
     } else if trial.nodes > NARROW_MAX {
         vec![(3, 4, 0), (0, 2, 4), (0, 2, 6)]
     } else {
@@ -110,7 +118,10 @@ enum Step {
 struct Model<'a> {
     environment: &'a Environment,
     trial: &'a Trial,
-    pushes: Vec<Push>,
+    /// The schedule of the origin, which is member 0, and of small zones.
+    full_pushes: Vec<Push>,
+    /// The schedule of all other members.
+    forwards: Vec<Push>,
     topology: Topology,
     /// The ring of each tagged zone.
     rings: Vec<Vec<usize>>,
@@ -142,9 +153,9 @@ impl Model<'_> {
                     times.push(now);
                     self.plan(now + config.push_delay, member, Step::Push(0));
                 }
-                Step::Push(index) if index == self.pushes.len() => {}
+                Step::Push(index) if index == self.schedule(member).len() => {}
                 Step::Push(index) => {
-                    let peers = self.peers(member, self.pushes[index]);
+                    let peers = self.peers(member, self.schedule(member)[index]);
                     for peer in peers.into_iter().filter(|&peer| !informed[peer]) {
                         self.tell(now, member, peer);
                     }
@@ -157,6 +168,15 @@ impl Model<'_> {
             }
         }
         times
+    }
+
+    fn schedule(&self, member: usize) -> &[Push] {
+        let is_small_zone = |ring: &Vec<usize>| ring.len() <= 3 && ring.contains(&member);
+        if member == 0 || self.rings.iter().any(is_small_zone) {
+            &self.full_pushes
+        } else {
+            &self.forwards
+        }
     }
 
     fn probe(&mut self, now: Duration, member: usize, informed: &[bool]) {
