@@ -18,12 +18,10 @@ use crate::instance::{Instance, health_path};
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::{CLIENTS, IDLE, SETTLING};
-use plan::Plan;
+use plan::{Plan, SETUPS};
 use report::{Cost, Phase, Results};
 use watchers::Watchers;
 
-/// The numbers of Consul's servers, and of blocking queries per agent.
-const SETUPS: [(usize, usize); 2] = [(1, 1), (3, 20)];
 const REGISTRATION_LIMIT: Duration = Duration::from_secs(300);
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 /// Work that follows the last change within this time counts towards the changes' cost.
@@ -32,8 +30,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the same workloads with each program, and prints a Markdown table for each.
 pub fn compare(programs: &[Program], flags: &Flags) {
-    for (servers, watches) in SETUPS {
-        let plan = Plan::new(flags, servers, watches);
+    let wanted = flags.value("--busy-setup");
+    let setups = Vec::from_iter(
+        SETUPS
+            .iter()
+            .filter(|setup| wanted.is_none_or(|name| name == setup.name)),
+    );
+    assert!(
+        !setups.is_empty(),
+        "--busy-setup must be large, watched or small"
+    );
+
+    for setup in setups {
+        let plan = Plan::new(flags, setup);
         let columns: Vec<_> = programs.iter().map(|it| measure(it, &plan)).collect();
         report::print(&plan, &columns);
     }

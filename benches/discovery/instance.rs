@@ -13,7 +13,8 @@ pub struct Instance {
     pub service: usize,
     pub id: String,
     port: u16,
-    commit: String,
+    /// `None` for an instance without tags and metadata.
+    commit: Option<String>,
 }
 
 impl Instance {
@@ -30,7 +31,15 @@ impl Instance {
             service,
             id,
             port,
-            commit: hex(40),
+            commit: Some(hex(40)),
+        }
+    }
+
+    /// The instance without tags and metadata.
+    pub fn bare(self) -> Self {
+        Instance {
+            commit: None,
+            ..self
         }
     }
 
@@ -49,12 +58,16 @@ impl Instance {
         let name = format!("svc{}", self.service);
         let mut instance = ServiceInstance::new(&name, self.port)
             .with_id(&self.id)
-            .with_tag("traefik.enable=true")
-            .with_tag(format!(
-                "traefik.http.routers.{name}.rule=Host(`{name}.example.com`)"
-            ))
-            .with_meta("commit", &self.commit)
             .with_health(health, "");
+        if let Some(commit) = &self.commit {
+            instance = instance
+                .with_tag("traefik.enable=true")
+                .with_tag(format!(
+                    "traefik.http.routers.{name}.rule=Host(`{name}.example.com`)"
+                ))
+                .with_meta("commit", commit);
+        }
+
         let check = &mut instance.checks[0];
         check.id = format!("service:{}", self.id);
         check.name = format!("Service '{name}' check");

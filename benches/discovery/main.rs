@@ -11,9 +11,10 @@
 //! | `--large` | 50 | Cluster size for idle traffic and memory, with 100 instances per agent |
 //! | `--members` | 100 | Cluster size for rumord's request rates with as many members as instances |
 //! | `--busy` | | Measures only the busy cluster, which otherwise comes last |
+//! | `--busy-setup` | all | `large` hosts, the same `watched` by 20 queries each, or `small` hosts with one bare instance |
 //! | `--busy-agents` | 100 | Size of the busy cluster |
-//! | `--busy-instances` | 50 | Its instances per agent |
-//! | `--busy-rate` | 10 | Its changes per second |
+//! | `--busy-instances` | 50, or 1 if `small` | Its instances per agent |
+//! | `--busy-rate` | 10, or 5 if `small` | Its changes per second |
 //! | `--busy-seconds` | 15 | How long checks keep failing, and then instances keep being replaced |
 //! | `--giant` | | Measures only one real rumord agent among scripted members |
 //! | `--giant-members` | `100,10000` | The numbers of those members |

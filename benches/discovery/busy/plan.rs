@@ -9,6 +9,48 @@ use support::flags::Flags;
 
 use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 
+/// What differs between the benchmark's tables.
+pub struct Setup {
+    pub name: &'static str,
+    /// The number of Consul's agents that are servers.
+    servers: usize,
+    /// Blocking queries per agent.
+    watches: usize,
+    /// Instances per agent.
+    instances: usize,
+    /// Whether the instances have no tags and no metadata.
+    is_bare: bool,
+    /// Changes per second.
+    rate: u32,
+}
+
+const LARGE_HOSTS: Setup = Setup {
+    name: "large",
+    servers: 1,
+    watches: 1,
+    instances: 50,
+    is_bare: false,
+    rate: 10,
+};
+
+pub const SETUPS: [Setup; 3] = [
+    LARGE_HOSTS,
+    Setup {
+        name: "watched",
+        servers: 3,
+        watches: 20,
+        ..LARGE_HOSTS
+    },
+    Setup {
+        name: "small",
+        servers: 1,
+        watches: 0,
+        instances: 1,
+        is_bare: true,
+        rate: 5,
+    },
+];
+
 pub struct Plan {
     pub agents: usize,
     /// The number of Consul's agents that are servers.
@@ -24,16 +66,29 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(flags: &Flags, servers: usize, watches: usize) -> Self {
+    pub fn new(flags: &Flags, setup: &Setup) -> Self {
+        let Setup {
+            servers, watches, ..
+        } = *setup;
         let agents: usize = flags.number("--busy-agents", 100).max(2);
-        let per_agent: usize = flags.number("--busy-instances", 50).max(1);
-        let rate: u32 = flags.number("--busy-rate", 10).max(1);
+        let per_agent: usize = flags.number("--busy-instances", setup.instances).max(1);
+        let rate: u32 = flags.number("--busy-rate", setup.rate).max(1);
         let seconds: usize = flags.number("--busy-seconds", 15).max(1);
         let services = (agents * per_agent).div_ceil(INSTANCES_PER_SERVICE);
+
+        let create = |owner, service, rng: &mut _| {
+            let instance = Instance::new(owner, service, rng);
+            if setup.is_bare {
+                instance.bare()
+            } else {
+                instance
+            }
+        };
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         let instances: Vec<_> = (0..agents * per_agent)
-            .map(|number| Instance::new(number / per_agent, number % services, &mut rng))
+            .map(|number| create(number / per_agent, number % services, &mut rng))
             .collect();
+
         let mut sample = || {
             let mut sample = instances.clone();
             sample.shuffle(&mut rng);
@@ -42,9 +97,10 @@ impl Plan {
         };
         let (failures, replaced) = (sample(), sample());
         let deploy = |old: Instance| {
-            let new = Instance::new(old.owner, old.service, &mut rng);
+            let new = create(old.owner, old.service, &mut rng);
             [old, new]
         };
+
         Plan {
             agents,
             servers: servers.min(agents),
