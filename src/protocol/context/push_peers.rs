@@ -2,7 +2,7 @@
 //!
 //! A member pushes to its successors on a ring, and to random members. With zones, it does that within
 //! its own zone, and each zone does the same among the zones. The first few members of a zone share that
-//! work, so a change leaves each zone four to ten times, however large the zone is. Every zone forwards,
+//! work, so a change leaves each zone 4 to 14 times, however large the zone is. Every zone forwards,
 //! which takes a change around a broken link. A zone that is smaller than a round has too few senders to make up
 //! for a lost datagram, so its members fill the round from the ring of all members.
 //!
@@ -28,11 +28,15 @@ impl Context {
         common::rounds(self.table.active().len(), self.loss.share())
     }
 
-    /// Whether the first of [`common::ROUTINE_ROUNDS`] should reach this node's successors. In a small
-    /// zone, they have too few predecessors for that.
-    pub fn is_ring_reliable(&self) -> bool {
+    /// Like [`Self::push_rounds`], for routine changes. Their narrow first round relies on the ring,
+    /// where the members of a small zone have too few predecessors.
+    pub fn routine_push_rounds(&self) -> &'static [Round] {
         let is_small = |rings: ZoneRings<'_>| rings.neighbours() < common::ROUTINE_ROUNDS[0].ring;
-        self.loss.is_low() && !self.table.zone_rings().is_some_and(is_small)
+        if self.table.zone_rings().is_some_and(is_small) {
+            self.push_rounds()
+        } else {
+            common::ROUTINE_ROUNDS
+        }
     }
 
     /// Chooses the peers of a push round, given whether this node `is_origin` of any of its contents.

@@ -1,6 +1,6 @@
 //! Batches pushes during a storm of changes.
 //!
-//! Pushing one change costs every member up to ten datagrams. That is cheap for occasional changes, but a
+//! Pushing one change costs every member 4 to 14 datagrams. That is cheap for occasional changes, but a
 //! join storm or a mass failure would send thousands of nearly empty ones. Above a sustained packet
 //! rate, updates therefore wait longer and share datagrams. A mass failure causes two storms, of
 //! suspicions and then of deaths, so its verdicts are batched sooner and for longer.

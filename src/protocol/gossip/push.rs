@@ -68,7 +68,7 @@ impl Disseminator {
             .iter()
             .all(|&(member, _)| self.queue.is_routine(member));
         let rounds = if is_routine {
-            common::ROUTINE_ROUNDS
+            cx.routine_push_rounds()
         } else {
             cx.push_rounds()
         };

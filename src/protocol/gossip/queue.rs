@@ -39,7 +39,7 @@ pub enum Urgency {
     Suspicion,
     /// Everything else.
     Normal,
-    /// Changes of another member's tags or services, while few copies should be enough.
+    /// Changes of another member's tags or services, while the measured loss is low.
     Routine,
     /// Suspicions during congestion, which are piggybacked and sent to the suspect but not pushed.
     PiggybackOnly,
@@ -157,7 +157,9 @@ impl UpdateQueue {
             .take_while(|&&(at, _)| at <= until)
             .filter_map(|&(at, member)| {
                 let item = self.items.get(&member)?;
-                Some((item.urgency, item.round, at, member, item.form))
+                // A routine change has fewer copies, but must not wait for the repeats of joins.
+                let urgency = item.urgency.min(Urgency::Normal);
+                Some((urgency, item.round, at, member, item.form))
             })
             .collect();
         due.sort_unstable_by_key(|&(urgency, round, at, member, _)| (urgency, round, at, member));
@@ -313,6 +315,18 @@ mod tests {
         assert_eq!(rounds(Urgency::Normal), 3);
         assert_eq!(rounds(Urgency::First), 3);
         assert_eq!(rounds(Urgency::Routine), 1);
+    }
+
+    #[test]
+    fn a_routine_change_goes_before_the_repeat_of_a_join() {
+        let mut queue = queue_after(&[Urgency::Normal]);
+        let now = Instant::ORIGIN + MS;
+        queue.pushed(&[who(1)], now, Duration::ZERO, 3);
+        queue.publish(who(2), Form::Record, Urgency::Routine, now);
+        assert_eq!(
+            queue.due_batch(now),
+            Some((0, vec![(who(2), Form::Record)]))
+        );
     }
 
     #[test]

@@ -29,6 +29,15 @@ fn an_update_is_pushed_in_three_rounds_unless_reset() {
 }
 
 #[test]
+fn a_routine_change_does_not_narrow_the_rounds_of_its_batch() {
+    let cx = &mut context(0, 30);
+    let mut gossip = Disseminator::new(cx);
+    gossip.publish(cx, member(1), Form::Record, Urgency::Routine);
+    gossip.publish(cx, member(2), Form::Record, Urgency::Normal);
+    assert_eq!(push_all(cx, &mut gossip), [5, 3, 2]);
+}
+
+#[test]
 fn a_suspicion_of_the_receiver_precedes_all_other_updates() {
     let cx = &mut context(0, 100);
     let mut piggyback = Piggyback::new(cx);

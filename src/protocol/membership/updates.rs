@@ -337,7 +337,7 @@ fn urgency(cx: &Context, member: NameHash, change: &Change) -> Urgency {
         (_, Status::Suspect) => Urgency::Suspicion,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
-        (_, Status::Alive) if change.is_routine && cx.is_ring_reliable() => Urgency::Routine,
+        (_, Status::Alive) if change.is_routine && cx.loss.is_low() => Urgency::Routine,
         (_, Status::Alive) => Urgency::Normal,
     }
 }

@@ -139,7 +139,7 @@ pub struct Change {
     pub after: Standing,
     /// Whether the name's spelling, address, tags, services or wire versions changed.
     pub metadata: bool,
-    /// Whether only the tags or services changed, and they fit into a datagram.
+    /// Whether only the tags or services changed, and they are small enough to be pushed whole.
     pub is_routine: bool,
     /// The start of the previous status.
     pub since: Instant,

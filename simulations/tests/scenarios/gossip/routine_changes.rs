@@ -10,7 +10,7 @@ use rumord::wire::MessageKind;
 use rumord_sim::engine::world::{Checking, Keeping};
 use rumord_sim::net::rules::Hosts;
 use rumord_sim::rng::{Consumer, fork};
-use rumord_sim::{Link, Options, ProcessId, World};
+use rumord_sim::{Link, Options, ProcessId, Start, World};
 
 use crate::support::seconds;
 
@@ -98,7 +98,12 @@ fn a_tag_change_takes_under_five_copies_unless_loss_is_high() {
 }
 
 #[test]
-fn refutations_and_maintenance_windows_keep_all_copies() {
+fn changes_of_membership_and_maintenance_keep_all_copies() {
+    let join = |cluster: &mut Cluster| {
+        let seed = cluster.world.address(cluster.members[0]);
+        cluster.world.start(Start::named("joiner").joining([seed]));
+    };
+    let leave = |cluster: &mut Cluster| cluster.world.leave(cluster.members[0], seconds(5.0));
     let begin_maintenance = |cluster: &mut Cluster| {
         let change = MetadataChange::BeginMaintenance(Lease {
             length: seconds(60.0),
@@ -109,6 +114,8 @@ fn refutations_and_maintenance_windows_keep_all_copies() {
 
     for (size, zones) in LAYOUTS {
         let cluster = || Cluster::new(1, size, zones, 0.0);
+        assert!(cluster().copies(join) > 9.5);
+        assert!(cluster().copies(leave) > 9.5);
         assert!(cluster().copies(Cluster::refute) > 9.5);
         assert!(cluster().copies(begin_maintenance) > 9.5);
     }

@@ -277,6 +277,29 @@ fn a_change_survives_the_death_of_its_carriers() {
 }
 
 #[test]
+fn a_pushed_change_reaches_the_survivors_of_a_zone() {
+    let is_late = |&seed: &u64| {
+        let mut cluster = Cluster::new(seed, &[8, 12], BY_SITE, Path::Push);
+        cluster.sites[1].rotate_left(seed as usize % 12);
+        for &victim in &cluster.sites[1][2..] {
+            cluster.world.fail_host(victim);
+        }
+        cluster.spread(2) > seconds(2.0)
+    };
+    let late = Vec::from_iter((1..=100).filter(is_late));
+    assert!(late.len() <= 1, "seeds {late:?}");
+}
+
+#[test]
+fn late_copies_on_slow_links_cause_few_repeats() {
+    let copies = mean(5, |seed| {
+        let sent = Cluster::new(seed, &[10; 3], UNTAGGED, Path::Push).copies();
+        sent.iter().sum::<u64>() as f64 / 30.0
+    });
+    assert!(copies < 8.0, "{copies} copies per member");
+}
+
+#[test]
 fn a_change_goes_around_a_broken_link() {
     assert_survives(|seed, build| {
         let (mut cluster, (one, other, _)) = (build(), DELAYS[seed as usize % 3]);
