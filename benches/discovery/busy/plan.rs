@@ -9,7 +9,7 @@ use support::flags::Flags;
 
 use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 
-/// What differs between the benchmark's tables.
+/// The workload parameters of one table of results.
 pub struct Setup {
     pub name: &'static str,
     /// The number of Consul's agents that are servers.
