@@ -12,6 +12,7 @@ use crate::member::{Capability, Delivery, EventRef, Generation, NameHash};
 use crate::protocol::common::{HolderSet, Implausible};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
+use crate::situation;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{
@@ -38,6 +39,17 @@ pub(super) struct Collection {
     parents: Vec<(NameHash, usize)>,
     due: Option<Instant>,
     expires: Instant,
+}
+
+/// A sample that names a run of `origin`. No event has the sequence number 0.
+fn run_sample(origin: NameHash, generation: Generation) -> (EventRef, u64) {
+    (Series::new(origin, generation).event(0), 0)
+}
+
+/// Whether `samples` name another run of this node. Their acks then cover gaps that only that run knew.
+fn names_another_run(cx: &Context, samples: &[(EventRef, u64)]) -> bool {
+    let mut runs = samples.iter().filter(|(event, _)| event.sequence == 0);
+    runs.any(|(run, _)| run.generation != cx.local.generation)
 }
 
 impl UserEvents {
@@ -217,8 +229,8 @@ impl UserEvents {
         Some(AckSet { head, who })
     }
 
-    /// Sends acknowledgements. If `member` is their origin, a sample tells it which event the last
-    /// one refers to.
+    /// Sends acknowledgements. If `member` is their origin, samples tell it which event the last
+    /// one refers to, and which of its runs has confirmed this node's gaps.
     pub(super) fn send_acks(
         &mut self,
         cx: &mut Context,
@@ -230,21 +242,23 @@ impl UserEvents {
             return;
         };
         let mut heads = own.iter().chain(sets.iter().map(|set| &set.head));
-        let sample = heads
+        let last_event = heads
             .rfind(|head| head.origin == member)
-            .filter(|_| cx.supports(member, Capability::Reverts) == Some(true))
             .and_then(|head| self.sample(Series::of_head(head).event(head.upto)));
+        let run = self.gaps.confirmed_by(member).filter(|_| !own.is_empty());
+        let run = run.map(|generation| run_sample(member, generation));
+        let samples: Vec<_> = last_event.into_iter().chain(run).collect();
+
         let acks = EventAcks {
             sender: cx.sender(),
             own: own.into(),
             sets: sets.into(),
         };
-        match sample {
-            Some(sample) => {
-                let frame = MessageV2::SampledAcks((vec![sample].into(), acks)).encode(cx.cluster);
-                self.send_frame(cx, to, MessageKind::EventAcks, frame);
-            }
-            None => self.send_datagram(cx, to, &Message::EventAcks(acks)),
+        if !samples.is_empty() && cx.supports(member, Capability::Reverts) == Some(true) {
+            let frame = MessageV2::SampledAcks((samples.into(), acks)).encode(cx.cluster);
+            self.send_frame(cx, to, MessageKind::EventAcks, frame);
+        } else {
+            self.send_datagram(cx, to, &Message::EventAcks(acks));
         }
     }
 
@@ -266,7 +280,7 @@ impl UserEvents {
     }
 
     /// Handles direct acknowledgements and aggregated sets, unless `samples` show that they refer to
-    /// other events.
+    /// other events or to another run.
     pub fn on_event_acks(
         &mut self,
         cx: &mut Context,
@@ -276,6 +290,11 @@ impl UserEvents {
         if !accept_sender(cx, &acks.sender) || self.check_reuse(cx, samples) {
             return;
         }
+        if names_another_run(cx, samples) {
+            situation::note("ack-of-a-gap-outlives-a-restart");
+            return;
+        }
+
         cx.stats.events.add(EventCount::Acks, 1);
         let by = (acks.sender.member, acks.sender.generation);
         for head in acks.own.iter() {
@@ -321,6 +340,11 @@ impl UserEvents {
     fn on_ack_set(&mut self, cx: &mut Context, set: &AckSet) {
         let series = Series::of_head(&set.head);
         let own = series.origin == cx.local.hash;
+        // This set may be meant for an earlier run, which knew the gaps of its members.
+        if own && series.generation < cx.local.generation {
+            return;
+        }
+
         let Ok(received) = self.read_set(cx, &set.who) else {
             return cx.reject(Rejection::Event);
         };
@@ -396,6 +420,51 @@ mod tests {
             state.on_ack_set(cx, &AckSet { head, who });
             let collection = state.collections.get(&series(1)).unwrap();
             assert_eq!(collection.bits.held(), taken, "up to {upto} in {table}");
+        }
+    }
+
+    /// A node in generation 9 whose events of generations 8 and 9 await acks.
+    fn restarted_origin() -> (UserEvents, Context) {
+        let mut cx = context(1, 3);
+        cx.local.generation = Generation(9);
+        let mut state = UserEvents::new(&cx.config);
+        state.pending_acks.restore(Generation(8), 1);
+        state.pending_acks.sent(Generation(9), 1);
+        (state, cx)
+    }
+
+    #[test]
+    fn an_ack_that_covers_gaps_counts_only_in_the_run_that_confirmed_them() {
+        for (confirmed_by, acked) in [(None, 1), (Some(9), 1), (Some(8), 0)] {
+            let (mut state, mut cx) = restarted_origin();
+            let acks = EventAcks {
+                sender: context(2, 3).sender(),
+                own: vec![series(8).head(1)].into(),
+                sets: Vec::new().into(),
+            };
+            let run = confirmed_by.map(|run| run_sample(member(1), Generation(run)));
+
+            state.on_event_acks(&mut cx, &acks, run.as_slice());
+            assert_eq!(state.pending_acks.last_ack(Generation(8), member(2)), acked);
+        }
+    }
+
+    #[test]
+    fn an_origin_takes_only_the_sets_of_its_current_generation() {
+        for (generation, acked) in [(9, 1), (8, 0)] {
+            let (mut state, mut cx) = restarted_origin();
+            let peer = cx.target(member(2)).unwrap();
+            let names = vec![(peer.member, GenerationLow::of(peer.generation))];
+            let set = AckSet {
+                head: series(generation).head(1),
+                who: AckHolders::Names(names.into()),
+            };
+
+            state.on_ack_set(&mut cx, &set);
+            assert_eq!(
+                state.pending_acks.acked_by_any(Generation(generation)),
+                acked
+            );
         }
     }
 }

@@ -76,17 +76,25 @@ impl Gaps {
         self.local.insert(gap, None);
     }
 
+    /// The local gaps in the events of `origin`, each with the generation that confirmed it.
+    fn local_of(&self, origin: NameHash) -> impl Iterator<Item = (EventSpan, Option<Generation>)> {
+        let from = Series::new(origin, Generation(0)).span(0, 0);
+        let gaps = self.local.range(from..).map(|(&gap, &by)| (gap, by));
+        gaps.take_while(move |(gap, _)| gap.origin == origin)
+    }
+
     /// The local gaps that the current generation of `origin` has yet to confirm.
     fn unconfirmed(&self, cx: &Context, origin: NameHash) -> impl Iterator<Item = EventSpan> {
-        let from = Series::new(origin, Generation(0)).span(0, 0);
-        let gaps = self
-            .local
-            .range(from..)
-            .take_while(move |(gap, _)| gap.origin == origin);
-        gaps.filter(move |&(_, &by)| {
-            by != cx.target(origin).map(|it| it.generation) && !is_v1(cx, origin)
-        })
-        .map(|(&gap, _)| gap)
+        self.local_of(origin)
+            .filter(move |&(_, by)| {
+                by != cx.target(origin).map(|target| target.generation) && !is_v1(cx, origin)
+            })
+            .map(|(gap, _)| gap)
+    }
+
+    /// The generation of `origin` that confirmed the local gaps in its events, if there are any.
+    pub fn confirmed_by(&self, origin: NameHash) -> Option<Generation> {
+        self.local_of(origin).find_map(|(_, by)| by)
     }
 
     /// Whether `origin` knows of all local gaps, so that an acknowledgement cannot mislead it.
