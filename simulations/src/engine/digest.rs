@@ -20,6 +20,7 @@ impl Digest {
         self.add_number(node.next_deadline().as_nanos());
         self.add_number(node.revision());
         self.add_number(node.evidence_revision());
+
         for transmit in &outbox.transmits {
             let (to, frames) = match transmit {
                 Transmit::Datagram { to, payload } => (Some(to), std::slice::from_ref(payload)),
@@ -37,6 +38,7 @@ impl Digest {
             to.into_iter().for_each(|to| self.add_address(to));
             frames.iter().for_each(|frame| self.add_bytes(frame));
         }
+
         for event in &outbox.events {
             match event {
                 // These are too frequent to format.

@@ -85,11 +85,13 @@ impl Checker {
         self.note_table(process);
         self.invariant_probes_stay_within_budget(now, process)?;
         self.invariant_who_agrees_has_held_the_table(now, process)?;
+
         let revision = process.node.revision();
         let seen = self.seen.get(&process.id);
         if seen.is_some_and(|seen| seen.revision == revision) {
             return Ok(());
         }
+
         if let Some(record) = process.node.record_of(&process.name) {
             let (generation, node_id) = record.standing.instance();
             let life = (process.name.hash(), generation.0, node_id);
@@ -97,16 +99,22 @@ impl Checker {
             let own = self.owners.entry(life).or_insert(record.standing);
             *own = record.standing.max(*own);
         }
-        let rests = |seen: &Seen| {
+
+        let is_paused = |seen: &Seen| {
             seen.standings.len() > SMALL_TABLE && now.since(seen.at) < LARGE_TABLE_PAUSE
         };
-        if seen.is_some_and(rests) {
+        if seen.is_some_and(is_paused) {
             return Ok(());
         }
+
         self.invariant_view_never_moves_back(now, process)?;
         self.invariant_only_the_owner_refutes(now, process)?;
         self.invariant_equal_fingerprints_mean_equal_tables(now, process)?;
-        let standings = process.node.records().map(|r| (r.name.hash(), r.standing));
+
+        let standings = process
+            .node
+            .records()
+            .map(|record| (record.name.hash(), record.standing));
         let seen = Seen {
             revision,
             at: now,
@@ -206,15 +214,18 @@ impl Checker {
         now: Instant,
         process: &Process,
     ) -> Result<(), Violation> {
-        let (load, messages) = (process.node.probe_load(), &process.node.stats().messages);
+        let load = process.node.probe_load();
+        let messages = &process.node.stats().messages;
         // TCP pings are not metered, because watch handshakes look the same.
         let count = |kind| messages.get((Direction::Sent, kind, Transport::Datagram));
-        let sent = count(MessageKind::Ping) + count(MessageKind::PingReq);
-        let sent = sent.saturating_sub(load.exempt);
+        let all_sent = count(MessageKind::Ping) + count(MessageKind::PingReq);
+        let sent = all_sent.saturating_sub(load.exempt);
+
         let meter = self.probes.entry(process.id).or_default();
         let added = sent.saturating_sub(std::mem::replace(&mut meter.sent, sent));
         let local = process.clock.local(now);
         meter.drained_at = meter.drained_at.max(local) + load.interval * added as u32;
+
         let ahead = meter.drained_at.since(local);
         if ahead > load.interval * load.burst {
             let detail = format!("probes are {ahead:?} ahead of the sustained rate");

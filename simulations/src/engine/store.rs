@@ -82,14 +82,17 @@ impl EventStore {
         &mut self,
         renumbering: &Renumbering,
     ) -> Vec<(EventRef, Arc<UserEvent>)> {
-        let (first, mut renumbered) = (renumbering.first, Vec::new());
+        let first = renumbering.first;
+        let mut renumbered = Vec::new();
         for (index, event) in self.events.iter_mut().enumerate() {
             let old = event.event_ref();
             let Some(new) = renumbering.apply(&old) else {
                 continue;
             };
+
             let copy = Arc::make_mut(event);
             (copy.generation, copy.sequence) = (new.generation, new.sequence);
+
             self.at.remove(&old);
             self.at.insert(new, index);
             self.last.insert(sequence(&first), first.sequence - 1);
@@ -98,6 +101,7 @@ impl EventStore {
             self.stored_ms.extend(stored.map(|at| (new, at)));
             renumbered.push((old, Arc::clone(event)));
         }
+
         self.has_lost_age = true;
         renumbered
     }
@@ -161,6 +165,7 @@ impl EventStore {
                     .get(&(reference.origin, event.delivery))
                     .copied();
                 self.put(event);
+
                 if known {
                     return Err(("an-event-comes-once", format!("{reference:?}")));
                 }
@@ -168,22 +173,26 @@ impl EventStore {
                     let detail = format!("{reference:?} after {last:?}");
                     return Err(("events-come-in-order", detail));
                 }
+
                 // A lower generation that was sent later follows a clock correction. An origin takes
                 // back the events of a discarded run after its own later ones.
                 let newest = newest.filter(|_| self.local != Some(reference.origin));
-                if newest.is_some_and(|(generation, sent)| {
+                let is_overtaken = newest.is_some_and(|(generation, sent)| {
                     generation > event.generation && sent >= event.unix_ms
-                }) {
+                });
+                if is_overtaken {
                     return Err((
                         "generations-come-in-order",
                         format!("{reference:?} after {newest:?}"),
                     ));
                 }
+
                 let gap = last.is_some_and(|last| last + 1 < reference.sequence);
                 if gap && reference.delivery == Delivery::AtLeastOnce {
                     let detail = format!("{reference:?} after {last:?}");
                     return Err(("no-event-is-left-out-silently", detail));
                 }
+
                 if published.get(&reference) != Some(event) {
                     return Err(("only-what-was-sent-comes", format!("{reference:?}")));
                 }
@@ -202,6 +211,7 @@ impl EventStore {
                     first.generation,
                     first.sequence..=*last,
                 ));
+
                 if before >= first.sequence {
                     let detail = format!("{first:?} missed after {before}");
                     return Err(("events-come-in-order", detail));

@@ -276,6 +276,7 @@ impl World {
             self.handled = 0;
             return false;
         }
+
         self.handled = if at == self.now { self.handled + 1 } else { 0 };
         assert!(
             self.handled as usize <= STEPS_PER_INSTANT_MAX,
@@ -283,6 +284,7 @@ impl World {
         );
         self.now = at;
         self.events += 1;
+
         let Some((_, scheduled_event)) = next else {
             let id = ProcessId(self.deadlines.first());
             if self.wait_for_cpu(id) {
@@ -347,8 +349,10 @@ impl World {
     pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
         let process = &mut self.processes[id.0];
         let source = watch::Source::of(&command);
-        let (revision, cursor) = (process.node.revision(), process.node.table_cursor());
+        let revision = process.node.revision();
+        let cursor = process.node.table_cursor();
         let acks = acks_of(&process.node);
+
         let local = process.clock.local(self.now);
         process
             .node
@@ -357,7 +361,8 @@ impl World {
         if let Some(digest) = &mut self.digest {
             digest.add_step(&process.node, &self.effects.outbox);
         }
-        let told = !self.effects.outbox.events.is_empty();
+
+        let has_events = !self.effects.outbox.events.is_empty();
         let stored = self.take_events(id);
         for notification in &notifications {
             match notification {
@@ -373,9 +378,10 @@ impl World {
             }
         }
         self.take_transmits(id);
+
         let node = &self.processes[id.0].node;
         let changed = node.revision() != revision;
-        if told || changed || acks_of(node) != acks {
+        if has_events || changed || acks_of(node) != acks {
             self.changes += 1;
         }
         if changed {
@@ -383,8 +389,10 @@ impl World {
             self.versions
                 .update(&mut self.processes[id.0], cursor, self.now);
         }
+
         self.inspect(id);
         self.arm(id);
+
         if !stored.is_empty() {
             self.confirm_stored(id, &stored);
         }

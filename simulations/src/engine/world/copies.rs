@@ -44,6 +44,7 @@ impl World {
             .cipher
             .ring()
             .filter(|_| old.node.state().streams == 0)?;
+
         let process = Process {
             name: old.name.clone(),
             cluster: old.cluster.clone(),
@@ -65,6 +66,7 @@ impl World {
             unsent: Vec::new(),
             ..*old
         };
+
         let taken = old.ended_at.unwrap_or(self.now);
         Some(Snapshot {
             probes: self.checker.probe_meter(id),
@@ -81,10 +83,12 @@ impl World {
             taken,
             probes,
         } = snapshot;
-        let (id, copy) = (process.id, ProcessId(self.processes.len()));
+        let id = process.id;
+        let copy = ProcessId(self.processes.len());
         if self.listeners.contains_key(&process.address) {
             return None;
         }
+
         process.id = copy;
         process.disk.is_syncing = false;
         process.clock = Clock {
@@ -92,21 +96,25 @@ impl World {
             origin: process.clock.local(taken),
             ..process.clock
         };
+
         process.store = EventStore::of(copy, process.store);
         process.store.hidden_time += self.now.since(taken);
         let stood_still = self.now.since(taken).as_millis() as u64;
         let stored = process.store.stored_ms.values_mut();
         stored.for_each(|at| *at += stood_still);
+
         self.trace
             .note(self.now, Some(&process), "revert", format_args!("{id}"));
         situation::note_if("discarded-run-has-probed", || {
             self.checker.probe_meter(id) != probes
         });
+
         self.checker.inherit_probes(copy, probes);
         self.listeners.insert(process.address, copy);
         self.failed_hosts.remove(&process.address);
         self.processes.push(process);
         self.changes += 1;
+
         self.arm(copy);
         self.schedule_sync(copy);
         self.read_wall_clock(copy);

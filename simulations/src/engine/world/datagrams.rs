@@ -19,6 +19,7 @@ impl World {
             process.send_later(transmit);
             return;
         }
+
         match transmit {
             Transmit::Datagram { to, payload } => {
                 let from = process.address;
@@ -28,6 +29,7 @@ impl World {
                 self.network
                     .topology
                     .count(from, to, payload.len(), is_push);
+
                 let packet = Packet {
                     from,
                     to,

@@ -36,6 +36,7 @@ impl World {
         let Ok(name) = EventName::new("deploy") else {
             return Vec::new();
         };
+
         let generation = process.node.state().generation;
         let sent = process.sent.entry((generation, delivery)).or_insert(0);
         let events: Vec<Arc<UserEvent>> = bodies
@@ -54,13 +55,17 @@ impl World {
                 })
             })
             .collect();
+
         let references = events.iter().map(|event| event.event_ref()).collect();
         for event in &events {
             process.store.put_own(event, unix_ms);
             let earlier = self.published.insert(event.event_ref(), Arc::clone(event));
-            self.shadowed.extend(earlier.map(|it| (it.event_ref(), it)));
+            self.shadowed
+                .extend(earlier.map(|earlier| (earlier.event_ref(), earlier)));
         }
-        let (count, word) = (events.len(), delivery.as_str());
+
+        let count = events.len();
+        let word = delivery.as_str();
         let process = Some(&self.processes[id.0]);
         self.trace
             .note(self.now, process, "publish", format_args!("{count} {word}"));
@@ -102,10 +107,11 @@ impl World {
     pub(super) fn note_unobtainable(&mut self, id: ProcessId, first: &EventRef, last: u64) {
         let node = &self.processes[id.0].node;
         let alive = |peer: &Process| {
-            node.record_of(&peer.name).is_some_and(|it| {
-                it.standing.status.is_active() && it.standing.node_id == peer.node_id
+            node.record_of(&peer.name).is_some_and(|record| {
+                record.standing.status.is_active() && record.standing.node_id == peer.node_id
             })
         };
+
         let gap = self.published.range(
             *first..=EventRef {
                 sequence: last,
@@ -119,14 +125,16 @@ impl World {
                     || !self.up().any(|peer| peer.store.has(event) && alive(peer))
             })
             .collect();
+
         situation::note_if("gap-for-an-unobtainable-event", || !unobtainable.is_empty());
         situation::note_if("holder-has-lost-its-name", || {
-            self.up().any(|it| {
-                it.store.has(first)
-                    && !alive(it)
-                    && node.status_of(&it.name).is_some_and(Status::is_active)
+            self.up().any(|peer| {
+                peer.store.has(first)
+                    && !alive(peer)
+                    && node.status_of(&peer.name).is_some_and(Status::is_active)
             })
         });
+
         self.processes[id.0].store.unobtainable.extend(unobtainable);
     }
 

@@ -152,6 +152,7 @@ impl World {
                 };
                 self.exits.open.insert(stream, socket);
                 self.exits.held.insert((id, exchange), stream);
+
                 if self.exits.refusing || self.is_rejected(from, to) {
                     self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
                 } else {
@@ -204,12 +205,15 @@ impl World {
         else {
             return;
         };
-        let (wait, refuse) = (exponential(*mean, rng), rng.random_bool(0.8));
+
+        let wait = exponential(*mean, rng);
+        let refuse = rng.random_bool(0.8);
         let end = if rng.random_bool(0.8) {
             WatchEnd::Closed
         } else {
             WatchEnd::Failed
         };
+
         if let Some(&stream) = held.values().choose(rng) {
             self.forge_end(stream, end, refuse);
         }
@@ -253,24 +257,28 @@ impl World {
     }
 
     fn deliver_segment(&mut self, stream: StreamId, end: End) {
-        let Some(connection) = self.exits.open.get(&stream).map(|it| it.connection) else {
+        let Some(connection) = self.exits.open.get(&stream).map(|socket| socket.connection) else {
             return;
         };
+
         let is_cut = self.is_stream_cut(connection);
         let is_rejected = self.is_rejected(connection.from, connection.to);
         let watcher = &self.processes[connection.caller.0];
         // The member's inbox holds segments during a stall; the watcher's has no entry for them.
         let is_stalled = watcher.is_up() && watcher.condition != Condition::Running;
+
         let socket = self.exits.open.get_mut(&stream).expect("found above");
         let queue = &mut socket.queues[end as usize];
         let (sent_at, mut segment) = queue.pop_front().expect("one step per segment");
-        let is_cut =
-            is_cut && !(is_rejected && matches!(segment, Segment::Last(WatchEnd::Refused)));
-        if (is_stalled && end == End::Watcher) || (is_cut && self.now.since(sent_at) < GIVE_UP) {
+
+        let is_rejection = is_rejected && matches!(segment, Segment::Last(WatchEnd::Refused));
+        let is_lost = is_cut && !is_rejection;
+        if (is_stalled && end == End::Watcher) || (is_lost && self.now.since(sent_at) < GIVE_UP) {
             queue.push_front((sent_at, segment));
             return self.plan_watch_step(RETRANSMIT, Step::Deliver(stream, end));
         }
-        if is_cut {
+
+        if is_lost {
             segment = Segment::Last(WatchEnd::Failed);
         }
         match end {
@@ -286,6 +294,7 @@ impl World {
         if !self.processes[caller.0].is_up() || !self.exits.held.contains_key(&(caller, exchange)) {
             return self.close_watch(caller, exchange);
         }
+
         match segment {
             Segment::Syn(frames) | Segment::Data(frames) => {
                 for frame in &self.decrypt_frames(caller, None, frames) {
@@ -293,7 +302,8 @@ impl World {
                 }
             }
             Segment::Last(end) => {
-                let (process, to) = (Some(&self.processes[caller.0]), connection.to);
+                let process = Some(&self.processes[caller.0]);
+                let to = connection.to;
                 self.trace
                     .note(self.now, process, "unwatch", format_args!("{end:?} {to}"));
                 self.close_watch(caller, exchange);
@@ -310,13 +320,14 @@ impl World {
             to,
             mut callee,
         } = connection;
+
         let arrival = match segment {
             Segment::Syn(frames) => {
                 callee = self.listener(to);
                 self.exits
                     .open
                     .entry(stream)
-                    .and_modify(|it| it.connection.callee = callee);
+                    .and_modify(|socket| socket.connection.callee = callee);
                 if callee.is_none() {
                     self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
                 }
@@ -339,6 +350,7 @@ impl World {
                 Arrival::Closed { stream }
             }
         };
+
         if let Some(callee) = callee {
             self.deliver(callee, arrival);
         }

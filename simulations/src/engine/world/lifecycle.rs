@@ -102,6 +102,7 @@ impl World {
         let id = ProcessId(self.processes.len());
         let address = start.address.unwrap_or_else(|| unused_address(id));
         assert!(!self.listeners.contains_key(&address), "{address} is taken");
+
         let wall = self.wall_clock(start.wall_ahead);
         let generation = start.generation.unwrap_or(Generation(wall.as_secs()));
         let node_id = start.node_id.unwrap_or(NodeId(self.nodes_rng.next_u64()));
@@ -115,6 +116,7 @@ impl World {
             tags,
             services,
         };
+
         let process = self.new_process(id, identity, &start, data);
         self.trace.note(
             self.now,
@@ -122,10 +124,12 @@ impl World {
             "start",
             format_args!("{address} {generation} {node_id}"),
         );
+
         self.processes.push(process);
         self.listeners.insert(address, id);
         self.failed_hosts.remove(&address);
         self.changes += 1;
+
         self.inspect(id);
         self.arm(id);
         if !start.join.is_empty() {
@@ -143,40 +147,45 @@ impl World {
     ) -> Process {
         let ring = start.keyring.clone().unwrap_or_else(first_ring);
         let cipher = Cipher::new(&identity.cluster, Arc::clone(&ring), self.options.sealing);
+
         let seconds = self.nodes_rng.random_range(1..CLOCK_ORIGIN_SECONDS_MAX);
         let clock = Clock {
             started: self.now,
             origin: Instant::ORIGIN + Duration::from_secs(seconds),
             drift_ppm: start.drift_ppm,
         };
+
         let mut store = EventStore::of(id, data.store);
         if !data.saved.has_known_others {
             store.first_start_ms = self.now_ms();
         }
+
         let preset = self.presets.configs.get(identity.name.as_str());
         let config = preset.unwrap_or(&self.options.config).clone();
         let mut startup =
             Startup::new(self.nodes_rng.next_u64(), self.wall_clock(start.wall_ahead));
-        startup.join = start.join.iter().map(|&it| it.into()).collect();
+        startup.join = start.join.iter().map(|&address| address.into()).collect();
         startup.saved = data.saved;
         startup.keyring = Some(ring);
         startup.stores_events = true;
         startup.detects_exits = self.exits.enabled;
+
         let effects = &mut Effects::new();
-        let made = Node::start(
+        let started = Node::start(
             identity.clone(),
             config.clone(),
             startup,
             clock.origin,
             effects,
         );
-        let mut node = match made {
+        let mut node = match started {
             Ok(node) => node,
             Err(error) => panic!("{}: {error}", identity.name),
         };
         if let Some(fanout) = self.presets.fanout {
             node.set_push_fanout(fanout);
         }
+
         Process {
             id,
             name: identity.name,
@@ -239,6 +248,7 @@ impl World {
             process.node.record_of(&process.name).cloned()
         };
         let roster = Roster::new(nodes.iter().filter_map(own_record));
+
         let begun = self.first_periods(&nodes);
         let answered = 1.0 - self.options.link.loss.share();
         for &id in &nodes {
@@ -252,6 +262,7 @@ impl World {
             process.node.preload(&roster, misses, start);
             self.arm(id);
         }
+
         self.changes += 1;
         nodes
     }
@@ -300,9 +311,11 @@ impl World {
     ) -> ProcessId {
         let old = &self.processes[id.0];
         let same_host = restart.address == AddressChoice::Kept;
+        let same_node_id = restart.node_id == NodeIdChoice::Kept;
         let wall_ahead = if same_host { old.wall_ahead } else { 0 };
         let wall = self.wall_clock(wall_ahead).as_secs();
         let last = old.node.state().generation.0;
+
         let start = Start {
             name: old.name.clone(),
             cluster: old.cluster.clone(),
@@ -311,15 +324,14 @@ impl World {
                 GenerationChoice::Clock => Generation(wall),
                 GenerationChoice::Exactly(generation) => generation,
             }),
-            node_id: (restart.node_id == NodeIdChoice::Kept).then_some(old.node_id),
+            node_id: same_node_id.then_some(old.node_id),
             address: same_host.then_some(old.address),
             join,
             drift_ppm: old.clock.drift_ppm,
             wall_ahead,
-            keyring: (restart.node_id == NodeIdChoice::Kept)
-                .then(|| old.cipher.ring().cloned())
-                .flatten(),
+            keyring: same_node_id.then(|| old.cipher.ring().cloned()).flatten(),
         };
+
         let data = match restart.node_id {
             NodeIdChoice::Kept => self.read_data_dir(id, restart.address),
             NodeIdChoice::Fresh => DataDir::default(),

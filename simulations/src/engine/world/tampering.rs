@@ -110,6 +110,7 @@ impl Tampering {
                 }
             }
         }
+
         if self == Tampering::HeartbeatsReviveTheDead {
             let meant = |beat: HeartbeatEntry| {
                 let mut members = node.records().map(|record| record.name.hash());
@@ -121,6 +122,7 @@ impl Tampering {
             }
             updates.truncate(List::<Update, 128>::MAX);
         }
+
         gossip.updates = updates.into();
     }
 

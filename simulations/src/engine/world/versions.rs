@@ -54,6 +54,7 @@ impl Versions {
         if self.owners.is_empty() {
             return;
         }
+
         let changed: Vec<NameHash> = match process.node.changed_since(cursor) {
             Some(members) => members.collect(),
             None => self.owners.keys().copied().collect(),
@@ -66,15 +67,17 @@ impl Versions {
             if process.node.status_of(&owner.name) == Some(Status::Dead) {
                 self.false_deaths.insert(member);
             }
+
             owner.update(
                 process.id,
                 self.zones.get(&process.id).copied(),
                 &mut process.node,
                 now,
             );
+
             let complete = owner
                 .pending
-                .partition_point(|it| it.holders.len() == running);
+                .partition_point(|version| version.holders.len() == running);
             for version in owner.pending.drain(..complete) {
                 self.latencies.push(now.since(version.since));
                 self.last_receipts
@@ -90,6 +93,7 @@ impl Owner {
         let Some(held) = record.and_then(|record| record.current_metadata()) else {
             return;
         };
+
         let version = held.version;
         if observer == self.id && version > self.latest {
             self.latest = version;
@@ -100,13 +104,16 @@ impl Owner {
                 last_receipts: BTreeMap::new(),
             });
         }
+
         for pending in &mut self.pending {
             // A copy that differs from the owner's does not count.
             let is_held = pending.metadata.version < version
                 || node.share_metadata(self.name.hash(), &pending.metadata);
             if is_held && pending.holders.insert(observer) {
                 let receipt = (observer, now.since(pending.since));
-                pending.last_receipts.extend(zone.map(|it| (it, receipt)));
+                pending
+                    .last_receipts
+                    .extend(zone.map(|zone| (zone, receipt)));
             }
         }
     }
