@@ -319,10 +319,12 @@ impl UserEvents {
         self.report_stalls(cx);
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
+
         if self.sequencer.is_empty() && self.cache.holds_nothing() {
             return;
         }
         self.trim_cache(cx);
+
         // After the clock was set back, peers reject the events of a generation yet to come.
         if let Some((generation, _)) = self.pending_acks.newest()
             && generation > cx.local.generation
@@ -333,6 +335,7 @@ impl UserEvents {
         {
             self.pending_acks.remove_generation(generation);
         }
+
         for origin in self.sequencer.incomplete_origins() {
             self.want_oldest(cx, origin, origin);
         }

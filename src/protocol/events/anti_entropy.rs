@@ -186,11 +186,13 @@ impl UserEvents {
             }
             return;
         }
+
         let member = heads.sender.member;
         if !heads.asks {
             return self.on_heads_answer(cx, member, heads);
         }
         self.want_heads(cx, member, &heads.heads);
+
         let theirs: BTreeMap<_, u64> = heads
             .heads
             .iter()
@@ -202,6 +204,7 @@ impl UserEvents {
         };
         let mut mine = self.offered_heads(cx);
         mine.retain(ahead);
+
         match asked {
             RequestSource::Stream(stream) => {
                 let answer = self.heads_answer(cx, mine);
@@ -221,6 +224,7 @@ impl UserEvents {
                 self.send_datagram(cx, from, &answer);
             }
         }
+
         self.start_fetches(cx);
     }
 
@@ -302,12 +306,15 @@ impl UserEvents {
     /// one fetches up to them.
     pub fn begin_events(&mut self, cx: &mut Context, exchange: ExchangeId, member: NameHash) {
         let received = self.join_heads.take();
-        let heads = received.filter(|it| it.0 == exchange).map(|it| it.1);
-        let heads = heads.unwrap_or_default();
+        let heads = received
+            .filter(|(id, _)| *id == exchange)
+            .map(|(_, heads)| heads)
+            .unwrap_or_default();
         if self.has_joined || cx.life != Life::Joining {
             self.want_heads(cx, member, &heads);
             return;
         }
+
         self.has_joined = true;
         for head in heads {
             let series = Series::of_head(&head);

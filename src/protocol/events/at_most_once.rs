@@ -42,10 +42,12 @@ impl AtMostOnce {
     /// Offers a received event. `ended` says whether its origin has restarted since.
     pub fn offer(&mut self, event: &Arc<UserEvent>, ended: bool, now: Instant) -> Offered {
         let reference = event.event_ref();
-        let (series, hold) = (Series::of(&reference), self.hold);
+        let series = Series::of(&reference);
+        let hold = self.hold;
         if ended && self.windows.range(series.later()).next().is_some() && !self.has(&reference) {
             return Offered::Late;
         }
+
         let Some(window) = self.track(series) else {
             return Offered::Obsolete;
         };
@@ -54,6 +56,7 @@ impl AtMostOnce {
             Some(due) => self.waiting.insert(series, due),
             None => self.waiting.remove(&series),
         };
+
         let Offered::New(ready) = offered else {
             return offered;
         };
@@ -173,12 +176,14 @@ impl Window {
         if fresh {
             self.next = 1;
         }
+
         if number < self.next {
             return self.note_late(number);
         }
         if self.buffered.contains_key(&number) {
             return Offered::Duplicate;
         }
+
         if !fresh && number - self.next > JUMP_MAX {
             // One bogus number must not silence the origin, but after a long absence a jump is
             // real.
@@ -190,12 +195,14 @@ impl Window {
                 return Offered::Refused;
             }
         }
+
         self.buffered.insert(number, Arc::clone(event));
         let mut out = self.release_next();
         while self.buffered.len() > BUFFERED_MAX {
             self.skip_missing();
             out.extend(self.release_next());
         }
+
         self.due = match self.due {
             _ if self.buffered.is_empty() => None,
             None => Some(now + hold),

@@ -158,11 +158,16 @@ impl UserEvents {
     fn send_batch(&mut self, cx: &mut Context, mut batch: Vec<Broadcast>) {
         let alone = cx.life != Life::Ready || cx.table.active().is_empty();
         self.start_collection(cx, &mut batch, alone);
+        if alone {
+            return;
+        }
+
         let number = batch.first().map_or(0, |broadcast| broadcast.round);
         let rounds = cx.push_rounds();
-        let (Some(&round), false) = (rounds.get(number).or(rounds.last()), alone) else {
+        let Some(&round) = rounds.get(number).or(rounds.last()) else {
             return;
         };
+
         let told: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
         let count = batch.len() as u64;
         let events = Events {
@@ -170,10 +175,12 @@ impl UserEvents {
             asked: List::default(),
             told: told.into(),
         };
-        let has_own = batch
-            .iter()
-            .any(|it| it.own && it.told.what.event_ref().delivery == Delivery::AtLeastOnce);
-        for peer in cx.push_peers(round, batch.iter().any(|it| it.own)) {
+        let has_own = batch.iter().any(|broadcast| broadcast.own);
+        let has_own_reliable = batch.iter().any(|broadcast| {
+            broadcast.own && broadcast.told.what.event_ref().delivery == Delivery::AtLeastOnce
+        });
+
+        for peer in cx.push_peers(round, has_own) {
             let knows = |broadcast: &Broadcast| {
                 let origin = broadcast.told.what.event_ref().origin;
                 broadcast.source == Some(peer) || origin == peer
@@ -183,12 +190,13 @@ impl UserEvents {
             }
             if let Some(to) = cx.address_of(peer) {
                 cx.stats.events.add(EventCount::Told, count);
-                match has_own {
+                match has_own_reliable {
                     true => self.send_own_events(cx, (peer, to), events.clone(), &[]),
                     false => self.send_datagram(cx, to, &Message::Events(events.clone())),
                 }
             }
         }
+
         let gap = cx.config.push_gap;
         self.broadcasts.requeue(batch, cx.now, gap);
     }
@@ -205,16 +213,18 @@ impl UserEvents {
         if cx.supports(member, Capability::EventAges) != Some(true) {
             return self.send_datagram(cx, to, &Message::Events(events));
         }
-        let told = events.told.iter().map(|it| it.what.event_ref());
+
+        let told = events.told.iter().map(|told| told.what.event_ref());
         let asked = events
             .asked
             .iter()
-            .map(|it| Series::of_head(it).event(it.upto));
+            .map(|head| Series::of_head(head).event(head.upto));
         let named = told.chain(asked);
-        let whole = events.told.iter().filter_map(|it| match &it.what {
+        let whole = events.told.iter().filter_map(|told| match &told.what {
             ToldWhat::Whole(event) => Some(event.event_ref()),
             ToldWhat::Announced(_) => None,
         });
+
         let mut ages = self.ages_for(cx, member, spans);
         ages.samples = self.samples_for(cx, named.clone(), whole);
         let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
@@ -223,14 +233,16 @@ impl UserEvents {
             if ages.samples.len() <= 1 {
                 return self.send_datagram(cx, to, &Message::Events(events));
             }
+
             ages.samples = self.samples_for(cx, named, std::iter::empty());
-            let announce = |it: &ToldEvent| ToldEvent {
-                what: ToldWhat::Announced(it.what.event_ref()),
-                ..*it
+            let announce = |told: &ToldEvent| ToldEvent {
+                what: ToldWhat::Announced(told.what.event_ref()),
+                ..*told
             };
             events.told = Vec::from_iter(events.told.iter().map(announce)).into();
             frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);
         }
+
         self.send_frame(cx, to, MessageKind::Events, frame);
     }
 

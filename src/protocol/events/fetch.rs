@@ -33,10 +33,12 @@ impl UserEvents {
         source: NameHash,
         delay: Duration,
     ) -> bool {
-        let (series, upto) = (Series::of(event), event.sequence);
+        let series = Series::of(event);
+        let upto = event.sequence;
         if upto > SEQUENCE_MAX || !may_exist(cx, series) || is_local(cx, series) {
             return false;
         }
+
         if event.delivery == Delivery::AtLeastOnce {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
@@ -54,6 +56,7 @@ impl UserEvents {
                 }
             }
         }
+
         let queued = self
             .fetches
             .want(FetchKey::of(event), upto, source, cx.now + delay);
@@ -99,16 +102,19 @@ impl UserEvents {
 
     /// Starts the fetches that are due.
     pub(super) fn start_fetches(&mut self, cx: &mut Context) {
-        let (sequencer, at_most_once) = (&self.sequencer, &self.at_most_once);
+        let sequencer = &self.sequencer;
+        let at_most_once = &self.at_most_once;
         self.fetches.retain(|key, upto| match key.single_event() {
             Some(event) => !at_most_once.has(&event),
             None if sequencer.is_blocked(key.series) => sequencer.known(key.series) < upto,
             None => sequencer.head(key.series) < upto,
         });
+
         while self.may_fetch(cx) {
             let Some((source, wanted)) = self.next_fetch(cx) else {
                 return;
             };
+
             let spans: Vec<EventSpan> = wanted
                 .iter()
                 .map(|(key, upto)| self.span_of(key, *upto))
@@ -118,12 +124,14 @@ impl UserEvents {
                 .zip(&spans)
                 .map(|(&(key, _), span)| (key, span.first))
                 .collect();
+
             let exchange = cx.new_exchange_id();
             self.fetches.started(&from, source, exchange);
             let Some(to) = cx.address_of(source) else {
                 self.on_event_pull_failed(cx, exchange, source);
                 continue;
             };
+
             let request = Message::EventPull(EventPull {
                 sender: cx.sender(),
                 wanted: spans.into(),
@@ -195,6 +203,7 @@ impl UserEvents {
         values: &EventValues,
     ) {
         let running = self.fetches.running(exchange);
+
         // Before the last frame, `kept` carries links.
         for link in values.kept.iter().filter(|_| !values.last) {
             self.want(
@@ -204,6 +213,7 @@ impl UserEvents {
                 Duration::ZERO,
             );
         }
+
         for event in values.events.iter() {
             if !running.contains(&FetchKey::of(&event.event_ref())) || event.sequence == 0 {
                 cx.reject(Rejection::Event);
@@ -214,6 +224,7 @@ impl UserEvents {
                 self.forward_announced(cx, event);
             }
         }
+
         if !values.last {
             return;
         }
@@ -239,6 +250,7 @@ impl UserEvents {
                 FetchOutcome::Failed
             };
         }
+
         let head = self.sequencer.head(key.series);
         if self.fetches.wanted(key).is_none_or(|wanted| wanted <= head) {
             return FetchOutcome::Complete;
@@ -249,6 +261,7 @@ impl UserEvents {
         {
             return FetchOutcome::Partial;
         }
+
         match retained
             .iter()
             .find(|span| Series::of_span(span) == key.series)
@@ -269,11 +282,13 @@ impl UserEvents {
         member: NameHash,
         outcome: FetchOutcome,
     ) {
-        self.fetches.retain_peers(key, |it| cx.table.is_active(it));
+        self.fetches
+            .retain_peers(key, |peer| cx.table.is_active(peer));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
         if key.single.is_some() {
             return;
         }
+
         match outcome {
             FetchOutcome::Failed | FetchOutcome::Busy => {
                 self.stalls.note_failure(key.series.origin, cx.now);
@@ -283,12 +298,14 @@ impl UserEvents {
             }
             FetchOutcome::Denied(_) => {}
         }
+
         let is_awaited =
-            outcome == FetchOutcome::Failed && denials.is_some_and(|it| it.members > 0);
+            outcome == FetchOutcome::Failed && denials.is_some_and(|denials| denials.members > 0);
         if is_awaited && !self.ask_heads_over_udp(cx, member) {
             self.fetches.note_claim(key, member);
         }
-        if let Some(upto) = denials.and_then(|it| self.lost_upto(cx, key.series, &it)) {
+
+        if let Some(upto) = denials.and_then(|denials| self.lost_upto(cx, key.series, &denials)) {
             self.skip(cx, key.series, upto);
             self.fetches.clear_denials(key);
         }

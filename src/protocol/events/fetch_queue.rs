@@ -132,6 +132,7 @@ impl FetchQueue {
         if !self.wanted.contains_key(&key) && self.wanted.len() >= WANTED_MAX {
             return false;
         }
+
         let wanted = self.wanted.entry(key).or_insert_with(|| Wanted {
             upto,
             from: 0,
@@ -144,6 +145,7 @@ impl FetchQueue {
             denials: BTreeMap::new(),
             failing: BTreeMap::new(),
         });
+
         if upto > wanted.upto {
             wanted.upto = upto;
             // Peers may have caught up by now, except those whose copies have expired.
@@ -152,6 +154,7 @@ impl FetchQueue {
                 .asked
                 .retain(|member| matches!(denials.get(member), Some(Some(_))));
         }
+
         let known = wanted.sources.contains(&source) || wanted.asked.contains(&source);
         if !known && wanted.sources.len() < SOURCES_MAX {
             wanted.sources.push_back(source);
@@ -229,16 +232,13 @@ impl FetchQueue {
             {
                 continue;
             }
+
             wanted.sources.retain(|&member| usable(member));
-            if wanted.sources.is_empty() {
-                let more = wanted.asked.len() < ASKED_MAX;
-                let found = if more {
-                    another(&key, &wanted.asked)
-                } else {
-                    None
-                };
+            if wanted.sources.is_empty() && wanted.asked.len() < ASKED_MAX {
+                let found = another(&key, &wanted.asked);
                 wanted.sources.extend(found);
             }
+
             let Some(&first) = wanted.sources.front() else {
                 exhausted.push(key);
                 continue;
@@ -248,6 +248,7 @@ impl FetchQueue {
                 requested.push((key, wanted.upto));
             }
         }
+
         for key in exhausted {
             self.end_round(&key, now);
         }
@@ -321,6 +322,7 @@ impl FetchQueue {
         if matches!(outcome, FetchOutcome::Partial | FetchOutcome::Busy) {
             wanted.asked.retain(|&member| member != source);
         }
+
         let mut failing = wanted.failing.remove(&source).unwrap_or_default();
         match outcome {
             FetchOutcome::Complete => {
@@ -351,6 +353,7 @@ impl FetchQueue {
                 }
             }
         }
+
         wanted.tried_origin |= source == key.series.origin;
         Some(Denials {
             members: wanted.denials.len(),

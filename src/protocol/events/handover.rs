@@ -81,7 +81,8 @@ impl UserEvents {
         required: &dyn Fn(NameHash) -> bool,
     ) -> Vec<EventSpan> {
         let series = Series::new(cx.local.hash, generation);
-        let (mut ranges, mut end) = (Vec::new(), SEQUENCE_MAX);
+        let mut ranges = Vec::new();
+        let mut end = SEQUENCE_MAX;
         for &member in members {
             let after = self.last_before_meeting(series, member).unwrap_or(0);
             let acked = self.pending_acks.last_ack(generation, member);
@@ -91,12 +92,15 @@ impl UserEvents {
                 end = end.min(after.max(acked));
             }
         }
+
         for (after, upto) in &mut ranges {
             (*after, *upto) = (end.min(*after), end.min(*upto));
         }
         ranges.push((SEQUENCE_MAX, SEQUENCE_MAX));
         ranges.sort_unstable();
-        let (mut covered, mut spans) = (ranges[0].0, Vec::new());
+
+        let mut covered = ranges[0].0;
+        let mut spans = Vec::new();
         for (after, upto) in ranges {
             if covered < after {
                 spans.push(series.span(covered + 1, after));

@@ -66,6 +66,7 @@ impl UserEvents {
         if !accept_sender(cx, &events.sender) {
             return;
         }
+
         let reverted = self.find_reverted(cx, events, ages);
         // The answer to such a retry would acknowledge the discarded run's events as the new ones.
         if reverted.is_some() && !events.asked.is_empty() {
@@ -74,6 +75,7 @@ impl UserEvents {
         if let Some(ages) = ages {
             self.take_ages(cx, ages);
         }
+
         // Requests come first because they name earlier series, which a version 1 origin does not
         // link to.
         self.on_ack_requests(cx, events);
@@ -83,6 +85,7 @@ impl UserEvents {
                 self.on_event(cx, events.sender.member, told);
             }
         }
+
         if !events.asked.is_empty() {
             self.send_gap_report(cx, events.sender.member);
             self.answer_ack_requests(cx);
@@ -154,9 +157,11 @@ impl UserEvents {
             collects,
         } = route;
         let joined = collects && self.join_collection(cx, event, sender, hop);
-        if !(joined || new.is_some()) || hop >= HOP_LAST - 1 {
+        let has_news = joined || new.is_some();
+        if !has_news || hop >= HOP_LAST - 1 {
             return;
         }
+
         let hop = hop + 1;
         let mut broadcast = match new {
             Some(whole) => self.broadcast_of(cx, whole, hop, Some(sender)),
@@ -171,6 +176,7 @@ impl UserEvents {
             }
         };
         broadcast.told.collects = collects;
+
         if !self.broadcasts.push(broadcast) {
             cx.count_dropped(Queue::EventToldOn);
         }
@@ -192,6 +198,7 @@ impl UserEvents {
             self.fetches.mark_certain(&FetchKey::of(&reference));
             return false;
         }
+
         let offered = self.offer(cx, event, &reference);
         let count = match &offered {
             Offered::New(ready) if ready.is_empty() => Some(EventCount::Held),
@@ -213,6 +220,7 @@ impl UserEvents {
         } else if reliable {
             self.gaps.note_progress(Series::of(&reference));
         }
+
         let Offered::New(ready) = offered else {
             return false;
         };

@@ -53,14 +53,16 @@ impl UserEvents {
         if self.pending_acks.collecting.is_some() || !self.pending_acks.is_ahead() {
             return;
         }
+
         let of_newest = |broadcast: &&mut Broadcast| {
             let event = broadcast.told.what.event_ref();
-            let newest = newest.is_some_and(|it| it.0 == event.generation);
-            broadcast.own && event.delivery == Delivery::AtLeastOnce && newest
+            let is_newest = newest.is_some_and(|(generation, _)| generation == event.generation);
+            broadcast.own && event.delivery == Delivery::AtLeastOnce && is_newest
         };
         let Some(last) = batch.iter_mut().rfind(of_newest) else {
             return;
         };
+
         let event = last.told.what.event_ref();
         last.told.collects = true;
         let links = cx.config.event_link * self.tree_depth(cx);
@@ -70,6 +72,7 @@ impl UserEvents {
             upto: event.sequence,
             until: cx.now + links + cx.config.event_patience,
         });
+
         if alone {
             self.end_collection(cx);
         }
@@ -177,21 +180,23 @@ impl UserEvents {
         if cx.now < self.retry_at || !self.may_send(cx) {
             return;
         }
+
         let pause = cx.config.event_patience;
         let due = self.pending_acks.take_due(cx.now, RETRY_BATCH, pause);
         if !due.is_empty() {
             self.retry_at = cx.now + RETRY_BATCH_PAUSE;
         }
+
         for member in due {
             let target = cx.target(member).filter(|_| cx.table.is_active(member));
             let to = cx.address_of(member);
             let owed: Vec<Unacked> = target
-                .map(|it| self.pending_acks.owed(member, it.generation).collect())
+                .map(|target| self.pending_acks.owed(member, target.generation).collect())
                 .unwrap_or_default();
             match to {
                 Some(to) if !owed.is_empty() && cx.life == Life::Ready => {
                     cx.stats.events.add(EventCount::Asked, 1);
-                    self.send_retry(cx, (member, to), &owed);
+                    self.send_retry(cx, member, to, &owed);
                 }
                 _ => self.pending_acks.cancel_retries(member),
             }
@@ -199,28 +204,26 @@ impl UserEvents {
     }
 
     /// Sends a retry. The receiver fetches any events that do not fit.
-    fn send_retry(
-        &mut self,
-        cx: &mut Context,
-        (member, to): (NameHash, SocketAddr),
-        owed: &[Unacked],
-    ) {
+    fn send_retry(&mut self, cx: &mut Context, member: NameHash, to: SocketAddr, owed: &[Unacked]) {
         let mut room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
-        let (mut asked, mut told) = (Vec::new(), Vec::new());
-        for it in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
+        let mut asked = Vec::new();
+        for unacked in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
             let head = EventHead {
                 origin: cx.local.hash,
-                generation: it.generation,
+                generation: unacked.generation,
                 delivery: Delivery::AtLeastOnce,
-                upto: it.upto,
+                upto: unacked.upto,
             };
             room = room.saturating_sub(wire::event_head_bytes(&head));
             asked.push(head);
         }
-        let (mut spans, takes_ages) = (Vec::new(), cx.supports(member, Capability::EventAges));
+
+        let mut told = Vec::new();
+        let mut spans = Vec::new();
+        let takes_ages = cx.supports(member, Capability::EventAges);
         // Neither form of an event is safe before the member's version is known.
         let owed = owed.iter().filter(|_| takes_ages.is_some());
-        for span in owed.filter_map(|it| attached_span(cx, it)) {
+        for span in owed.filter_map(|unacked| attached_span(cx, unacked)) {
             let events = self.attached_events(&span);
             let ages = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
             let bytes = ages + events.iter().map(wire::told_event_bytes).sum::<usize>();
@@ -230,6 +233,7 @@ impl UserEvents {
                 spans.push(span);
             }
         }
+
         let events = Events {
             sender: cx.sender(),
             asked: asked.into(),
@@ -260,11 +264,14 @@ impl UserEvents {
                 cx.reject(Rejection::Event);
                 continue;
             }
+
             if self.ack_requests.len() >= ACK_REQUESTS_MAX {
                 self.ack_requests.pop_first();
                 cx.count_dropped(Queue::EventQuestions);
             }
-            let (series, delay) = (Series::of_head(head), cx.config.event_link);
+
+            let series = Series::of_head(head);
+            let delay = cx.config.event_link;
             self.want(cx, &series.event(head.upto), sender.member, delay);
             let request = AckRequest {
                 upto: head.upto,
@@ -281,6 +288,7 @@ impl UserEvents {
         if cx.life != Life::Ready {
             return;
         }
+
         let mut answers: SortedMap<NameHash, Vec<EventHead>> = SortedMap::new();
         self.ack_requests.retain(|&series, request| {
             let upto = if request.obsolete {
@@ -293,12 +301,14 @@ impl UserEvents {
             if wait || !self.gaps.may_acknowledge(cx, series.origin) {
                 return true;
             }
+
             request.answered = true;
             answers
                 .get_or_insert_with(series.origin, Vec::new)
                 .push(series.head(upto));
             partial
         });
+
         for (origin, mut heads) in answers {
             heads.truncate(List::<EventHead, 8>::MAX);
             self.send_acks(cx, origin, heads, Vec::new());
@@ -312,6 +322,7 @@ impl UserEvents {
         if !own || !self.sequencer.has(event) {
             return None;
         }
+
         let missing = self.gaps.members_missing(event);
         let mut delivered = vec![cx.local.name.clone()];
         let mut owed: Vec<NodeName> = Vec::new();
@@ -323,17 +334,19 @@ impl UserEvents {
             if missing.contains(&member) {
                 continue;
             }
+
             let by = (member, standing.generation);
             let name = entry.record.name.clone();
-            if !self
+            let is_acknowledged = self
                 .pending_acks
-                .covers((event.generation, event.sequence), by)?
-            {
+                .covers((event.generation, event.sequence), by)?;
+            if !is_acknowledged {
                 owed.push(name);
             } else if standing.status.is_active() {
                 delivered.push(name);
             }
         }
+
         delivered.sort_unstable();
         owed.sort_unstable();
         Some(DeliveryState { delivered, owed })

@@ -114,18 +114,23 @@ impl UserEvents {
     ) -> EventSamples {
         let series = Series::new(cx.local.hash, cx.local.generation);
         let acked = self.pending_acks.acked_by_any(series.generation);
-        let own = |it: EventRef| (it == series.event(it.sequence)).then_some(it.sequence);
+        let own =
+            |event: EventRef| (event == series.event(event.sequence)).then_some(event.sequence);
         let named: BTreeSet<u64> = named.filter_map(own).collect();
         let whole: BTreeSet<u64> = whole.filter_map(own).collect();
+
         let starts = named.first().into_iter().chain(&whole);
         let numbers: BTreeSet<u64> = starts
-            .map(|it| it.saturating_sub(1))
-            .filter(|it| !whole.contains(it))
+            .map(|number| number.saturating_sub(1))
+            .filter(|number| !whole.contains(number))
             .chain(named.last().copied())
             .chain([acked + 1])
             .collect();
-        let unacknowledged = numbers.range(acked + 1..).map(|&it| series.event(it));
-        Vec::from_iter(unacknowledged.filter_map(|it| self.sample(it))).into()
+
+        let unacknowledged = numbers
+            .range(acked + 1..)
+            .map(|&number| series.event(number));
+        Vec::from_iter(unacknowledged.filter_map(|event| self.sample(event))).into()
     }
 
     /// Whether this node has another event under the number of a sample. Its origin is then told.
@@ -156,11 +161,13 @@ impl UserEvents {
             }
             _ => None,
         });
-        if let Some(event) = conflict.filter(|it| self.send_ahead(cx, it.origin, Some(it))) {
+        if let Some(event) = conflict.filter(|event| self.send_ahead(cx, event.origin, Some(event)))
+        {
             return Some(Series::of(&event));
         }
+
         let sender = &events.sender;
-        let is_reverted = ages.is_some_and(|it| self.check_reuse(cx, &it.samples))
+        let is_reverted = ages.is_some_and(|ages| self.check_reuse(cx, &ages.samples))
             || self.check_heartbeat(cx, sender);
         is_reverted.then_some(Series::new(sender.member, sender.generation))
     }
@@ -173,18 +180,19 @@ impl UserEvents {
         member: NameHash,
         reused: Option<&EventRef>,
     ) -> bool {
-        let known = cx.table.get(member).map(|it| it.heartbeat());
+        let known = cx.table.get(member).map(|entry| entry.heartbeat());
         let Some(known) = known.filter(|known| {
             member != cx.local.hash
                 && cx.supports(member, Capability::Reverts) == Some(true)
-                && reused.is_none_or(|it| it.generation == known.generation)
+                && reused.is_none_or(|event| event.generation == known.generation)
         }) else {
             return false;
         };
+
         let ahead = Ahead {
             generation: known.generation,
             version: known.version,
-            reused: reused.map(|it| it.sequence),
+            reused: reused.map(|event| event.sequence),
         };
         self.send_extension(cx, member, Extension::ahead(&ahead));
         true
@@ -245,24 +253,31 @@ impl UserEvents {
         let Some(first) = self.reverts.first_reused.take() else {
             return;
         };
-        let (series, kept) = (Series::of(&first), first.sequence - 1);
+
+        let series = Series::of(&first);
+        let kept = first.sequence - 1;
         let events = self.cache.take(&series.span(first.sequence, SEQUENCE_MAX));
         let renumbering = Renumbering {
             first,
             to: reserved,
         };
-        let ages = self.sequencer.ages(series);
-        let ages = ages.map(|it| it.covering(first.sequence, SEQUENCE_MAX, cx.now));
+
+        let ages = self
+            .sequencer
+            .ages(series)
+            .map(|ages| ages.covering(first.sequence, SEQUENCE_MAX, cx.now));
         for (upto, age) in ages.unwrap_or_default() {
             let event = Series::new(series.origin, reserved).event(upto - kept);
             self.sequencer
                 .note_age(&event, Duration::from_millis(age), cx.now);
         }
+
         let count = self.sequencer.head(series).saturating_sub(kept);
         self.sequencer.rewind(series, kept);
         self.pending_acks.rewind(series.generation, kept);
         self.broadcasts
             .remove(|event| renumbering.apply(event).is_some());
+
         if self.reverts.renumberings.len() >= RENUMBERINGS_MAX {
             self.reverts.renumberings.remove(0);
         }
@@ -270,6 +285,7 @@ impl UserEvents {
         // The clock was reverted too, so the member is older than it seems.
         self.first_starts.local = None;
         cx.notify(Notification::Reverted(renumbering));
+
         self.on_publish(cx, &events);
         // Events that have left the cache count too. Peers fetch them from the store or log a gap.
         let renumbered = Series::new(series.origin, reserved);
@@ -278,6 +294,7 @@ impl UserEvents {
             self.restore_head(cx, &renumbered.event(count));
         }
         situation::note_if("events-are-renumbered", || !events.is_empty());
+
         // A broadcast would make these events look new. They are only announced, and then travel
         // with their ages.
         self.broadcasts

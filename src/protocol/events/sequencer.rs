@@ -116,19 +116,23 @@ impl Sequencer {
     /// Offers a received event.
     pub fn offer(&mut self, event: &Arc<UserEvent>, now: Instant) -> Offered {
         let reference = event.event_ref();
-        let (series, sequence) = (Series::of(&reference), event.sequence);
+        let series = Series::of(&reference);
+        let sequence = event.sequence;
         if self.has(&reference) {
             return Offered::Duplicate;
         }
+
         let distance = sequence - self.head(series);
         if distance == 1 && !self.is_blocked(series) {
             let progress = self.track(series);
-            (progress.head, progress.delivered) = (sequence, sequence);
+            progress.head = sequence;
+            progress.delivered = sequence;
             progress.ages.note(sequence, Duration::ZERO, now);
             let mut released = vec![Arc::clone(event)];
             self.release(series, &mut released, now);
             return Offered::New(released);
         }
+
         let bytes = event.payload.len();
         let full =
             self.buffered >= BUFFERED_MAX || self.buffered_bytes + bytes > BUFFERED_BYTES_MAX;
@@ -138,6 +142,7 @@ impl Sequencer {
             });
             return Offered::Refused;
         }
+
         self.note_waiting(series, sequence);
         self.note_age(&reference, Duration::ZERO, now);
         self.track(series)
@@ -219,6 +224,7 @@ impl Sequencer {
     fn release(&mut self, mut series: Series, released: &mut Vec<Arc<UserEvent>>, now: Instant) {
         self.revision += 1;
         self.changed_at = now;
+
         while let (Some(&known), Some(progress)) =
             (self.incomplete.get(&series), self.series.get_mut(&series))
         {
@@ -229,16 +235,19 @@ impl Sequencer {
                 self.buffered -= 1;
                 self.buffered_bytes -= event.payload.len();
                 if event.sequence > progress.head {
-                    (progress.head, progress.delivered) = (event.sequence, event.sequence);
+                    progress.head = event.sequence;
+                    progress.delivered = event.sequence;
                     released.push(event);
                 }
             }
+
             if progress.buffered.is_empty() {
                 self.waiting.remove(&series);
             }
             if progress.head < known {
                 return;
             }
+
             self.incomplete.remove(&series);
             match self.first_incomplete(series.origin) {
                 Some((next, _)) => series = next,

@@ -88,7 +88,9 @@ impl UserEvents {
         request: &EventPull,
         stored: &[Arc<UserEvent>],
     ) {
-        let (mut links, mut events, mut retained) = (Vec::new(), Vec::new(), Vec::new());
+        let mut links = Vec::new();
+        let mut events = Vec::new();
+        let mut retained = Vec::new();
         let mut bytes = 0;
         for span in request.wanted.iter() {
             let available = self.available(span, stored);
@@ -97,11 +99,12 @@ impl UserEvents {
                 let head = self.sequencer.head(series);
                 let first = available
                     .first()
-                    .map_or(head.min(span.last) + 1, |it| it.sequence);
+                    .map_or(head.min(span.last) + 1, |event| event.sequence);
                 retained.push(series.span(first, head));
                 let link = self.sequencer.link(series).filter(|_| span.first == 1);
-                links.extend(link.map(|it| Series::of(&it).span(it.sequence, it.sequence)));
+                links.extend(link.map(|link| Series::of(&link).span(link.sequence, link.sequence)));
             }
+
             for event in available {
                 if events.len() >= REPLY_EVENTS_MAX || bytes >= REPLY_BYTES_MAX {
                     break;
@@ -110,6 +113,7 @@ impl UserEvents {
                 events.push(Arc::clone(event));
             }
         }
+
         self.serve_budget.take(cx.now, bytes);
         let mut encoded = Vec::from_iter(self.ages_frame(cx, request));
         encoded.extend(cx.encode_stream(&frames(cx, links, events, retained)));
@@ -176,11 +180,14 @@ fn frames(
             last,
         })
     };
+
     let mut frames = Vec::new();
     if !links.is_empty() {
         frames.push(frame(Vec::new(), links, false));
     }
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for event in events {
         let size = wire::event_bytes(&event);
         if bytes + size > FRAME_BYTES_MAX || batch.len() >= EVENTS_PER_MESSAGE_MAX {
