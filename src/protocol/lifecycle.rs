@@ -128,6 +128,7 @@ impl Lifecycle {
             Life::Ready => ClusterView::Whole,
             _ => ClusterView::Outsider,
         };
+
         Lifecycle {
             started_at: cx.now,
             join_list: Vec::new(),

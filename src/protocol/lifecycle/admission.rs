@@ -99,6 +99,7 @@ impl Lifecycle {
             supersede(cx, stream, claimed);
             return;
         }
+
         if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
@@ -107,6 +108,7 @@ impl Lifecycle {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             return;
         }
+
         // The old host of a member that has moved is usually silent, and must not delay it for long.
         let patience = if is_later_run(cx, &record.record) {
             cx.config.probe_period
@@ -115,6 +117,7 @@ impl Lifecycle {
         };
         let until = cx.now + patience;
         self.admissions.insert(stream, Admission { request, until });
+
         prober.ping_name_holder(cx, piggyback, stream, member);
         ping_holder(cx, piggyback, prober, stream, member);
     }

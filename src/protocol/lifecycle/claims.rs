@@ -22,12 +22,14 @@ impl Lifecycle {
         membership: &mut Membership,
         claim: &Record,
     ) -> bool {
-        let (own, claimed) = (cx.own_standing(), claim.standing);
+        let own = cx.own_standing();
+        let claimed = claim.standing;
         let is_later_run = claimed.instance() > own.instance();
         let has_ended = claimed > own
             && (claimed.status == Status::Left || (claimed.status == Status::Dead && is_later_run));
-        let address = claim.current_metadata().map(|it| it.address);
+        let address = claim.current_metadata().map(|metadata| metadata.address);
         let is_here = address.is_some() && address == cx.address_of(cx.local.hash);
+
         match self.rank(cx, claim) {
             // The name has left or was forgotten, or a later run has died. Only a new generation
             // outranks that. A node without a cluster has nobody to convince.

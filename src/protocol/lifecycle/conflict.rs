@@ -156,12 +156,14 @@ impl Lifecycle {
         if cx.life == Life::Leaving {
             return;
         }
+
         let falls_silent = order == Ordering::Greater && self.fall_silent(cx, membership);
         if !incoming.standing.status.is_active() {
             // The rival has already gone, so the name is free.
             self.conflict.return_at = cx.now;
             return;
         }
+
         let (generation, node_id) = incoming.standing.instance();
         self.conflict.met_at = cx.now;
         self.conflict.rival = Some(Rival {
@@ -170,6 +172,7 @@ impl Lifecycle {
             node_id,
             prevails: order == Ordering::Greater,
         });
+
         let recent = |at: Instant| cx.now.since(at) < REPORT_PERIOD;
         if falls_silent || !self.conflict.reported_at.is_some_and(recent) {
             self.report_conflict(cx);
@@ -194,6 +197,7 @@ impl Lifecycle {
         else {
             return;
         };
+
         let yields = rival.prevails.then(|| Extension::mark(Extension::YIELDS));
         let gossip = Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
@@ -203,8 +207,10 @@ impl Lifecycle {
             holders: Holders::Untold,
             extensions: yields.into_iter().collect::<Vec<_>>().into(),
         };
+
         let seq = prober.next_seq();
-        (self.conflict.asked, self.conflict.asked_at) = (Some(seq), cx.now);
+        self.conflict.asked = Some(seq);
+        self.conflict.asked_at = cx.now;
         let ping = Ping {
             sender: cx.sender(),
             seq,
@@ -230,6 +236,7 @@ impl Lifecycle {
         if ping.sender.member != cx.local.hash {
             return false;
         }
+
         let own = |update: &&Update| match update {
             Update::Record(incoming) => incoming.record.name.hash() == cx.local.hash,
             Update::Status(_) | Update::Announced(_) => false,
@@ -238,12 +245,13 @@ impl Lifecycle {
             Some(Update::Record(incoming)) => Arc::clone(&incoming.record),
             _ => return true,
         };
-        let sound = cx.check_record(&incoming).is_ok();
-        if sound && ping.gossip.extensions.has(Extension::YIELDS) {
+
+        let is_valid = cx.check_record(&incoming).is_ok();
+        if is_valid && ping.gossip.extensions.has(Extension::YIELDS) {
             // If this node had yielded too, nobody holds the name, and admission decides again.
             self.conflict.return_at = self.conflict.return_at.min(cx.now);
             self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);
-        } else if let Some(order) = self.rank(cx, &incoming).filter(|_| sound) {
+        } else if let Some(order) = self.rank(cx, &incoming).filter(|_| is_valid) {
             // A node without admission yields to an admitted one regardless of generations.
             let is_ready = cx.life == Life::Ready;
             let order = if is_ready { order } else { Ordering::Greater };

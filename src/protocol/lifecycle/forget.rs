@@ -97,6 +97,7 @@ impl Lifecycle {
         if member == cx.local.hash {
             return Forgetting::Itself;
         }
+
         let held = cx.table.get(member);
         let is_forgotten = held.is_some_and(|entry| entry.is_forgotten());
         let is_listed = held.is_some_and(|entry| entry.listed);
@@ -108,6 +109,7 @@ impl Lifecycle {
                 None => Forgetting::Unknown,
             };
         }
+
         let alive = 1 + cx.awaited_members().count();
         match self.removals.get(&member) {
             Some(Stage::Confirmed(_)) => Forgetting::Spreading {
@@ -147,6 +149,7 @@ impl Lifecycle {
         let Some(standing) = self.presumed_standing(cx, member) else {
             return;
         };
+
         let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
         if standing.forgotten {
             if !self.is_decided(cx, member, standing.generation) {
@@ -239,7 +242,9 @@ impl Lifecycle {
             cx.drop_for_limit(Queue::Forgettings);
             return;
         }
-        let (since, patience) = (cx.now, cx.config.pause_tolerance + ANSWER_MARGIN);
+
+        let since = cx.now;
+        let patience = cx.config.pause_tolerance + ANSWER_MARGIN;
         let until = since + patience;
         self.removals.insert(
             member,
@@ -249,6 +254,7 @@ impl Lifecycle {
                 until,
             },
         );
+
         prober.ping_over_tcp(cx, piggyback, member, Priority::Exempt);
         self.probe_liveness(cx, piggyback, prober, member, patience);
     }
@@ -323,6 +329,7 @@ impl Lifecycle {
                 if membership.last_contact() < *since && cx.table.active().len() > 1 {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
+
                 let target = Target {
                     member,
                     generation: *generation,
@@ -386,12 +393,13 @@ impl Lifecycle {
         // Acks for an earlier generation's tombstone do not count.
         let followed = matches!(
             self.removals.get(&member),
-            Some(Stage::Confirming { generation: it, .. } | Stage::Confirmed(it))
-                if *it == generation
+            Some(Stage::Confirming { generation: held, .. } | Stage::Confirmed(held))
+                if *held == generation
         );
         if followed || !self.make_room_for(member) {
             return;
         }
+
         let stage = Stage::Confirming {
             generation,
             confirmed: SortedSet::new(),
@@ -399,6 +407,7 @@ impl Lifecycle {
             since: cx.now,
         };
         self.removals.insert(member, stage);
+
         // Let the push go first, so that most members only need to confirm.
         let pause = cx.config.push_window;
         cx.timers.set(Timer::Forget(member), cx.now, pause);
@@ -416,6 +425,7 @@ impl Lifecycle {
         else {
             return;
         };
+
         let active = cx.table.active();
         let split = cx.table.ring_after(*cursor);
         let around = active[split..].iter().chain(&active[..split]);
@@ -426,12 +436,17 @@ impl Lifecycle {
             self.removals.insert(member, stage);
             return;
         }
+
         // A later generation replaces the tombstone, and its record may not fit into a ping.
-        let has_returned = cx.table.get(member).is_some_and(|it| !it.is_forgotten());
+        let has_returned = cx
+            .table
+            .get(member)
+            .is_some_and(|entry| !entry.is_forgotten());
         if has_returned || cx.now.since(*since) >= CONFIRM_TIMEOUT {
             self.removals.remove(&member);
             return;
         }
+
         *cursor = round[round.len() - 1];
         for peer in round {
             send_tombstone(cx, prober, peer, member);

@@ -170,12 +170,15 @@ impl Lifecycle {
         let Some(entry) = cx.table.get(cx.local.hash) else {
             return false;
         };
+
         let Piggyback { gossip, events, .. } = piggyback;
         if past > cx.local.generation {
             events.note_revert(cx, None);
         }
+        // After a revert, `next` is reserved for the events that are renumbered.
         let next = Generation(past.0 + 1);
         let generation = Generation(next.0 + u64::from(events.is_reverted()));
+
         let mut record = (*entry.record).clone();
         record.standing = Standing::alive(generation, cx.local.node_id);
         record.metadata = record.metadata.map(|metadata| {
@@ -186,6 +189,7 @@ impl Lifecycle {
             }
             .into()
         });
+
         cx.local.generation = generation;
         cx.merge(&RecordUpdate {
             record: record.into(),
@@ -193,6 +197,7 @@ impl Lifecycle {
             age: Age(0),
             lease_left: cx.lease_left(cx.local.hash),
         });
+
         cx.emit(Event::GenerationRaised(generation));
         events.renumber(cx, next);
         membership.cancel_quarantine();

@@ -225,10 +225,12 @@ impl Lifecycle {
         let is_first = self
             .seeds
             .on_admitted(address, contact, cx.now, &mut cx.rngs.join);
+
         self.refused_clock.at_latest_join = false;
         self.admitted = true;
         self.end_conflict(cx);
         become_ready(cx, &mut piggyback.events);
+
         // Both the seed and the joiner gossip the new record.
         piggyback
             .gossip
@@ -236,6 +238,7 @@ impl Lifecycle {
         if is_first {
             report_join(cx, address, joined_outcome(cx));
         }
+
         self.try_seeds(cx);
         self.continue_leave(cx, piggyback, prober);
     }
@@ -295,6 +298,7 @@ impl Lifecycle {
             }
             return self.rejoin_past(cx, piggyback, membership, address, claim.generation);
         }
+
         let itself = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
         if refused.holder.iter().any(itself) {
             // A peer also names this node as the holder if it still answers at its old address.
@@ -306,6 +310,7 @@ impl Lifecycle {
             }
             return self.on_reached_itself(cx, &mut piggyback.events, address);
         }
+
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
             RefusalCode::NAME_CONFLICT => {
@@ -324,6 +329,7 @@ impl Lifecycle {
             RefusalCode::KEY => RefusalReason::Key,
             _ => RefusalReason::Unavailable,
         };
+
         self.on_join_refused(cx, address, reason);
         if reason == RefusalReason::NameConflict {
             self.wait_for_copy(cx);

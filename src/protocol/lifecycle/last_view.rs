@@ -32,28 +32,41 @@ impl Lifecycle {
                 false => inherited,
             };
         }
-        let others = cx.table.iter().filter(|it| it.0 != cx.local.hash);
-        let shown = others.map(|it| it.1).filter(|it| it.is_shown());
-        let mut left = Vec::from_iter(shown.filter(|it| {
-            it.shown_status() == Status::Left || self.may_be_scaled_down(cx, it.record.name.hash())
-        }));
-        left.sort_by_key(|it| cx.now.since(it.since));
-        let cached = self.remembered(cx, cx.now).map(|it| it.name);
-        let left = left
+
+        let others = cx
+            .table
             .iter()
-            .map(|it| it.record.name.clone())
-            .chain(cached.filter(|it| self.has_left_earlier(it.hash())));
-        let left = Vec::from_iter(left.take(LEFT_MAX));
+            .filter(|(member, _)| *member != cx.local.hash);
+        let shown = others
+            .map(|(_, entry)| entry)
+            .filter(|entry| entry.is_shown());
+        let mut departed = Vec::from_iter(shown.filter(|entry| {
+            entry.shown_status() == Status::Left
+                || self.may_be_scaled_down(cx, entry.record.name.hash())
+        }));
+        departed.sort_by_key(|entry| cx.now.since(entry.since));
+
+        let cached = self.remembered(cx, cx.now).map(|peer| peer.name);
+        let names = departed
+            .iter()
+            .map(|entry| entry.record.name.clone())
+            .chain(cached.filter(|name| self.has_left_earlier(name.hash())));
+        let left = Vec::from_iter(names.take(LEFT_MAX));
+
         let lists_others = !left.is_empty()
             || !cx.table.active().is_empty()
             || !cx.table.dead().is_empty()
-            || self.remembered(cx, cx.now).any(|it| it.stored);
+            || self.remembered(cx, cx.now).any(|peer| peer.stored);
         let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {
-            let has_tombstone = cx.table.get(*member).is_some_and(|it| it.is_forgotten());
+            let has_tombstone = cx
+                .table
+                .get(*member)
+                .is_some_and(|entry| entry.is_forgotten());
             !peer.stored && (has_tombstone || self.peer_cache.was_forgotten(*member))
         });
+
         Some(LastView {
-            forgotten: forgotten.map(|it| it.1).collect(),
+            forgotten: forgotten.map(|(_, peer)| peer).collect(),
             peers: match (has_peers, lists_others) {
                 (true, _) => Peers::Running,
                 (false, true) => Peers::Departed,

@@ -84,10 +84,11 @@ impl Lifecycle {
         let silent = match &self.leaving {
             // A silent node must not announce anything on behalf of the name's holder.
             None => cx.life == Life::Silent || departure == Departure::Unannounced,
-            Some(it) if it.completed || it.departure == Departure::Leave => return,
+            Some(leaving) if leaving.completed || leaving.departure == Departure::Leave => return,
             Some(_) if departure != Departure::Leave => return,
-            Some(it) => it.silent,
+            Some(leaving) => leaving.silent,
         };
+
         cx.life = Life::Leaving;
         if departure == Departure::Restart {
             // An unreachable member must not use up the grace period that the others have granted.
@@ -96,6 +97,7 @@ impl Lifecycle {
             let standing = cx.own_standing().with_status(Status::Left);
             membership::set_own_standing(cx, &mut piggyback.gossip, standing, Form::Status);
         }
+
         self.leaving = Some(Leaving {
             departure,
             expected: SortedSet::new(),
