@@ -255,6 +255,7 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         let second = Duration::from_secs(1);
         let minute = 60 * second;
+
         length("probe_period", self.probe_period, second / 10, minute)?;
         length(
             "pause_tolerance",
@@ -280,9 +281,11 @@ impl Config {
             second / 1000,
             self.probe_period,
         )?;
+
         length("push_delay", self.push_delay, Duration::ZERO, second)?;
         length("push_window", self.push_window, second / 1000, second)?;
         length("push_gap", self.push_gap, self.push_window, 10 * second)?;
+
         length("quiet", self.quiet, second / 100, minute)?;
         length(
             "mismatch_timeout",
@@ -299,6 +302,7 @@ impl Config {
             minute,
             DEAD_RETENTION_MAX,
         )?;
+
         number(
             "pause_tolerance_factor_max",
             self.pause_tolerance_factor_max,
@@ -310,6 +314,7 @@ impl Config {
         number("datagram_bytes_max", self.datagram_bytes_max, 1232, 65_000)?;
         number("push_rate", self.push_rate, 4096, u32::MAX)?;
         number("push_burst", self.push_burst, self.push_rate, u32::MAX)?;
+
         number("phi_suspect", self.phi_suspect, 1.0, 50.0)?;
         number("phi_late", self.phi_late, 0.1, 50.0)?;
         // Death must not need less evidence than suspicion.

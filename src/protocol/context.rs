@@ -123,10 +123,12 @@ impl Context {
         now: Instant,
     ) -> Result<Self, NodeError> {
         config.check()?;
+
         let mut rngs = Rngs::new(rng_seed);
         let mut table = Table::new(identity.name.hash(), config.dead_retention, now);
         let window = || ArrivalWindow::new(config.probe_period);
         table.merge(now, &identity.record()?, window);
+
         let first_period = now + config.probe_period.mul_f64(rngs.share());
         Ok(Context {
             cluster: ClusterTag::of(&identity.cluster),

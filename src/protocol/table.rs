@@ -258,6 +258,7 @@ impl<A> Table<A> {
         assert!(self.size() == 1 && self.gone.members().is_empty());
         self.entries.reserve_exact(roster.members().len());
         self.active.reserve(roster.members().len());
+
         for (record, hash) in roster.members() {
             let member = record.name.hash();
             if member == self.local {
@@ -303,27 +304,35 @@ impl<A> Table<A> {
         let Some(slot) = self.index_of(member) else {
             return self.learn(now, incoming, decided, no_arrivals());
         };
+
         let retention = self.retention();
         let entry = &mut self.entries[slot];
-        let (record_before, hash_before) = (Arc::clone(&entry.record), entry.listed_hash());
+        let record_before = Arc::clone(&entry.record);
+        let hash_before = entry.listed_hash();
         let was_served =
             record_before.standing.status.is_active() && entry.shown_metadata().is_some();
+
         entry.record = Record::joined(&record_before, &incoming.record);
         entry.keeps_metadata = was_served && entry.record.standing.status.is_active();
         entry.join_version(&record_before, incoming);
-        let (before, claim) = (record_before.standing, incoming.record.standing);
+
+        let before = record_before.standing;
+        let claim = incoming.record.standing;
         let since = entry.since;
         let another = entry.note_since(before, claim, now, decided);
         // A newer death is listed again, as on every other node, unless it has expired too.
         if another {
             entry.listed = now.since(entry.since) < retention;
         }
+
         let change = change(&record_before, &entry.record, since);
         if !Arc::ptr_eq(&record_before, &entry.record) {
             let after = self.place(&self.entries[slot].record);
             self.relocate(member, self.place(&record_before), after);
         }
-        let (change, entry) = (change?, &mut self.entries[slot]);
+
+        let change = change?;
+        let entry = &mut self.entries[slot];
         entry.isolated_verdict = false;
         let hash_after = entry.listed_hash();
         self.reindex(member, slot, change.after.status);
@@ -353,6 +362,7 @@ impl<A> Table<A> {
         if self.entries.len() >= MEMBERS_MAX || now.since(since) >= self.retention() {
             return None;
         }
+
         let entry = Entry {
             record: Arc::clone(&incoming.record),
             version: incoming.version,
@@ -366,6 +376,7 @@ impl<A> Table<A> {
         let hash = entry.listed_hash();
         grow_gently(&mut self.entries);
         self.entries.push(entry);
+
         let member = incoming.record.name.hash();
         self.reindex(member, self.entries.len() - 1, after.status);
         self.relocate(member, None, self.place(&incoming.record));

@@ -98,8 +98,9 @@ impl Announcements {
         } else if self.is_full_for(member) {
             return false;
         }
+
         let held = self.wanted.get(&member);
-        let (running, sweeps) = held.map_or((None, 0), |it| (it.running, it.sweeps));
+        let (running, sweeps) = held.map_or((None, 0), |held| (held.running, held.sweeps));
         let wanted = Wanted {
             instance,
             digest,

@@ -33,6 +33,7 @@ fn try_change(
         // Unreachable: the local record always has current metadata.
         return Ok(MetadataOutcome::Unchanged);
     };
+
     if let Some(change) = as_service_change(change, &metadata)? {
         return change_services(cx, gossip, &[change]).map_err(|error| match error {
             ServiceError::Metadata(error) => error,
@@ -42,6 +43,7 @@ fn try_change(
             }
         });
     }
+
     let outcome = apply(change, &mut metadata);
     if matches!(
         outcome,
@@ -49,13 +51,15 @@ fn try_change(
     ) {
         return Ok(outcome);
     }
+
     if matches!(change, MetadataChange::Tags(_)) {
-        cx.with_compression(own, |it| metadata.refit_services(it));
+        cx.with_compression(own, |compression| metadata.refit_services(compression));
     }
     // A member can always be drained.
     if !matches!(change, MetadataChange::BeginMaintenance(_)) {
         check_growth(cx, &metadata)?;
     }
+
     let lease_left = match (change, &metadata.maintenance) {
         (MetadataChange::BeginMaintenance(lease), _) => lease.length,
         (_, Some(_)) => cx.lease_left(own),
@@ -119,19 +123,26 @@ pub fn change_services(
     let Some(current) = cx.own_metadata() else {
         return Ok(MetadataOutcome::Unchanged);
     };
+
     let mut set = current.service_set();
     let instances = set.instances().len();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
     let released = cx.released.as_ref().map(|released| released.service_set());
     let pace = pace_of(changes, released.as_ref().unwrap_or(&set));
+
     changes.iter().try_for_each(|change| set.apply(change))?;
     let mut metadata = (**current).clone();
-    cx.with_compression(cx.local.hash, |it| metadata.set_services(&set, it))?;
+    cx.with_compression(cx.local.hash, |compression| {
+        metadata.set_services(&set, compression)
+    })?;
+
     // A failing instance must lose its traffic, even if its first report adds a check.
     let is_health = |change: &ServiceChange| matches!(change, ServiceChange::SetHealth { .. });
     let check_limits = |metadata: &Metadata| {
-        cx.with_compression(cx.local.hash, |it| metadata.check_service_limits(it))
+        cx.with_compression(cx.local.hash, |compression| {
+            metadata.check_service_limits(compression)
+        })
     };
     if !changes.iter().all(is_health)
         && let Err(error) = check_limits(&metadata)
@@ -140,6 +151,7 @@ pub fn change_services(
     {
         return Err(error);
     }
+
     // An excerpt has all services, so only a registration that would begin to hide tags is refused.
     if set.instances().len() > instances
         && let Err(error) = check_older_peers(cx, &metadata)
@@ -147,6 +159,7 @@ pub fn change_services(
     {
         return Err(error.into());
     }
+
     let changed = metadata != **current;
     if changed {
         let lease_left = cx.lease_left(cx.local.hash);
@@ -226,7 +239,9 @@ pub fn set_attribute(
         Some(current) if current.attribute(attribute) != Some(value) => {
             let mut metadata = (**current).clone();
             metadata.tags.insert(attribute.key().into(), value.into());
-            cx.with_compression(cx.local.hash, |it| metadata.refit_services(it));
+            cx.with_compression(cx.local.hash, |compression| {
+                metadata.refit_services(compression)
+            });
             let lease_left = cx.lease_left(cx.local.hash);
             replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
                 .map(|_| MetadataOutcome::Changed)
@@ -244,9 +259,11 @@ pub fn replace_local(
     lease_left: Duration,
     pace: Pace,
 ) -> Result<u32, MetadataError> {
-    let (own, version) = (cx.local.hash, metadata.version.saturating_add(1));
+    let own = cx.local.hash;
+    let version = metadata.version.saturating_add(1);
     metadata.version = version;
     metadata.check()?;
+
     cx.bump_version();
     let update = RecordUpdate {
         record: Record {
@@ -259,6 +276,7 @@ pub fn replace_local(
         age: Age(0),
         lease_left,
     };
+
     let previous = cx.own_metadata().cloned();
     if let Some((change, previous)) = cx.merge(&update).zip(previous) {
         gossip.publish_local(cx, previous, pace);

@@ -42,7 +42,8 @@ impl Patcher {
         announced: &Announcement,
         attachment: &mut Attachment,
     ) -> Option<RecordUpdate> {
-        let (member, patch) = (announced.name.hash(), attachment.patch.as_ref()?);
+        let member = announced.name.hash();
+        let patch = attachment.patch.as_ref()?;
         let base = cx.metadata_of(member, announced.standing.instance())?;
         if member == cx.local.hash
             || base.version >= announced.digest.version
@@ -51,14 +52,17 @@ impl Patcher {
         {
             return None;
         }
-        let patched = patch.apply(base, announced.digest);
-        let patched = patched.filter(|it| it.check().is_ok());
+
+        let patched = patch
+            .apply(base, announced.digest)
+            .filter(|metadata| metadata.check().is_ok());
         let Some(metadata) = patched else {
             attachment.patch = None;
             self.fault_budget.take(cx.now, 1);
             cx.reject(Rejection::Metadata);
             return None;
         };
+
         cx.keep_digest(member, announced.standing.instance(), announced.digest);
         cx.notify(Notification::MetadataPatched);
         let record = Record {

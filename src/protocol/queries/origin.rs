@@ -113,6 +113,7 @@ impl Origin {
             return Err(QueryError::RateLimited);
         }
         self.rate.take(cx.now, 1);
+
         let recipient = |name: &NodeName| Recipient {
             name: name.clone(),
             generation: cx
@@ -127,6 +128,7 @@ impl Origin {
             .iter()
             .map(|name| (name.hash(), recipient(name)))
             .collect();
+
         let query = OpenQuery {
             origin,
             body,
@@ -210,23 +212,30 @@ impl Origin {
     pub fn advance(&mut self, cx: &mut Context) {
         self.expire(cx);
         self.queue_retries(cx);
+
         while self.window.len() < WINDOW
-            && let Some(key) = take_turn(&mut self.open, &mut self.udp_turn, |it| &mut it.udp_queue)
+            && let Some(key) = take_turn(&mut self.open, &mut self.udp_turn, |query| {
+                &mut query.udp_queue
+            })
         {
             self.contact(cx, key);
         }
         while self.streams.len() < STREAMS_MAX
-            && let Some(key) = take_turn(&mut self.open, &mut self.tcp_turn, |it| &mut it.tcp_queue)
+            && let Some(key) = take_turn(&mut self.open, &mut self.tcp_turn, |query| {
+                &mut query.tcp_queue
+            })
         {
             self.send_tcp(cx, key);
             self.schedule_retry(cx, key);
         }
+
         self.open.retain(|&id, query| {
             if query.recipients.is_empty() {
                 cx.notify(Notification::QueryFinished { id });
             }
             !query.recipients.is_empty()
         });
+
         let deadlines = self.open.values().map(|query| query.deadline);
         let retry = self.retries.first().map(|&(at, _)| at);
         cx.timers
@@ -294,16 +303,19 @@ impl Origin {
         let Some(recipient) = query.recipients.get_mut(&member) else {
             return;
         };
+
         let bytes = REQUEST_OVERHEAD + query.body.name.as_str().len() + query.body.payload.len();
         if recipient.is_truncated || (!recipient.has_acked && bytes > cx.datagram_budget()) {
             return query.tcp_queue.push_back(member);
         }
+
         recipient.unanswered += 1;
         // Crashed members must not occupy all connections.
         if recipient.unanswered > UDP_ATTEMPTS && self.streams.len() < STREAMS_MAX / 2 {
             recipient.unanswered = 0;
             self.send_tcp(cx, key);
         }
+
         if let (Some(address), Some(frame)) = (cx.address_of(member), self.frame(cx, key)) {
             cx.send_frame(address, frame);
             self.window.insert(key);

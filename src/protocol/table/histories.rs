@@ -113,6 +113,7 @@ impl History {
             standing: Standing::alive(Generation(1), NodeId(1)),
             metadata: None,
         };
+
         // Listed for half a lifetime, unless the rule is broken.
         let retention = UNIT * LIFE as u32 / if ages == Ages::Carried { 2 } else { 1 };
         let node = |n: usize, rng: &mut Xoshiro256PlusPlus| {
@@ -136,6 +137,7 @@ impl History {
             node
         };
         let nodes = (0..NODES).map(|n| node(n, &mut rng)).collect();
+
         let since = rng.random_range(1..2 * LIFE);
         let length = rng.random_range(1..=(longest * LIFE as f64) as u64);
         History {
@@ -239,9 +241,11 @@ impl History {
     /// Runs one step of a node: detect, sweep and gossip to one peer.
     fn run(&mut self, n: usize, at: u64) {
         let detects = at >= self.ends_at + DETECTION && self.concludes(n, at);
-        let (dead, ages) = (self.dead, self.ages);
+        let dead = self.dead;
+        let ages = self.ages;
         let node = &mut self.nodes[n];
         let now = node.clock(at);
+
         let held = node.table.get(dead).map(|entry| entry.record.standing);
         if let Some(held) = held
             && held.status.is_active()
@@ -251,6 +255,7 @@ impl History {
             record.standing = held.with_status(Status::Dead);
             node.table.merge(now, &incoming(&record, 0), || ());
         }
+
         if at % SWEEP == node.sweeps_at {
             node.had_purged |= node.table.sweep(now).contains(&dead);
             let old = |entry: &Entry<()>| {
@@ -262,6 +267,7 @@ impl History {
                 node.had_purged = true;
             }
         }
+
         let listed = node.table.get(dead).filter(|entry| entry.listed);
         let Some(update) = listed.map(|entry| RecordUpdate {
             record: Arc::clone(&entry.record),
@@ -271,6 +277,7 @@ impl History {
         }) else {
             return;
         };
+
         let other = (n + self.rng.random_range(1..NODES)) % NODES;
         let arrives = at + self.rng.random_range(1..=DELAY_MAX);
         if !self.in_trouble(n, at) {

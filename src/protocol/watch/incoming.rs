@@ -51,12 +51,16 @@ impl IncomingWatches {
         if cx.life != Life::Ready || !is_for_us || !is_member {
             return cx.answer(stream, &[]);
         }
+
         // A member gets one pending handshake, so replays of it cannot fill the pool.
-        self.close_if(cx, |_, it| it.member == member && it.challenge.is_some());
+        self.close_if(cx, |_, watcher| {
+            watcher.member == member && watcher.challenge.is_some()
+        });
         if self.0.len() >= WATCHERS_MAX {
             cx.drop_for_limit(Queue::Streams);
             return cx.answer(stream, &[]);
         }
+
         let handshake = WatchHandshake {
             nonce: cx.rngs.watches.next_u64(),
             echo: hello.nonce,
@@ -68,6 +72,7 @@ impl IncomingWatches {
             challenge: Some(handshake.nonce),
         };
         self.0.insert(stream, watcher);
+
         let ack = Message::Ack(Ack {
             sender: cx.sender(),
             seq: ping.seq,

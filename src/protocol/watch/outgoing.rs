@@ -83,13 +83,17 @@ impl OutgoingWatches {
             .active()
             .split_at(cx.table.ring_after(cx.local.hash));
         let successors = after.iter().chain(before).take(WATCHED);
-        let wanted: Vec<_> = successors.filter_map(|&it| Subject::of(cx, it)).collect();
+        let wanted: Vec<_> = successors
+            .filter_map(|&member| Subject::of(cx, member))
+            .collect();
+
         for mut watch in self
             .watches
-            .extract_if(.., |it| !wanted.contains(&it.subject))
+            .extract_if(.., |watch| !wanted.contains(&watch.subject))
         {
             watch.close(cx);
         }
+
         for subject in wanted {
             if self.watches.iter().all(|watch| watch.subject != subject) {
                 self.watches.push(Watch::open(cx, subject));
@@ -131,9 +135,11 @@ impl OutgoingWatches {
     /// Handles the answer to a handshake. If it is valid, returns when the request was sent.
     pub fn on_ack(&mut self, cx: &mut Context, exchange: ExchangeId, ack: &Ack) -> Option<Instant> {
         let watch = self.watches.iter_mut().find(|watch| watch.uses(exchange))?;
-        let (subject, timer) = (watch.subject, watch.timer());
+        let subject = watch.subject;
+        let timer = watch.timer();
         let connection = watch.connection.as_mut()?;
         let nonce = connection.challenge?;
+
         let sender = Target {
             member: ack.sender.member,
             generation: ack.sender.generation,
@@ -141,6 +147,7 @@ impl OutgoingWatches {
         if sender != subject.target || ack.seq != sequence_number(nonce) {
             return None;
         }
+
         let Some(answer) = WatchHandshake::find(&ack.gossip) else {
             // The member does not support watches. Without a timer, this one is never retried.
             watch.close(cx);
@@ -149,11 +156,13 @@ impl OutgoingWatches {
         if (answer.node_id, answer.echo) != (subject.node_id, nonce) {
             return None;
         }
+
         connection.challenge = None;
         self.closed = None;
         watch.rechecks = None;
         watch.opening_delays = &[];
         cx.timers.cancel(timer);
+
         let handshake = WatchHandshake {
             nonce: 0,
             echo: answer.nonce,
@@ -163,7 +172,8 @@ impl OutgoingWatches {
             sender: cx.sender(),
             gossip: handshake_gossip(cx, handshake),
         });
-        let (to, frame) = (subject.address, cx.encode_frame(&news));
+        let to = subject.address;
+        let frame = cx.encode_frame(&news);
         request(
             cx,
             WatchAction::Confirm {
@@ -172,6 +182,7 @@ impl OutgoingWatches {
                 frame,
             },
         );
+
         subject.is_current(cx).then_some(connection.opened_at)
     }
 
@@ -260,12 +271,14 @@ impl Watch {
     }
 
     fn connect(&mut self, cx: &mut Context) {
-        let (exchange, nonce) = (cx.new_exchange_id(), cx.rngs.watches.next_u64());
+        let exchange = cx.new_exchange_id();
+        let nonce = cx.rngs.watches.next_u64();
         self.connection = Some(Connection {
             exchange,
             opened_at: cx.now,
             challenge: Some(nonce),
         });
+
         let handshake = WatchHandshake {
             node_id: self.subject.node_id,
             nonce,
@@ -278,7 +291,8 @@ impl Watch {
             period: cx.period_phase(),
             gossip: handshake_gossip(cx, handshake),
         });
-        let (to, frame) = (self.subject.address, cx.encode_frame(&ping));
+        let to = self.subject.address;
+        let frame = cx.encode_frame(&ping);
         request(
             cx,
             WatchAction::Connect {
@@ -287,6 +301,7 @@ impl Watch {
                 frame,
             },
         );
+
         cx.timers.set(self.timer(), cx.now, HANDSHAKE_TIMEOUT);
     }
 
