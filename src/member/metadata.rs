@@ -164,6 +164,7 @@ impl Metadata {
                 return Err(MetadataError::ServicePort(service.name.clone()));
             }
         }
+
         let mut names: Vec<_> = self.services.iter().map(|service| &service.name).collect();
         names.sort_by_key(|name| name.hash());
         for pair in names.windows(2) {
@@ -171,6 +172,7 @@ impl Metadata {
                 return Err(MetadataError::DuplicateService(pair[1].clone()));
             }
         }
+
         if let Some(lease) = &self.maintenance {
             lease.check()?;
         }
@@ -178,6 +180,7 @@ impl Metadata {
             true => self.check_keyed_limits()?,
             false => self.check_record_limits()?,
         }
+
         if !is_advertisable(self.address) {
             return Err(MetadataError::Address(self.address));
         }
@@ -216,19 +219,25 @@ impl Metadata {
     }
 
     fn check_keyed_limits(&self) -> Result<(), MetadataError> {
-        let (mut tags, mut bytes, mut attributes) = (0, 0, 0);
+        let mut tags = 0;
+        let mut bytes = 0;
+        let mut attributes = 0;
         for (key, value) in &self.tags {
-            match Attribute::is_reserved(key) {
-                true => attributes += value.len(),
-                false => (tags, bytes) = (tags + 1, bytes + key.len() + value.len()),
+            if Attribute::is_reserved(key) {
+                attributes += value.len();
+            } else {
+                tags += 1;
+                bytes += key.len() + value.len();
             }
         }
+
         // Escaping does not count, but undoing it takes a hash of every key.
         if bytes > TAG_BYTES_MAX {
             bytes = super::tags::unescape(&self.tags)
                 .map(|(key, value)| key.len() + value.len())
                 .sum();
         }
+
         check_count(tags, TAGS_MAX)?;
         check_count(self.service_entries(), METADATA_ENTRIES_TOTAL_MAX)?;
         check_size(bytes, TAG_BYTES_MAX)?;

@@ -43,6 +43,7 @@ mod platform {
                 Some(&mut control.0),
                 MsgFlags::empty(),
             )?;
+
             let from = message.address.and_then(|address| {
                 let v4 = address
                     .as_sockaddr_in()
@@ -60,6 +61,7 @@ mod platform {
                 ControlMessageOwned::Ipv6PacketInfo(info) => Some(info.ipi6_addr.s6_addr.into()),
                 _ => None,
             });
+
             Ok((
                 message.bytes,
                 from.ok_or(io::ErrorKind::AddrNotAvailable)?,
@@ -76,11 +78,13 @@ mod platform {
         to: SocketAddr,
     ) -> io::Result<usize> {
         let send = |control: ControlMessage<'_>| {
-            let (buffers, to) = ([IoSlice::new(payload)], SockaddrStorage::from(to));
+            let buffers = [IoSlice::new(payload)];
+            let to = SockaddrStorage::from(to);
             let flags = MsgFlags::empty();
             sendmsg(socket.as_raw_fd(), &buffers, &[control], flags, Some(&to))
                 .map_err(io::Error::from)
         };
+
         match source {
             IpAddr::V4(ip) => send(ControlMessage::Ipv4PacketInfo(&in_pktinfo {
                 ipi_ifindex: 0,

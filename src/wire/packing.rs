@@ -99,24 +99,29 @@ fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
         maintenance: whole.maintenance.clone(),
         ..*whole
     };
-    let mut room = (
-        METADATA_BYTES_MAX - excerpt.content_bytes(),
-        METADATA_ENTRIES_TOTAL_MAX - 1,
-    );
-    let mut take = |bytes, entries| {
-        let left = room.0.checked_sub(bytes).zip(room.1.checked_sub(entries));
-        left.inspect(|&left| room = left).is_some()
+
+    let mut bytes_left = METADATA_BYTES_MAX - excerpt.content_bytes();
+    let mut entries_left = METADATA_ENTRIES_TOTAL_MAX - 1;
+    let mut take = |bytes: usize, entries: usize| {
+        let fits = bytes <= bytes_left && entries <= entries_left;
+        if fits {
+            bytes_left -= bytes;
+            entries_left -= entries;
+        }
+        fits
     };
+
     let services = whole
         .services
         .iter()
-        .filter(|it| take(it.content_bytes(), 1 + it.tags.len()));
+        .filter(|service| take(service.content_bytes(), 1 + service.tags.len()));
     excerpt.services = services.cloned().collect();
+
     let tags = |reserved| {
         whole
             .tags
             .iter()
-            .filter(move |it| Attribute::is_reserved(it.0) == reserved)
+            .filter(move |&(key, _)| Attribute::is_reserved(key) == reserved)
     };
     let fitting = tags(true)
         .chain(tags(false))

@@ -93,6 +93,7 @@ pub(super) fn open<'k>(
     if length < begin + TAG_BYTES {
         return Err(DecodeError::Sealed);
     }
+
     let (head, rest) = sealed.split_at_mut(HEAD_BYTES);
     let associated = associated(head, carrier, cluster);
     let (nonce, rest) = rest.split_at_mut(NONCE_BYTES);
@@ -100,6 +101,7 @@ pub(super) fn open<'k>(
     let (Ok(nonce), Ok(tag)) = (XNonce::try_from(&*nonce), Tag::try_from(&*tag)) else {
         return Err(DecodeError::Sealed);
     };
+
     let opened = keys
         .filter(|key| key_byte(key.id()) == head[KEY_PLACE])
         .find(|key| {
@@ -111,6 +113,7 @@ pub(super) fn open<'k>(
                 .is_ok()
         });
     let key = opened.ok_or(DecodeError::Sealed)?;
+
     // Move the header up to the body to form a contiguous plaintext frame.
     sealed.copy_within(..HEAD_BYTES, begin - HEAD_BYTES);
     sealed[begin - HEAD_BYTES + KEY_PLACE] = 0;

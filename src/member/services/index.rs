@@ -77,17 +77,19 @@ impl ServiceIndex {
                 definitions,
                 metadata.attribute(Attribute::Health)?,
             )?;
-            Some(index.after(previous)).filter(|it| it.is_valid(previous.is_some()))
+            Some(index.after(previous)).filter(|index| index.is_valid(previous.is_some()))
         };
+
         // Plain services, and attributes that are unsorted or malformed.
         let of_set = || {
             let set = metadata.service_set();
             let states = set
                 .checks()
-                .flat_map(|it| [letter(it.status), &it.output, "|"]);
+                .flat_map(|check| [letter(check.status), &check.output, "|"]);
             let definitions = encoding::definitions(&set).into();
             Some(Self::scan(metadata, definitions, &states.collect::<String>())?.after(previous))
         };
+
         of_attributes().or_else(of_set).unwrap_or_default()
     }
 
@@ -100,16 +102,23 @@ impl ServiceIndex {
             checks: reader.checks as u16,
             health: Health::Passing,
         };
-        let (mut slots, mut last_id) = (Vec::with_capacity(count + 1), "");
+
+        let mut slots = Vec::with_capacity(count + 1);
+        let mut last_id = "";
         for _ in 0..count {
-            let (start, instance) = (slot(&reader), reader.instance()?);
-            if compare_folded(std::mem::replace(&mut last_id, instance.id), instance.id).is_ge() {
+            let start = slot(&reader);
+            let instance = reader.instance()?;
+            if compare_folded(last_id, instance.id).is_ge() {
                 return None;
             }
-            let health = read_states(instance.checks.states).fold(start.health, |a, b| a.max(b.0));
+            last_id = instance.id;
+
+            let health = read_states(instance.checks.states)
+                .fold(start.health, |worst, state| worst.max(state.0));
             slots.push(Slot { health, ..start });
         }
         slots.push(slot(&reader));
+
         let node_checks = reader.checks()?.decode();
         Some(ServiceIndex {
             source: Some(Arc::clone(source)),
@@ -165,9 +174,14 @@ impl ServiceIndex {
         if self.is_from(old.source.as_ref()) {
             return Arc::default();
         }
-        if let Some(known) = old.source.as_ref().and_then(|it| self.known_changes(it)) {
+        if let Some(known) = old
+            .source
+            .as_ref()
+            .and_then(|source| self.known_changes(source))
+        {
             return known;
         }
+
         let instances = self.pairs(old).filter_map(|pair| match pair {
             [Some(old), Some(new)] if new.has_definition_of(old) => {
                 (!new.has_states_of(old)).then(|| ChangedKey::Health(new.id().into()))
@@ -175,8 +189,10 @@ impl ServiceIndex {
             [old, new] => Some(ChangedKey::Instance(new.or(old)?.id().into())),
         });
         let node_checks = (self.node_checks != old.node_checks).then_some(ChangedKey::NodeChecks);
+
         let none = Tags::new();
-        let [old, new] = [old, self].map(|it| it.source.as_ref().map_or(&none, |it| &it.tags));
+        let [old, new] =
+            [old, self].map(|index| index.source.as_ref().map_or(&none, |source| &source.tags));
         ChangedKey::of_tags(old, new)
             .chain(instances)
             .chain(node_checks)
@@ -269,15 +285,15 @@ impl ServiceIndex {
                 .zip(0..)
                 .collect();
             names.sort_by(|a, b| compare_folded(a.0, b.0));
-            names.iter().map(|it| it.1).collect()
+            names.iter().map(|&(_, position)| position).collect()
         });
+
         let locate = self.locator();
         let at = move |&position: &u16| locate(position.into());
         let order = |position: &u16| compare_folded(at(position).name(), name);
-        let rest = &by_name[by_name.partition_point(|it| order(it).is_lt())..];
-        rest[..rest.iter().take_while(|it| order(it).is_eq()).count()]
-            .iter()
-            .map(at)
+        let rest = &by_name[by_name.partition_point(|position| order(position).is_lt())..];
+        let matching = rest.iter().take_while(|position| order(position).is_eq());
+        rest[..matching.count()].iter().map(at)
     }
 
     /// Whether there is an instance of the service `name`. Unlike a lookup, this sorts nothing.
