@@ -281,20 +281,20 @@ fn add_json_flags(command: clap::Command) -> clap::Command {
     let command = command.mut_subcommands(add_json_flags);
     let Some(format) = command
         .get_arguments()
-        .find(|it| it.get_long() == Some("format"))
+        .find(|arg| arg.get_long() == Some("format"))
     else {
         return command;
     };
-    let (format, heading) = (
-        format.get_id().clone(),
-        format.get_help_heading().map(String::from),
-    );
+
+    let heading = format.get_help_heading().map(String::from);
+    let format = format.get_id().clone();
     let json = Arg::new("json")
         .long("json")
         .action(ArgAction::SetTrue)
         .conflicts_with(&format)
-        .help_heading(heading.map_or(Resettable::Reset, |it| Resettable::Value(it.into())))
+        .help_heading(heading.map_or(Resettable::Reset, |text| Resettable::Value(text.into())))
         .help("Short for --format json");
+
     // Unlike `mut_arg`, this keeps the order of the arguments.
     let imply = |arg: Arg| match *arg.get_id() == format {
         true => arg.default_value_if("json", "true", "json"),

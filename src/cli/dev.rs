@@ -93,15 +93,20 @@ fn start_and_show(
     if !cluster.start(arguments.nodes, arguments.http, sender, receiver)? {
         return Ok(End::Interrupted);
     }
+
     print(&cluster.introduction())?;
     print(&cluster.register_samples()?)?;
     print(&cluster.init_voters()?)?;
-    if let (true, Some(page)) = (arguments.open, cluster.page()) {
+    if let Some(page) = cluster.page()
+        && arguments.open
+    {
         browser::open(&page);
     }
+
     let follower = Follower::start(cluster.clients(), arguments.services, sender.clone())?;
     let mut forming = true;
-    let (mut shown_members, mut shown_services) = (String::new(), String::new());
+    let mut shown_members = String::new();
+    let mut shown_services = String::new();
     for message in receiver {
         match message {
             Message::Interrupted => return Ok(End::Interrupted),
@@ -138,10 +143,10 @@ fn update(shown: &mut String, new: String) -> bool {
 
 /// The printed state of the members, without measurements. A change of a service leaves it alone.
 fn outline(table: &Table) -> String {
-    let rows = table.members.iter().map(|it| {
-        let maintenance = it.maintenance.as_ref().map(|lease| &lease.until);
-        let run = (it.generation, it.incarnation);
-        (&it.name, &it.status, run, &it.tags, maintenance)
+    let rows = table.members.iter().map(|member| {
+        let maintenance = member.maintenance.as_ref().map(|lease| &lease.until);
+        let run = (member.generation, member.incarnation);
+        (&member.name, &member.status, run, &member.tags, maintenance)
     });
     format!("{:?}", rows.collect::<Vec<_>>())
 }

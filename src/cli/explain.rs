@@ -77,26 +77,24 @@ fn section<const N: usize>(text: &mut String, rows: Vec<[String; N]>) {
 }
 
 fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
+    let status = format!("{} since {}", explanation.status, explanation.since);
+    let rule = at(
+        describe(&explanation.rule),
+        explanation.rule_time.as_deref(),
+    );
     let mut rows = vec![
-        fact(
-            "status",
-            format!("{} since {}", explanation.status, explanation.since),
-        ),
-        fact(
-            "rule",
-            at(
-                describe(&explanation.rule),
-                explanation.rule_time.as_deref(),
-            ),
-        ),
+        fact("status", status),
+        fact("rule", rule),
         fact("phi", current_phi(explanation)),
     ];
+
     if let Some(member) = member.filter(|member| member.display_name() != member.name) {
         rows.insert(0, fact("full name", member.display_name().into()));
     }
     if let Some(window) = member.and_then(|member| member.maintenance.as_ref()) {
         rows.push(fact("maintenance", format!("until {}", window.until)));
     }
+
     if let Some(limits) = &explanation.thresholds {
         rows.push(fact("thresholds", thresholds(limits)));
     }
@@ -105,6 +103,7 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
         let text = format!("{silence:.2} s of silence, because {}", allowance.reason);
         rows.push(fact("allowance", text));
     }
+
     if let Some(case) = &explanation.case {
         let case = format!("{} since {}, {}", case.phase, case.began, lateness(case));
         rows.push(fact("suspicion", case));
@@ -112,6 +111,7 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     if let Some(verdict) = &explanation.verdict {
         rows.push(fact("decision", decided(verdict)));
     }
+
     if let Some(beats) = &explanation.heartbeats {
         let beats = format!(
             "last {}, every {:.1} s (deviation {:.1} s), phi {:.1}",
@@ -125,6 +125,7 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     if let Some(own) = &explanation.own {
         rows.push(fact("this node", condition(own)));
     }
+
     align(&rows)
 }
 
@@ -163,9 +164,11 @@ fn seconds(ms: u64) -> f64 {
 fn current_phi(explanation: &Explanation) -> String {
     let Explanation { phi, parts, .. } = explanation;
     if explanation.case.is_none() && parts.witnesses > 0.0 {
-        let (verdict, heartbeats) = (parts.witnesses, parts.heartbeats);
+        let verdict = parts.witnesses;
+        let heartbeats = parts.heartbeats;
         return format!("{phi:.1} = verdict {verdict:.1} + heartbeats {heartbeats:.1}");
     }
+
     // The reporter's evidence, on which the status rests, may be stronger.
     let is_local = explanation.case.is_some() && explanation.told_by.is_some();
     let scope = if is_local {

@@ -63,12 +63,13 @@ impl Arguments {
     fn period(&self) -> [Option<String>; 2] {
         let dated = |text: &Option<String>, latest| {
             let time = moment::time_of_day(text.as_ref()?, latest);
-            time.map(|it| humantime::format_rfc3339(it).to_string())
+            time.map(|time| humantime::format_rfc3339(time).to_string())
                 .or(text.clone())
         };
+
         let since = dated(&self.since, SystemTime::now());
         let start = since.as_deref().and_then(moment::timestamp);
-        let latest = start.and_then(|it| it.checked_add(Duration::from_secs(24 * 3600 - 1)));
+        let latest = start.and_then(|start| start.checked_add(Duration::from_secs(24 * 3600 - 1)));
         [
             since,
             dated(&self.until, latest.unwrap_or_else(SystemTime::now)),
@@ -96,17 +97,21 @@ impl Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let time = |text: &Option<String>| moment::parse(text.as_ref()?).ok();
     let period = arguments.period();
-    if time(&period[0])
+    let is_reversed = time(&period[0])
         .zip(time(&period[1]))
-        .is_some_and(|(since, until)| since > until)
-    {
+        .is_some_and(|(since, until)| since > until);
+    if is_reversed {
         return Err(Failure::new(
             EXIT_USAGE,
             "--since is later than --until; swap them",
         ));
     }
+
     let client = arguments.target.client()?;
-    let (mut names, mut after, mut end, mut count) = (FullNames::default(), 0, u64::MAX, 0);
+    let mut names = FullNames::default();
+    let mut after = 0;
+    let mut end = u64::MAX;
+    let mut count = 0;
     while after <= end {
         let mut page: Page = client
             .get_blocking(
@@ -115,7 +120,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 Duration::ZERO,
             )
             .map_err(explain)?;
-        (after, end, count) = (page.next, end.min(page.head), count + page.events.len());
+        after = page.next;
+        end = end.min(page.head);
+        count += page.events.len();
+
         let lines = if arguments.format == Format::Text {
             names.expand_events(&client, &mut page.events);
             String::from_iter(page.events.iter().map(line))
@@ -123,10 +131,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             String::from_iter(page.events.iter().map(|entry| format!("{entry}\n")))
         };
         print(&lines)?;
+
         if page.next >= page.head {
             break;
         }
     }
+
     if count == 0 && arguments.format == Format::Text {
         let bounds = ["since", "until"].into_iter().zip(&period);
         let bounds = bounds.filter_map(|(name, time)| Some(format!(" {name} {}", time.as_ref()?)));
@@ -169,7 +179,10 @@ fn line(entry: &Value) -> String {
 /// The change in a `service-health` entry, such as ` passing -> critical disk full`.
 pub(super) fn health_change(entry: &Value) -> Option<String> {
     let text = |field: &str| entry[field].as_str();
-    let (id, previous, reason) = (text("instance")?, text("previous")?, text("reason")?);
+    let id = text("instance")?;
+    let previous = text("previous")?;
+    let reason = text("reason")?;
+
     let state = match drain_note(reason, id) {
         Some(_) => brief(reason, id),
         None => format!(
@@ -186,11 +199,13 @@ pub(super) fn changes(entry: &Value) -> String {
     let list = |field: &str| entry[field].as_array().into_iter().flatten();
     let describe = |key: &str| {
         let id = key.strip_prefix("instance:");
-        let instances = list("instances").filter(|it| id.is_some() && it["id"].as_str() == id);
-        let words = instances.filter_map(|it| it["change"].as_str());
+        let instances =
+            list("instances").filter(|instance| id.is_some() && instance["id"].as_str() == id);
+        let words = instances.filter_map(|instance| instance["change"].as_str());
         let words = Vec::from_iter(words).join(" and ");
         format!(" {}", escape(format!("{words} {key}").trim_start()))
     };
+
     list("keys")
         .filter_map(Value::as_str)
         .map(describe)

@@ -16,6 +16,7 @@ pub(super) fn watch(mut notify: impl FnMut() -> bool + Send + 'static) -> Result
         .enable_io()
         .build()
         .map_err(refuse)?;
+
     let (mut interrupt, mut terminate) = {
         let _inside = runtime.enter();
         let listen = |kind| signal(kind).map_err(refuse);
@@ -24,6 +25,7 @@ pub(super) fn watch(mut notify: impl FnMut() -> bool + Send + 'static) -> Result
             listen(SignalKind::terminate())?,
         )
     };
+
     let watch = move || {
         runtime.block_on(async {
             loop {

@@ -79,6 +79,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let filter = arguments.filter(&tags);
     let patterns = Patterns::new(arguments.name.as_deref(), &tags)?;
     let read = |after| arguments.locate(&client, patterns.apply(read(&client, &filter, after)?));
+
     if !arguments.watch {
         let body = read(0)?;
         print(&render(&body, arguments)?)?;
@@ -86,11 +87,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         warn_if_unreliable(&client, &body);
         return Ok(());
     }
-    let (mut shown, mut reconnect) = (0, Reconnect::default());
+
+    let mut shown = 0;
+    let mut reconnect = Reconnect::default();
     loop {
         let Some(body) = reconnect.take(read(shown))? else {
             continue;
         };
+
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
         if index != shown {
             redraw(&body, arguments)?;
@@ -99,6 +103,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 arguments.explain_if_empty(&body, &tags);
             }
         }
+
         // The index can decrease if the agent restarts without its data.
         shown = index;
     }

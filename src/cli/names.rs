@@ -87,39 +87,40 @@ pub(super) fn abbreviate<'a>(
     width: usize,
 ) -> BTreeMap<&'a str, String> {
     let part = |name: &str, start, count| name.chars().skip(start).take(count).collect::<String>();
+
     let mut by_ends: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let long: BTreeSet<_> = names.filter(|name| name.chars().count() > width).collect();
     for name in long {
-        let (head, tail) = (width / 2, width.saturating_sub(1) / 2);
+        let head = width / 2;
+        let tail = width.saturating_sub(1) / 2;
         let end = part(name, name.chars().count() - tail, tail);
         by_ends
             .entry(format!("{}…{end}", part(name, 0, head)))
             .or_default()
             .push(name);
     }
+
     let mut by_label: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (ends, group) in by_ends {
         if group.len() == 1 {
             by_label.insert(ends, group);
             continue;
         }
+
         let shared = |name: &&str| {
             name.chars()
                 .zip(group[0].chars())
                 .take_while(|(a, b)| a == b)
                 .count()
         };
-        let start = group
-            .iter()
-            .map(shared)
-            .min()
-            .unwrap_or(0)
-            .saturating_sub(width / 3);
+        let common_prefix = group.iter().map(shared).min().unwrap_or(0);
+        let start = common_prefix.saturating_sub(width / 3);
         for name in group {
             let label = format!("…{}…", part(name, start, width.saturating_sub(2)));
             by_label.entry(label).or_default().push(name);
         }
     }
+
     let mut labels = BTreeMap::new();
     for (label, group) in by_label {
         for &name in &group {

@@ -67,6 +67,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let client = target.client()?;
             let body: Value = client.get_blocking("/v1/outbox", &query, WAIT)?;
             let Calls { calls, next } = read(&body)?;
+
             show(*format, &body, |_| table(&calls))?;
             if let Some(next) = next {
                 print_stderr(&format!(
@@ -82,6 +83,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                 .client()?
                 .send(Request::delete(&path, WAIT))?
                 .done()?;
+
             let body = json!({ "call": id, "done": "discarded" });
             show(*format, &body, |_| format!("delivery {id} discarded\n"))
         }
@@ -91,6 +93,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                 .client()?
                 .send(Request::post(&path, &json!({}), WAIT))?;
             let answer = answer.done()?;
+
             let name = escape(&read::<Call>(&answer.body)?.target);
             show(*format, &answer.body, |_| {
                 format!("delivery {id} to {name} queued for retry\n")

@@ -59,11 +59,12 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let wait = arguments.timeout.min(QUERY_TIMEOUT_MAX);
+    let tags = TagFilter::parse_all(&arguments.tag, Equals::Pattern)?;
+    let request = arguments.body(&client, &tags)?;
+
     let mut by_status = BTreeMap::<String, Vec<String>>::new();
     let mut full_names = FullNames::default();
     let mut replies = Vec::new();
-    let tags = TagFilter::parse_all(&arguments.tag, Equals::Pattern)?;
-    let request = arguments.body(&client, &tags)?;
     client.post_lines("/v1/queries", &request, wait, |body| {
         let reply: QueryReply = read(&body)?;
         let mut member = reply.member.clone();
@@ -71,6 +72,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             full_names.expand(&client, &mut member);
             print_reply(&escape(&member), &reply)?;
         }
+
         by_status
             .entry(escape(&reply.status))
             .or_default()
@@ -80,11 +82,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         Ok(())
     })?;
+
     if arguments.format == Format::Json {
         replies.sort_by(|(a, _), (b, _)| names::natural_order(a, b));
         let replies: Vec<_> = replies.into_iter().map(|(_, body)| body).collect();
         print(&format!("{:#}\n", json!({"replies": replies})))?;
     }
+
     if by_status.is_empty() {
         let hint = tag_filter::hint(&tags);
         let hint = hint.as_deref().unwrap_or(match arguments.service {
@@ -94,6 +98,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let message = format!("no member matches the filters; {hint}");
         return Err(Failure::new(EXIT_FAILED, message));
     }
+
     let summary = summarize(by_status)?;
     if arguments.format == Format::Text {
         print_stderr(&summary);

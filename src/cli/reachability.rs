@@ -43,6 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .rereading_client()?
         .with_patience(Patience::of_watch(arguments.watch));
     let fetch = || client.get::<Value>("/v1/reachability");
+
     let mut names = FullNames::default();
     let mut parse = |body: &Value| -> Result<Reachability, Failure> {
         let mut report: Reachability = read(body)?;
@@ -52,12 +53,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         Ok(report)
     };
+
     if !arguments.watch {
         let body = fetch()?;
         let report = parse(&body)?;
         return show(arguments.format, &body, |_| text(&report));
     }
-    let (mut shown, mut reconnect) = (Value::Null, Reconnect::default());
+
+    let mut shown = Value::Null;
+    let mut reconnect = Reconnect::default();
     loop {
         let Some(body) = reconnect.take(fetch())? else {
             continue;

@@ -76,6 +76,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                     "warning: these are two tags; did you mean {key}={value}?"
                 ));
             }
+
             let add = |tags: &mut Tags| {
                 check_bare_keys(&arguments.tags, tags)?;
                 tags.extend(given.clone());
@@ -90,6 +91,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             for tag in arguments.keys.iter().filter(|key| key.contains('=')) {
                 print_stderr(&format!("warning: ignoring {tag:?}; specify only the key"));
             }
+
             let remove = |tags: &mut Tags| {
                 tags.retain(|key, _| !arguments.keys.contains(key));
                 Ok(())
@@ -100,6 +102,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             )
         }
     };
+
     show(format, &json!(tags), |_| {
         format!("this node has {}\n", count(tags.len(), "tag"))
     })
@@ -128,6 +131,7 @@ fn change(
         if tags == before && !persist {
             return Ok(tags);
         }
+
         let body: Value = json!(tags);
         let path = format!("{PATH}{}", if persist { "?persist" } else { "" });
         let answer = client
@@ -136,6 +140,7 @@ fn change(
             return answer.done().map(|_| tags);
         }
     }
+
     let message = "too many concurrent tag updates; try again";
     Err(Failure::new(EXIT_FAILED, message))
 }

@@ -18,12 +18,14 @@ pub(super) struct AgentUrl {
 /// agent's. Listen addresses work too, because agents and clients share `RUMORD_HTTP`.
 pub(super) fn parse(text: &str) -> Result<AgentUrl, String> {
     const EXPECTED: &str = "expected HOST[:PORT], http://HOST:PORT or https://HOST:PORT";
+
     let text = text.trim();
     if text.eq_ignore_ascii_case("off") {
         return Err(
             "the HTTP API is turned off; use --http to select an agent that serves it".into(),
         );
     }
+
     let is_url = text.contains("://");
     let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
     let scheme = scheme.to_ascii_lowercase();
@@ -33,12 +35,12 @@ pub(super) fn parse(text: &str) -> Result<AgentUrl, String> {
         _ => (rest, ""),
     };
     let (user, address) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
-    if !matches!(scheme.as_str(), "http" | "https")
-        || address.is_empty()
-        || rest.contains(['?', '#'])
-    {
+
+    let is_http = matches!(scheme.as_str(), "http" | "https");
+    if !is_http || address.is_empty() || rest.contains(['?', '#']) {
         return Err(EXPECTED.into());
     }
+
     let spec = address
         .parse::<AddressSpec>()
         .map_err(|error| error.to_string())?;
@@ -46,6 +48,7 @@ pub(super) fn parse(text: &str) -> Result<AgentUrl, String> {
         .authority(DEFAULT_HTTP_PORT)
         .map_err(|error| error.to_string())?;
     let host = with_port.rsplit_once(':').map_or("", |(host, _)| host);
+
     let url = |address: &str| format!("{scheme}://{user}{address}{}", prefix.trim_end_matches('/'));
     let (base, fallback) = match spec.port() {
         Some(0) => return Err("the port must be a number from 1 to 65535".into()),

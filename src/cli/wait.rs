@@ -79,6 +79,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .rereading_client()?
         .with_patience(Patience::Until(deadline));
+
     let mut state = State::default();
     let progress = Progress::start("contacting the agent");
     let read_wait = if progress.is_shown() {
@@ -86,6 +87,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     } else {
         READ_WAIT
     };
+
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let result = state.poll(&client, arguments, left.min(read_wait));
@@ -103,6 +105,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             }
             Err(failure) => return Err(failure.clone()),
         }
+
         if deadline <= Instant::now() {
             return Err(timed_out(arguments, result.map(|()| state)));
         }
@@ -115,6 +118,7 @@ impl State {
         if !self.has_counts(wanted) {
             // An earlier checkpoint would not cover the change that reaches the counts.
             self.agreement = None;
+
             if self.has_members(wanted) {
                 wanted.service.poll(client, &mut self.service, wait)?;
                 if wanted.alive.is_some() || (wanted.converged && self.has_counts(wanted)) {
@@ -126,6 +130,7 @@ impl State {
                     .service
                     .poll(client, &mut self.service, Duration::ZERO)?;
             }
+
             if wanted.converged && self.has_counts(wanted) {
                 self.begin_convergence(client)?;
             }
@@ -134,6 +139,7 @@ impl State {
                 self.begin_convergence(client)?;
             }
             self.agreement = Some(client.agreement(wait, self.checkpoint)?);
+
             // Members may have died during the wait, and instances may have failed.
             self.poll_table(client, 0, Duration::ZERO)?;
             wanted
@@ -179,7 +185,7 @@ impl State {
             "alive": self.counts.map(|counts| counts.alive),
             "healthy": self.service.healthy,
             "agree": agreement.map(Agreement::confirmed),
-            "fingerprint": agreement.map(|it| it.fingerprint.as_str()),
+            "fingerprint": agreement.map(|agreement| agreement.fingerprint.as_str()),
         })
     }
 
@@ -192,7 +198,8 @@ impl State {
         let alive = self.counts.map_or(0, |counts| counts.alive);
         match &self.agreement {
             Some(agreement) if wanted.converged => {
-                let (agree, table) = (agreement.confirmed(), escape(&agreement.fingerprint));
+                let agree = agreement.confirmed();
+                let table = escape(&agreement.fingerprint);
                 match agree {
                     _ if !agreement.converged => {
                         format!("{agree} members have caught up; the table keeps changing\n")
@@ -244,13 +251,15 @@ impl State {
 }
 
 fn lagging(agreement: &Agreement) -> String {
-    let (agree, alive) = (agreement.confirmed(), agreement.alive);
+    let agree = agreement.confirmed();
+    let alive = agreement.alive;
     if agreement.awaited().is_empty() {
         return format!(
             "{agree} of {alive} members agree, but this node is not ready or is still rejoining \
              after a restart"
         );
     }
+
     let names = super::names::list(agreement.awaited(), LAGGARDS_NAMED);
     let waiting = format!("{agree} of {alive} members agree; waiting for {names}");
     match agreement.stable_for_ms < SETTLED_MS {

@@ -77,9 +77,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(after) => after,
         None => read(&client, &[], 0, 0, Duration::ZERO)?.head,
     };
+
     let kinds = arguments.kind.iter().map(|kind| ("kind", kind.clone()));
     let name = arguments.name.clone().map(|name| ("name", name));
     let filter: Vec<_> = kinds.chain(name).collect();
+
     let mut reconnect = Reconnect::default();
     let mut names = FullNames::default();
     let mut wait = Duration::ZERO;
@@ -154,6 +156,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         let message = "unexpected event format; check --http";
         return Err(Failure::new(EXIT_FAILED, message));
     };
+
     let mut line = format!("{} {id} {:<16}", escape(time), escape(kind));
     for field in ["member", "address"].into_iter().filter_map(text) {
         line.push(' ');
@@ -166,6 +169,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
 pub(super) fn details(event: &Value) -> String {
     let text = |field: &str| event.get(field).and_then(Value::as_str);
     let mut line = String::new();
+
     if let Some(to) = text("to") {
         let from = text("from").unwrap_or("new");
         let change = match from == to {
@@ -174,11 +178,13 @@ pub(super) fn details(event: &Value) -> String {
         };
         line.push_str(&escape(&change));
     }
+
     if let [Some(instance), Some(previous), Some(health), Some(reason)] =
         ["instance", "previous", "health", "reason"].map(text)
     {
         line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
     }
+
     line.push_str(&user_details(event));
     if let (Some(GAP_KIND), Some(origin)) = (text("kind"), text("origin")) {
         let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
@@ -186,11 +192,14 @@ pub(super) fn details(event: &Value) -> String {
         let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
         line.push_str(&escape(&lost));
     }
+
     if let (Some(name), Some(origin)) = (event["rejected"]["name"].as_str(), text("origin")) {
-        let (number, winner) = (&event["first_sequence"], &event["rejected"]["winner_id"]);
+        let number = &event["first_sequence"];
+        let winner = &event["rejected"]["winner_id"];
         let lost = format!(" {name} from {origin} #{number} lost its key to event {winner}");
         line.push_str(&escape(&lost));
     }
+
     if let Some(evidence) = event.get("evidence") {
         let rule = evidence["rule"].as_str().unwrap_or("unknown");
         line.push_str(&format!(" phi={} rule={}", evidence["phi"], escape(rule)));
@@ -198,7 +207,8 @@ pub(super) fn details(event: &Value) -> String {
             line.push_str(&format!(" told-by={}", escape(reporter)));
         }
         if evidence["phase"].is_string() || evidence["decided_by"].is_string() {
-            let (witnesses, silence) = (&evidence["witnesses"], &evidence["silence_ms"]);
+            let witnesses = &evidence["witnesses"];
+            let silence = &evidence["silence_ms"];
             line.push_str(&format!(" witnesses={witnesses} silence={silence}ms"));
         }
     }
@@ -211,12 +221,14 @@ fn user_details(event: &Value) -> String {
     let (Some(name), Some(origin)) = (text("name"), text("origin")) else {
         return String::new();
     };
+
     let number = event["sequence"].as_u64().unwrap_or(0);
     let delivery = text("delivery").unwrap_or("unknown");
     let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
     if let Some(id) = event["overruled"]["id"].as_u64() {
         user_details.push_str(&format!(" overrules event {id}"));
     }
+
     match (text("payload"), text("payload_base64")) {
         (Some(""), _) | (None, None) => {}
         (Some(payload), _) => {

@@ -92,17 +92,20 @@ async fn load(
     };
     let keys = Arc::new(Keys::new(arguments)?);
     let before = scrape(endpoint).await.map_err(unreachable)?;
+
     let seconds = arguments.seconds;
     let progress = Progress::start(format!("sending for {seconds} s"));
     let began = Instant::now();
     let end = began + Duration::from_secs(arguments.seconds);
     let tasks: Vec<_> = (0..arguments.connections)
         .map(|number| {
-            let (endpoint, keys) = (endpoint.clone(), Arc::clone(&keys));
+            let endpoint = endpoint.clone();
+            let keys = Arc::clone(&keys);
             let authorization = Arc::clone(authorization);
-            tokio::spawn(async move { send(&endpoint, (&keys, &authorization), number, end).await })
+            tokio::spawn(async move { send(&endpoint, &keys, &authorization, number, end).await })
         })
         .collect();
+
     let mut tally = Tally::default();
     for task in tasks {
         match task.await {
@@ -112,6 +115,7 @@ async fn load(
     }
     let took = began.elapsed();
     drop(progress);
+
     let after = scrape(endpoint).await.map_err(unreachable)?;
     let figures = figures(&mut tally, took, (before, after));
     show(arguments.format, &figures, |_| {
@@ -149,7 +153,8 @@ impl Keys {
 /// Sends requests over one connection until `end`.
 async fn send(
     endpoint: &Endpoint,
-    (keys, authorization): (&Keys, &str),
+    keys: &Keys,
+    authorization: &str,
     number: u64,
     end: Instant,
 ) -> Tally {
@@ -157,12 +162,13 @@ async fn send(
     let body = json!({"name": "charge", "payload": "{\"account\":1,\"amount\":5}"}).to_string();
     let mut connection = None;
     let mut count = 0;
+
     while Instant::now() < end {
-        let open = match connection.take() {
+        let opened = match connection.take() {
             Some(open) => Ok(open),
             None => Connection::open(endpoint).await,
         };
-        let mut open: Connection = match open {
+        let mut open: Connection = match opened {
             Ok(open) => open,
             Err(error) => {
                 tally.fail(&error.to_string());
@@ -170,6 +176,7 @@ async fn send(
                 continue;
             }
         };
+
         count += 1;
         let request = format!(
             "{}Content-Type: application/json\r\n\
@@ -178,6 +185,7 @@ async fn send(
             keys.header(number, count),
             body.len()
         );
+
         let sent = Instant::now();
         match open.send(request.as_bytes()).await {
             Ok(answer) => {
@@ -212,7 +220,8 @@ async fn scrape(endpoint: &Endpoint) -> io::Result<Metrics> {
 
 /// The JSON form of [`report`].
 fn figures(tally: &mut Tally, took: Duration, (before, after): (Metrics, Metrics)) -> Value {
-    let (median, p99) = (tally.percentile(0.5), tally.percentile(0.99));
+    let median = tally.percentile(0.5);
+    let p99 = tally.percentile(0.99);
     json!({
         "seconds": took.as_secs_f64(), "answers": tally.answers(), "statuses": tally.statuses,
         "errors": tally.errors, "p50_ms": median, "p99_ms": p99,
@@ -236,6 +245,7 @@ fn report(
         (None, true) => "distinct keys",
         (None, false) => "no key",
     };
+
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
@@ -246,7 +256,9 @@ fn report(
     for (status, count) in &tally.statuses {
         let _ = writeln!(text, "status {status}       {count}");
     }
-    let (median, p99) = (tally.percentile(0.5), tally.percentile(0.99));
+
+    let median = tally.percentile(0.5);
+    let p99 = tally.percentile(0.99);
     let commits = after.commits - before.commits;
     let committing = after.commit_seconds - before.commit_seconds;
     let _ = writeln!(
@@ -273,10 +285,12 @@ fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
             tally.errors
         ));
     }
+
     let wrong = tally.answers() - created - tally.count(200) - tally.count(429);
     if wrong > 0 {
         return failed(format!("{wrong} requests failed; see the statuses"));
     }
+
     match keys {
         Keys::One(_) if created > 1 => failed(format!("one key created {created} events")),
         Keys::One(_) if tally.count(429) == 0 && tally.distinct_bodies() > 1 => {

@@ -20,6 +20,7 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, AgentConfig), 
     let unit = Unit::installed().unwrap_or_default();
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
     let is_of_unit = unit.reads(paths);
+
     let mut config = if is_of_unit {
         let mut config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
         config.warnings.extend(unit_problems(&unit, &config, paths));
@@ -33,16 +34,23 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, AgentConfig), 
         alone.or_else(|_| AgentConfig::check(paths, &flags, location))?
     };
     config.warnings.extend(secret_problems(&unit, &config));
+
     // Stored data says nothing about a cluster name that a flag may supply.
     if !is_of_unit && config.cluster == "default" {
         config.data_dir = None;
     }
+
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
     // These copies exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
+
     let files = unit.with_sources(config.http_security.clone());
-    warnings.extend(Expiry::of(&files).finding().map(|it| it.to_string()));
-    warnings.extend(client_ca_problem(&files).map(|it| it.to_string()));
+    warnings.extend(
+        Expiry::of(&files)
+            .finding()
+            .map(|finding| finding.to_string()),
+    );
+    warnings.extend(client_ca_problem(&files).map(|problem| problem.to_string()));
     Ok((warnings, config))
 }
 
@@ -55,10 +63,11 @@ fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<Str
     {
         return warnings;
     }
-    for problem in start_problems(config).filter(|it| !it.is_about_access()) {
+
+    for problem in start_problems(config).filter(|problem| !problem.is_about_access()) {
         let problem = problem.to_string();
         let file = problem.split(": ").next().unwrap_or_default();
-        if !warnings.iter().any(|it| mentions(it, file)) {
+        if !warnings.iter().any(|warning| mentions(warning, file)) {
             warnings.push(problem);
         }
     }
@@ -81,6 +90,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
             ));
         }
     }
+
     for file in config.secrets().chain(paths) {
         if unit.source_of(file).is_none()
             && let Some(user) = unit.user_who_cannot_read(file)
@@ -92,6 +102,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
             ));
         }
     }
+
     let mut linked = config.link.paths.iter().chain(&config.link.found.files);
     problems.extend(linked.find_map(|path| {
         let user = unit.user_who_cannot_read(path)?;

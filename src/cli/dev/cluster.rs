@@ -67,28 +67,25 @@ impl Cluster {
         receiver: &Receiver<Message>,
     ) -> Result<bool, Failure> {
         let deadline = Instant::now() + START_TIMEOUT;
-        self.add(
-            &Plan {
-                number: 0,
-                http,
-                join: None,
-            },
-            sender,
-        )?;
+        let plan = Plan {
+            number: 0,
+            http,
+            join: None,
+        };
+        self.add(&plan, sender)?;
         if !self.await_ready(receiver, deadline)? {
             return Ok(false);
         }
+
         let first = self.nodes.get(&0).and_then(|node| node.ready.clone());
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         for number in 1..usize::from(count) {
-            self.add(
-                &Plan {
-                    number,
-                    http: any_port,
-                    join: first.as_ref(),
-                },
-                sender,
-            )?;
+            let plan = Plan {
+                number,
+                http: any_port,
+                join: first.as_ref(),
+            };
+            self.add(&plan, sender)?;
         }
         self.await_ready(receiver, deadline)
     }

@@ -22,11 +22,14 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
 
 fn daemon(facts: &Facts) -> Check {
     let own = &facts.own;
-    let (name, cluster, version) = (&own.name, &own.cluster, &own.version);
+    let name = &own.name;
+    let cluster = &own.cluster;
+    let version = &own.version;
     let detail = format!(
         "{name} in cluster {cluster} responds at {}, version {version}",
         facts.url
     );
+
     match env!("CARGO_PKG_VERSION") {
         this if this == version => Check::ok("daemon", detail),
         this => Check::note(
@@ -43,10 +46,11 @@ fn state(facts: &Facts) -> Option<Check> {
         score => format!("degraded ({score}/8)"),
     };
     let detail = format!("{}, local health: {health}, store ok", facts.own.readiness);
+
     let mut failed = facts
         .problems
         .iter()
-        .filter_map(|it| it.kind().map(identify));
+        .filter_map(|problem| problem.kind().map(identify));
     failed
         .all(|(check, _)| check != "state")
         .then(|| Check::ok("state", detail))
@@ -95,9 +99,12 @@ fn joins(facts: &Facts) -> Vec<Check> {
 
 /// Disagreement is transient, or a symptom of another failure.
 fn agreement(facts: &Facts) -> Option<Check> {
-    let it = &facts.own.agreement;
-    let detail = format!("{} of {} members have the same table", it.agree, it.alive);
-    (!it.converged).then(|| Check::note("agreement", detail, "/v1/agreement lists the rest"))
+    let agreement = &facts.own.agreement;
+    let detail = format!(
+        "{} of {} members have the same table",
+        agreement.agree, agreement.alive
+    );
+    (!agreement.converged).then(|| Check::note("agreement", detail, "/v1/agreement lists the rest"))
 }
 
 /// Reports the settings that a reload has left waiting for a restart.
@@ -111,13 +118,11 @@ fn reload(facts: &Facts) -> Option<Check> {
 
 /// Warns about a key file that would stop the next start. Since 0.5.0, agents list that as a problem.
 fn key_file(facts: &Facts) -> Option<Check> {
-    if facts
-        .problems
-        .iter()
-        .any(|it| it.kind() == Some(FindingKind::StartBlocked))
-    {
+    let mut problems = facts.problems.iter();
+    if problems.any(|problem| problem.kind() == Some(FindingKind::StartBlocked)) {
         return None;
     }
+
     let keys = facts.keys.as_ref()?.as_ref().ok()?;
     let problem = keys.key_file_problem.as_deref()?;
     let (detail, remedy) = problem.rsplit_once("; ").unwrap_or((problem, ""));
@@ -135,6 +140,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
     let off = |&&(_, ahead): &&(&Path, i32)| ahead.unsigned_abs() >= CLOCK_OFF_FROM;
     let wrong: Vec<&(&Path, i32)> = known.iter().filter(off).collect();
     let skew = facts.own.clock_skew_s;
+
     match (&known[..], &wrong[..]) {
         ([], _) => vec![Check::note(
             "clock",
@@ -186,10 +192,17 @@ fn counted(members: usize) -> String {
 
 /// Reports the members of whose state older agents see only a part.
 fn oversized(facts: &Facts) -> Vec<Check> {
-    let alive = || facts.table.members.iter().filter(|it| it.status == "alive");
+    let alive = || {
+        facts
+            .table
+            .members
+            .iter()
+            .filter(|member| member.status == "alive")
+    };
     let is_older = |version| version < crate::member::Capability::KeyedState.since();
-    let older = alive().filter(|it| it.wire_version.is_some_and(is_older));
-    let older: Vec<_> = older.map(|it| &*it.name).collect();
+    let older = alive().filter(|member| member.wire_version.is_some_and(is_older));
+    let older: Vec<_> = older.map(|member| &*member.name).collect();
+
     let detail = format!(
         "has more than 256 tags and attributes, or 64 KiB with its services, and only a part of \
          them is visible on {}",
@@ -197,8 +210,8 @@ fn oversized(facts: &Facts) -> Vec<Check> {
     );
     let remedy = "upgrade those agents, or remove tags from this member";
     alive()
-        .filter(|it| it.oversized && !older.is_empty())
-        .map(|it| Check::fail("version", "version", detail.clone(), remedy).about(&it.name))
+        .filter(|member| member.oversized && !older.is_empty())
+        .map(|member| Check::fail("version", "version", detail.clone(), remedy).about(&member.name))
         .collect()
 }
 
@@ -208,15 +221,20 @@ fn versions(facts: &Facts) -> Vec<Check> {
     let members = || facts.table.members.iter();
     let newest = members().filter_map(|member| member.wire_version).max();
     let older = members().filter(|member| {
-        member.status == "alive" && member.wire_version.is_some_and(|it| Some(it) < newest)
+        member.status == "alive"
+            && member
+                .wire_version
+                .is_some_and(|version| Some(version) < newest)
     });
     for member in older {
-        let (has, newest) = (member.wire_version.unwrap_or(0), newest.unwrap_or(0));
+        let has = member.wire_version.unwrap_or(0);
+        let newest = newest.unwrap_or(0);
         let detail = format!("supports wire version {has}, while others support version {newest}");
         let remedy = "finish the upgrade; until then peers use the older format with this member";
         all.push(Check::note("version", detail, remedy).about(&member.name));
     }
     all.extend(oversized(facts));
+
     for (reason, what, remedy) in [
         (
             "version",
@@ -229,13 +247,8 @@ fn versions(facts: &Facts) -> Vec<Check> {
             "look for a node with another --cluster that has this one in its join list",
         ),
     ] {
-        let total = facts
-            .own
-            .counters
-            .rejected
-            .get(reason)
-            .copied()
-            .unwrap_or(0);
+        let rejected = &facts.own.counters.rejected;
+        let total = rejected.get(reason).copied().unwrap_or(0);
         let new = facts.newly_rejected.get(reason).copied().unwrap_or(0);
         match (total, new) {
             (0, _) => {}
@@ -251,9 +264,10 @@ fn versions(facts: &Facts) -> Vec<Check> {
             }
         }
     }
+
     if all.is_empty() {
-        let version = newest.map_or("the same wire version".to_owned(), |it| {
-            format!("wire version {it}")
+        let version = newest.map_or("the same wire version".to_owned(), |version| {
+            format!("wire version {version}")
         });
         let detail = format!("all members support {version}");
         all.push(Check::ok("version", detail));
@@ -277,6 +291,7 @@ fn keys(facts: &Facts) -> Vec<Check> {
         }
         Some(Ok(ring)) => all.extend(missing_keys(ring)),
     }
+
     if all.is_empty() && sealing.strangers.is_empty() {
         let primary = sealing.primary.as_deref().unwrap_or("-");
         let detail = format!(

@@ -10,23 +10,24 @@ const DEAD_MEMBERS_REMEDY: &str = "check their hosts and the network, and `rumor
 
 /// Omits the problems that one of the `tests` of this run has found, with more detail.
 pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
-    let failed = Vec::from_iter(tests.iter().filter(|it| it.outcome == Outcome::Fail));
+    let failed = Vec::from_iter(tests.iter().filter(|test| test.outcome == Outcome::Fail));
     let is_covered = |problem: &Finding| match problem.kind() {
-        Some(Kind::ClockSkew) => failed.iter().any(|it| it.check == "clock"),
-        Some(Kind::AddressUnreachable) => failed.iter().any(|it| it.check == "advertise"),
+        Some(Kind::ClockSkew) => failed.iter().any(|test| test.check == "clock"),
+        Some(Kind::AddressUnreachable) => failed.iter().any(|test| test.check == "advertise"),
         Some(Kind::LoopbackAddress) if problem.members.contains(&facts.own.name) => {
             failed.iter().any(|test| test.check == "address")
         }
         Some(Kind::PathBroken) if problem.members.contains(&facts.own.name) => failed
             .iter()
-            .filter_map(|it| it.peer.as_ref())
+            .filter_map(|test| test.peer.as_ref())
             .any(|peer| problem.members.contains(peer)),
         _ => false,
     };
+
     facts
         .problems
         .iter()
-        .filter(|it| !is_covered(it))
+        .filter(|problem| !is_covered(problem))
         .flat_map(convert)
         .collect()
 }
@@ -78,6 +79,7 @@ fn convert(problem: &Finding) -> Vec<Check> {
         members,
         ..
     } = problem;
+
     let detail = match (name, problem.kind()) {
         // The title would only repeat these.
         ("state" | "key" | "voter" | "events", _)
@@ -89,12 +91,18 @@ fn convert(problem: &Finding) -> Vec<Check> {
         None => Check::note(name, detail, remedy),
     };
     check.peer = members.first().cloned();
+
     match problem.kind() {
         Some(Kind::Partition) => {
             // The line of a group already begins with the number of members.
-            let summary = title.split_once(" members ").map_or(&**title, |it| it.1);
+            let summary = title
+                .split_once(" members ")
+                .map_or(&**title, |(_, rest)| rest);
             let check = check.grouped(summary, remedy);
-            members.iter().map(|it| check.clone().about(it)).collect()
+            members
+                .iter()
+                .map(|member| check.clone().about(member))
+                .collect()
         }
         Some(Kind::MemberDead) => vec![check.grouped("dead", DEAD_MEMBERS_REMEDY)],
         Some(Kind::PathBroken) => {

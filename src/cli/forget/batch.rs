@@ -84,7 +84,9 @@ impl Batch {
         arguments: &Arguments,
     ) -> Result<(), Failure> {
         let progress = Progress::start("contacting members");
-        let (mut advanced_at, mut has_warned) = (Instant::now(), false);
+        let mut advanced_at = Instant::now();
+        let mut has_warned = false;
+
         while let before @ 1.. = self.short_of(goal) {
             let delay = self.round(goal, client, arguments.force)?;
             let left = self.short_of(goal);
@@ -94,6 +96,7 @@ impl Batch {
                 advanced_at = Instant::now();
                 continue;
             };
+
             let (Delay::Running(reason) | Delay::Refused(reason)) = &delay;
             let stalled = advanced_at.elapsed();
             if stalled >= arguments.timeout {
@@ -102,6 +105,7 @@ impl Batch {
                     format!("timed out after {timeout} with {remaining} unfinished: {reason}");
                 return Err(Failure::new(EXIT_FAILED, message));
             }
+
             if matches!(delay, Delay::Refused(_)) && stalled >= NOTICE_AFTER && !has_warned {
                 print_stderr(&format!("{reason}; retrying"));
                 has_warned = true;
@@ -112,7 +116,10 @@ impl Batch {
     }
 
     fn short_of(&self, goal: Stage) -> usize {
-        self.removals.iter().filter(|it| it.stage < goal).count()
+        self.removals
+            .iter()
+            .filter(|removal| removal.stage < goal)
+            .count()
     }
 
     /// Sends one request for each of the first unfinished removals, and returns the first delay.
@@ -123,8 +130,16 @@ impl Batch {
         force: bool,
     ) -> Result<Option<Delay>, Failure> {
         let table = client.table(0, Duration::ZERO)?;
-        let listed: HashMap<_, _> = table.members.iter().map(|it| (&it.name, it)).collect();
-        let unfinished = self.removals.iter_mut().filter(|it| it.stage < goal);
+        let listed: HashMap<_, _> = table
+            .members
+            .iter()
+            .map(|member| (&member.name, member))
+            .collect();
+
+        let unfinished = self
+            .removals
+            .iter_mut()
+            .filter(|removal| removal.stage < goal);
         let mut first = None;
         for removal in unfinished.take(WINDOW) {
             let current = listed.get(&removal.member.name).copied();
@@ -143,17 +158,19 @@ impl Removal {
         current: Option<&Member>,
         force: bool,
     ) -> Result<Option<Delay>, Failure> {
-        let has_returned = |it: &Member| {
-            it.generation > self.member.generation || !matches!(&*it.status, "dead" | "left")
+        let has_returned = |row: &Member| {
+            row.generation > self.member.generation || !matches!(&*row.status, "dead" | "left")
         };
         if current.is_some_and(has_returned) {
             self.stage = Stage::Kept;
             return Ok(None);
         }
+
         // The others need no force, and without it the agent keeps one that returns just now.
-        let is_unconfirmed = |it: &Member| is_stored(it) || it.isolated_verdict;
+        let is_unconfirmed = |row: &Member| is_stored(row) || row.isolated_verdict;
         let force = force && self.stage == Stage::Selected && current.is_some_and(is_unconfirmed);
         let answer = request_removal(client, &self.member.name, force)?;
+
         match answer.status {
             // Its retention has ended, as it does on every member.
             404 => self.stage = Stage::Confirmed,

@@ -90,6 +90,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             (common, Some(("/v1/voters/set", json!({"voters": voters}))))
         }
     };
+
     let client = common.target.client()?;
     let overview = match change {
         Some((path, body)) => {
@@ -109,6 +110,7 @@ fn describe(overview: &Value) -> String {
         Value::String(text) => escape(text),
         other => other.to_string(),
     };
+
     let columns = ["name", "role", "id", "applied"];
     let mut rows = vec![columns.map(str::to_uppercase)];
     for voter in overview["voters"].as_array().into_iter().flatten() {
@@ -119,6 +121,7 @@ fn describe(overview: &Value) -> String {
     } else {
         String::new()
     };
+
     if let Some(group) = overview["group"].as_str() {
         text += &format!("group {}: ", escape(group));
     }
@@ -127,6 +130,7 @@ fn describe(overview: &Value) -> String {
     if overview["changing"] == true {
         text += "\na change is unfinished; repeat `rumord voters replace` or `set`";
     }
+
     for voter in overview["voters"].as_array().into_iter().flatten() {
         if let Some(problem) = voter["problem"].as_str() {
             text += &format!("\n{}: {}", cell(&voter["name"]), escape(problem));

@@ -46,6 +46,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.witness {
         return witness::run().map_err(not_started);
     }
+
     let (sender, events) = channel();
     let listener = sender.clone();
     let signal = signals::watch(move |burst| drop(listener.send(Event::Signals(burst))));
@@ -57,6 +58,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         renewal_problem: None,
         forwarded: BTreeSet::new(),
     };
+
     let outcome = wrapper.run();
     let code = outcome.as_ref().err().map(|failure| failure.code);
     // After Ctrl-C, a shell ends its script or loop only if the child died from the signal.
@@ -121,6 +123,7 @@ impl Wrapper<'_> {
             }
             Err(failure) => Err(failure),
         };
+
         holder.release(grant.token);
         outcome
     }
@@ -141,14 +144,18 @@ impl Wrapper<'_> {
             id: lease::new_holder().map_err(not_started)?,
         };
         let holder = Box::new(Holder::new(&arguments.target, identity)?);
-        let (ttl, wait) = (arguments.ttl, arguments.wait);
+
+        let ttl = arguments.ttl;
+        let wait = arguments.wait;
         let value = arguments.value.clone().unwrap_or_default();
-        let (sender, signal) = (self.sender.clone(), self.signal.clone());
+        let sender = self.sender.clone();
+        let signal = self.signal.clone();
         let waiting = thread::Builder::new().spawn(move || {
             let result = Waiter::new(&holder, ttl, &value, wait, &signal).acquire();
             let _ = sender.send(Event::Acquired(holder, result));
         });
         waiting.map_err(not_started)?;
+
         let mut was_signalled = false;
         let refusal = loop {
             match self.events.recv() {
@@ -158,6 +165,7 @@ impl Wrapper<'_> {
                 _ => was_signalled = true,
             }
         };
+
         self.check_signal()?;
         let message = format!("not acquired: {}", refusal.reason());
         Err(match (refusal, arguments.conflict_exit_code) {
@@ -172,11 +180,13 @@ impl Wrapper<'_> {
         self.check_signal()?;
         self.start_renewing(holder.clone(), grant)
             .map_err(not_started)?;
+
         let descendants = Descendants::adopt().map_err(not_started)?;
         let (link, guard_end) = Link::create().map_err(not_started)?;
         let sender = self.sender.clone();
         link.listen(move |report| drop(sender.send(Event::FromGuard(report))))
             .map_err(not_started)?;
+
         let mut guard = Command::new(OWN_PROGRAM)
             .arg0("rumord")
             .args(["lock", "--guard"])
@@ -186,6 +196,7 @@ impl Wrapper<'_> {
             .stdin(guard_end)
             .spawn()
             .map_err(not_started)?;
+
         // Without a witness, the command may get a signal twice.
         let witness = Witness::start().ok();
         let report = self.check_signal().and_then(|()| {
@@ -194,6 +205,7 @@ impl Wrapper<'_> {
             self.relay(&link, witness)
                 .ok_or_else(|| Failure::new(EXIT_LOST, message))
         });
+
         if report.is_err() {
             descendants.kill_and_wait();
         }

@@ -104,6 +104,7 @@ impl Column {
             let longest = members.iter().map(length).max().unwrap_or(0);
             u16::try_from(longest.min(most).max(title + 1)).unwrap_or(u16::MAX)
         };
+
         match self {
             Column::Name => {
                 let required = [Column::Status, Column::Phi]
@@ -220,7 +221,10 @@ pub(super) fn age(since: &str, now: SystemTime) -> String {
 /// Formats a duration in its two largest units.
 pub(super) fn short(length: Duration) -> String {
     let seconds = length.as_secs();
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
+
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
         (0, 0, _) => format!("{minutes}m{:02}s", seconds % 60),

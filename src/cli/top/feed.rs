@@ -153,6 +153,7 @@ fn follow_explanation(
         let Some(member) = wanted.clone() else {
             continue;
         };
+
         let text =
             explain::fetch_text(client, &member).unwrap_or_else(|failure| escape(&failure.message));
         let update = Update::Explained { member, text };
@@ -173,6 +174,7 @@ fn follow_services(client: &Client, sender: &Sender<Message>) {
         };
         let read =
             client.get_blocking::<ServiceInstances<'_>>(list::PATH, &blocking(index, wait), wait);
+
         let (catalog, pause) = match read {
             Ok(list) => {
                 // An incomplete view is polled, because its end need not change any instance.
@@ -191,10 +193,9 @@ fn follow_services(client: &Client, sender: &Sender<Message>) {
                 (Err(failure.message), SAMPLE_PERIOD)
             }
         };
-        if sender
-            .send(Message::Update(Update::Services(catalog)))
-            .is_err()
-        {
+
+        let update = Update::Services(catalog);
+        if sender.send(Message::Update(update)).is_err() {
             return;
         }
         thread::sleep(pause);
@@ -214,15 +215,15 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
             thread::sleep(RETRY_PAUSE);
             continue;
         };
+
         names.expand_events(client, &mut page.events);
         let missed = (after.is_some() && page.reset.is_some()).then_some(Event::Missed);
         let events = page.events.iter().filter_map(Event::new);
         let events = missed.into_iter().chain(events).collect();
         after = Some(page.next);
-        if sender
-            .send(Message::Update(Update::Events(events)))
-            .is_err()
-        {
+
+        let update = Update::Events(events);
+        if sender.send(Message::Update(update)).is_err() {
             return;
         }
     }

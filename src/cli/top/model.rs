@@ -193,8 +193,8 @@ impl Model {
             Action::Sort(_) if self.open.services => {}
             Action::Select(to) => self.select(to),
             Action::Sort(order) => {
-                let same = self.order.0 == order;
-                self.order = (order, same && !self.order.1);
+                let (current, is_reversed) = self.order;
+                self.order = (order, current == order && !is_reversed);
             }
             Action::Explain => {
                 self.open.explanation = !self.open.explanation;
@@ -217,6 +217,7 @@ impl Model {
                 self.filter.clear();
             }
         }
+
         self.keep_selection();
         Step::Continue
     }

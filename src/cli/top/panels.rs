@@ -45,6 +45,7 @@ impl Panels {
         if area.width < WIDTH_MIN || area.height < HEIGHT_MIN {
             return None;
         }
+
         let header = if area.height < HEIGHT_OF_LONG_HEAD {
             1
         } else {
@@ -52,6 +53,7 @@ impl Panels {
         };
         let keys = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
         let middle = area.height - header - keys;
+
         let roomy = area.height >= HEIGHT_OF_EVENTS;
         let below = match (explaining, roomy) {
             (true, true) => middle / 2,
@@ -59,19 +61,20 @@ impl Panels {
             (false, true) => (middle / 3).min(EVENTS_MAX),
             (false, false) => 0,
         };
+
         let lines = |from: u16, count: u16| Rect {
             y: area.y + from,
             height: count,
             ..area
         };
-        let some = |from, count| (count > 0).then(|| lines(from, count));
-        let lower = some(header + middle - below, below);
+        let panel = |from, count| (count > 0).then(|| lines(from, count));
+        let lower = panel(header + middle - below, below);
         Some(Panels {
             header: lines(0, header),
-            members: some(header, middle - below),
+            members: panel(header, middle - below),
             events: lower.filter(|_| !explaining),
             explanation: lower.filter(|_| explaining),
-            keys: some(header + middle, keys),
+            keys: panel(header + middle, keys),
         })
     }
 }

@@ -44,6 +44,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     let Some(panels) = Panels::new(area, model.open.explanation, model.open.filter, extra) else {
         return draw_too_small(frame, area);
     };
+
     frame.render_widget(header::of(model, palette, panels.header), panels.header);
     if let Some(area) = panels.members {
         if model.open.services {
@@ -61,6 +62,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     if let Some(area) = panels.keys {
         draw_keys(frame, area, model, palette);
     }
+
     if model.open.help {
         draw_help(frame, area, palette);
     }
@@ -86,7 +88,9 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
     let selected = model.position(&rows);
     let range = visible(selected.unwrap_or(0), rows.len(), area);
     let block = titled(title(model, &range, rows.len()), palette);
-    let (first, shown) = (range.start, &rows[range]);
+    let first = range.start;
+    let shown = &rows[range];
+
     if rows.is_empty() {
         let message = match model.table {
             None => "loading...",
@@ -95,11 +99,13 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
         };
         return frame.render_widget(Paragraph::new(message).block(block), area);
     }
+
     let members = model.table.as_ref().map_or(&[][..], |table| &table.members);
     let columns = fitting(area.width, members);
     let name_column = columns.iter().find(|(column, _)| *column == Column::Name);
     let name_width = name_column.map_or(0, |&(_, width)| width.into());
     let abbreviations = abbreviate(members.iter().map(Member::display_name), name_width);
+
     let row = |(position, member): (usize, &&Member)| {
         let name = member.display_name();
         let name = abbreviations.get(name).map_or(name, String::as_str);
@@ -113,6 +119,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
             false => row,
         }
     };
+
     let headings = columns
         .iter()
         .map(|(column, _)| column.heading(model.order));
@@ -244,14 +251,16 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
         ]
         .map(Line::from),
     );
-    let wanted = (74, lines.len() as u16 + 2);
-    let (width, height) = (wanted.0.min(area.width), wanted.1.min(area.height));
+
+    let width = area.width.min(74);
+    let height = area.height.min(lines.len() as u16 + 2);
     let position = Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
         width,
         height,
     };
+
     let title = Line::styled(" help ", palette.title());
     let block = Block::bordered()
         .title(title)

@@ -75,23 +75,27 @@ impl Condition {
         let Some(service) = &self.service else {
             return Ok(());
         };
+
         let mut selection = discovery::select(service, &self.instance_tag);
         selection.extend(self.member.clone().map(|name| ("name", name)));
         let wait = match tally.offers_suspects {
             true => wait.min(SUSPECT_WAIT),
             false => wait,
         };
+
         let offered = match tally.cursor.next(client, &selection, wait)? {
             Lookup::Found(_, list) => self.with_id(list),
             Lookup::Refused(reason) => {
-                (tally.healthy, tally.cause) = (None, reason);
+                tally.healthy = None;
+                tally.cause = reason;
                 return Ok(());
             }
         };
+
         let absent = absent_members(client)?;
         let healthy = offered
             .iter()
-            .filter(|it| !absent.contains_key(&*it.member))
+            .filter(|instance| !absent.contains_key(&*instance.member))
             .count();
         tally.healthy = Some(healthy);
         tally.offers_suspects = healthy < offered.len();
@@ -110,7 +114,8 @@ impl Condition {
     /// Describes the condition if it is unmet.
     pub(super) fn missing(&self, tally: &Tally) -> Option<String> {
         let service = self.service.as_ref().filter(|_| !self.is_met(tally))?;
-        let (wanted, cause) = (self.healthy, &tally.cause);
+        let wanted = self.healthy;
+        let cause = &tally.cause;
         Some(match tally.healthy {
             Some(healthy) => {
                 format!(
@@ -123,7 +128,8 @@ impl Condition {
 
     fn with_id(&self, mut list: ServiceInstances<'static>) -> Vec<Instance> {
         if let Some(id) = &self.id {
-            list.instances.retain(|it| it.id.eq_ignore_ascii_case(id));
+            list.instances
+                .retain(|instance| instance.id.eq_ignore_ascii_case(id));
         }
         list.instances
     }
@@ -136,14 +142,17 @@ impl Condition {
     ) -> Result<String, Failure> {
         let mut all = self.with_id(client.get_blocking(PATH, selection, Duration::ZERO)?);
         // Failures come before drains, because the list may be cut.
-        all.sort_by_key(|it| std::cmp::Reverse(it.rank));
-        let mut failures = Vec::from_iter(all.iter().filter_map(|it| failure(it, absent)));
+        all.sort_by_key(|instance| std::cmp::Reverse(instance.rank));
+
+        let mut failures =
+            Vec::from_iter(all.iter().filter_map(|instance| failure(instance, absent)));
         if failures.is_empty() {
             let other = if all.is_empty() { "" } else { " other" };
             return Ok(format!(
                 "no{other} instance matches; see `rumord service list`"
             ));
         }
+
         if let more @ 1.. = failures.len().saturating_sub(FAILURES_NAMED) {
             failures.truncate(FAILURES_NAMED);
             failures.push(format!("`rumord service list --failing` shows {more} more"));
@@ -158,7 +167,7 @@ fn absent_members(client: &Client) -> Result<Absent, Failure> {
     let table: Table = client.get_blocking("/v1/members", &query, Duration::ZERO)?;
     let members = table.members.iter();
     Ok(members
-        .map(|it| (it.name.to_string(), it.status.to_string()))
+        .map(|member| (member.name.to_string(), member.status.to_string()))
         .collect())
 }
 
@@ -176,7 +185,7 @@ fn failing_checks(instance: &Instance) -> Option<String> {
     let critical = instance
         .checks
         .iter()
-        .filter(|it| it.status == Health::Critical.as_str());
+        .filter(|check| check.status == Health::Critical.as_str());
     let described = Vec::from_iter(critical.map(|check| {
         let (state, detail) = match &*check.kind {
             Check::DRAIN_KIND => ("drained".to_owned(), &check.notes),

@@ -38,16 +38,19 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
     let mut caught = signals::catch(&FORWARDED)?;
     // Until the command has started, the guard is part of the job.
     let _suspensions = signals::catch(&SUSPENDING)?;
+
     let (link, stdin) = Link::inherit()?;
     let descendants = Descendants::adopt()?;
     let (sender, instructions) = channel();
     let listener = sender.clone();
     link.listen(move |instruction| drop(listener.send(instruction)))?;
+
     let (Ok(Some(Instruction::Start(identity, grant))), [program, arguments @ ..]) =
         (instructions.recv(), command)
     else {
         return Ok(());
     };
+
     let started = match caught.pending().next() {
         Some(number) => Err((signals::exit_code(number), String::new())),
         None if now() >= grant.lease.terminate_at() => Err((
@@ -62,7 +65,8 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
             (code, format!("cannot run {program:?}: {error}"))
         }),
     };
-    link.send(&match started {
+
+    let report = match started {
         Ok(child) => {
             setsid()?;
             let command = Pid::from_child(&child);
@@ -90,7 +94,8 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
             guard.supervise(&instructions)
         }
         Err((code, reason)) => Report::NotStarted { code, reason },
-    });
+    };
+    link.send(&report);
     Ok(())
 }
 
@@ -145,24 +150,30 @@ impl Guard {
                 Ok(None) => self.stop(Duration::MAX),
                 Ok(Some(Instruction::Lease(_) | Instruction::Start(..))) | Err(_) => {}
             }
+
             if now() >= self.grant.lease.terminate_at() {
                 self.stop(Duration::MAX);
             }
             if self.kill_at.is_some_and(|time| now() >= time) {
                 self.descendants.kill();
             }
+
             if !self.reap() {
                 return match (self.code, self.kill_at) {
                     (Some(code), None) => Report::Exited { code },
                     _ => Report::Stopped,
                 };
             }
+
             // A command that succeeds has handled the interrupt.
             if self.code.is_some_and(|code| code != 0)
                 && let Some((number, sent)) = self.interrupt.take()
             {
-                self.signal(Signal::TERM, |it| it.ignores(number) && it.started < sent);
+                self.signal(Signal::TERM, |process| {
+                    process.ignores(number) && process.started < sent
+                });
             }
+
             self.cover_suspension();
         }
     }
@@ -251,10 +262,11 @@ impl Job {
     /// Whether the whole group is stopped, rather than the wrapper alone.
     fn is_suspended(&self) -> bool {
         let Process { parent, group, .. } = self.guard;
-        let is_stopped = |id: &i32| Process::read(*id).is_some_and(|it| it.is_stopped);
+        let is_stopped = |id: &i32| Process::read(*id).is_some_and(|process| process.is_stopped);
         let search = || {
-            let found = Process::all().filter(|it| (it.parent, it.group) == (parent, group));
-            found.map(|it| it.id).collect()
+            let found =
+                Process::all().filter(|process| (process.parent, process.group) == (parent, group));
+            found.map(|process| process.id).collect()
         };
         is_stopped(&parent) && self.witnesses.get_or_init(search).iter().any(is_stopped)
     }
@@ -273,13 +285,16 @@ impl StandIn {
     /// If renewing fails, the lease runs out as usual.
     fn start(&mut self, grant: Grant) {
         let running = Arc::downgrade(self.running.insert(Arc::new(())));
-        let (target, identity) = (self.target.clone(), self.identity.clone());
+        let target = self.target.clone();
+        let identity = self.identity.clone();
         let sender = self.sender.clone();
+
         let _ = thread::Builder::new().spawn(move || {
             let holder = target.can_reread().then(|| Holder::new(&target, identity));
             let Some(Ok(holder)) = holder else {
                 return;
             };
+
             let renewals = holder.renewals(grant);
             for renewal in renewals.take_while(|_| running.strong_count() > 0) {
                 let _ = sender.send(Some(match renewal {

@@ -75,7 +75,8 @@ impl<'a> Waiter<'a> {
     }
 
     fn keep_trying(&mut self) -> Result<Grant, Refusal> {
-        let (mut round, mut reported) = (FIRST_ROUND, None);
+        let mut round = FIRST_ROUND;
+        let mut reported = None;
         loop {
             let began = now();
             let refusal = match self.attempt(round.min(self.remaining())) {
@@ -88,9 +89,11 @@ impl<'a> Waiter<'a> {
                 _ if self.remaining().is_zero() => return Err(refusal),
                 _ => {}
             }
+
             if reported.as_ref() != Some(&refusal) {
                 print_stderr(&format!("waiting: {}", refusal.reason()));
             }
+
             let is_held = matches!(refusal, Refusal::Held(_));
             if !is_held || self.has_queue || !self.await_change() {
                 sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
@@ -98,7 +101,9 @@ impl<'a> Waiter<'a> {
             if is_held && self.signal.get().is_some() {
                 return Err(refusal);
             }
-            (round, reported) = (WAIT_ROUND, Some(refusal));
+
+            round = WAIT_ROUND;
+            reported = Some(refusal);
         }
     }
 
@@ -121,6 +126,7 @@ impl<'a> Waiter<'a> {
             }
             Err(cause) => return Err(Refusal::Permanent(cause)),
         };
+
         let refusal = match answer.status {
             400 if !wait.is_zero() => {
                 self.has_queue = false;
@@ -142,6 +148,7 @@ impl<'a> Waiter<'a> {
                     .inspect_err(|_| self.unused = Some(grant.token));
             }
         };
+
         self.was_admitted = true;
         Err(refusal)
     }

@@ -63,10 +63,12 @@ fn follow(
     selection: &Selection,
     updates: &watch::Sender<Update>,
 ) -> Result<Infallible, Failure> {
-    let (mut cursor, mut reconnect) = (Cursor::default(), Reconnect::default());
+    let mut cursor = Cursor::default();
+    let mut reconnect = Reconnect::default();
     let mut sent: Option<ServiceInstances<'static>> = None;
     let mut refusal = None;
     let mut hold = Hold::default();
+
     loop {
         let wait = match &sent {
             Some(list) if !list.complete || hold.since.is_some() => INCOMPLETE_WAIT,
@@ -76,6 +78,7 @@ fn follow(
         if hold.applies(sent.as_ref(), lookup.as_ref(), Instant::now()) {
             continue;
         }
+
         match lookup {
             Some(Lookup::Found(body, list)) => {
                 if refusal.take().is_some() {
@@ -112,13 +115,15 @@ impl Hold {
         now: Instant,
     ) -> bool {
         let Some(Lookup::Found(_, list)) = lookup else {
-            (self.follows_failure, self.since) = (true, None);
+            self.follows_failure = true;
+            self.since = None;
             return false;
         };
-        let kept = BTreeSet::from_iter(list.instances.iter().map(|it| (&*it.member, &*it.id)));
-        let mut earlier = sent.iter().flat_map(|it| &it.instances);
+
+        let kept = BTreeSet::from_iter(list.instances.iter().map(|new| (&*new.member, &*new.id)));
+        let mut earlier = sent.iter().flat_map(|sent| &sent.instances);
         let is_held = (self.follows_failure || !list.complete)
-            && earlier.any(|it| !kept.contains(&(&*it.member, &*it.id)))
+            && earlier.any(|old| !kept.contains(&(&*old.member, &*old.id)))
             && now < *self.since.get_or_insert(now) + HOLD;
         if !is_held {
             *self = Hold::default();
@@ -134,16 +139,16 @@ fn is_change(old: &ServiceInstances<'static>, new: &ServiceInstances<'static>) -
 }
 
 /// The fields by which a client may route. The others only explain the health.
-fn routing(it: &Instance) -> impl PartialEq {
-    let identity = (&it.service, &it.member, &it.id);
+fn routing(instance: &Instance) -> impl PartialEq {
+    let identity = (&instance.service, &instance.member, &instance.id);
     (
         identity,
-        &it.address,
-        it.port,
-        it.weight,
-        &it.tags,
-        &it.meta,
-        &it.health,
+        &instance.address,
+        instance.port,
+        instance.weight,
+        &instance.tags,
+        &instance.meta,
+        &instance.health,
     )
 }
 

@@ -34,10 +34,8 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
             None => {
                 let mut line = cluster_line(model, palette);
                 if let Some(first) = model.problems.iter().flatten().next() {
-                    line.spans.insert(
-                        0,
-                        Span::styled(escape(&first.title) + "  ", severity(first, palette)),
-                    );
+                    let title = Span::styled(escape(&first.title) + "  ", severity(first, palette));
+                    line.spans.insert(0, title);
                 }
                 line
             }
@@ -51,14 +49,16 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
             },
         ],
     };
+
     if !model.services.groups().is_empty() {
         lines.push(services_line(model, palette));
     }
+
     let problems = model.problems.iter().flatten().take(area.height.into());
-    lines.extend(problems.map(|it| {
+    lines.extend(problems.map(|problem| {
         Line::styled(
-            clipped(&escape(&format!("! {it}")), area.width),
-            severity(it, palette),
+            clipped(&escape(&format!("! {problem}")), area.width),
+            severity(problem, palette),
         )
     }));
     Paragraph::new(Text::from(lines))
@@ -110,6 +110,7 @@ fn cluster_line(model: &Model, palette: Palette) -> Line<'static> {
             parts.push(Span::raw("  "));
         }
     }
+
     if let Some(own) = &model.own {
         parts.extend(agreement(&own.agreement, palette));
     }
@@ -119,7 +120,10 @@ fn cluster_line(model: &Model, palette: Palette) -> Line<'static> {
 /// `1 passing  1 degraded  2 down`, after the number of services and before the names of those down.
 fn services_line(model: &Model, palette: Palette) -> Line<'static> {
     let services = &model.services;
-    let is_complete = services.catalog.as_ref().is_none_or(|it| it.complete);
+    let is_complete = services
+        .catalog
+        .as_ref()
+        .is_none_or(|catalog| catalog.complete);
     let doubt = match (&services.error, is_complete) {
         (Some(_), _) => " (out of date)",
         (None, false) => " (incomplete)",
@@ -127,6 +131,7 @@ fn services_line(model: &Model, palette: Palette) -> Line<'static> {
     };
     let total = count(services.groups().len(), "service");
     let mut parts = vec![Span::raw(format!("{total}{doubt}:"))];
+
     for status in [Status::Passing, Status::Degraded, Status::Down] {
         let named = groups::names(services.groups(), status);
         let mut text = format!("{} {}", named.len(), status.as_str());
@@ -143,7 +148,7 @@ fn services_line(model: &Model, palette: Palette) -> Line<'static> {
 }
 
 fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
-    let (agree, alive) = (agreement.agree, agreement.alive);
+    let Agreement { agree, alive, .. } = *agreement;
     let full = (GAUGE_WIDTH * agree).checked_div(alive).unwrap_or(0);
     let full = full.min(GAUGE_WIDTH);
     let gauge = "█".repeat(full) + &"░".repeat(GAUGE_WIDTH - full);
@@ -151,6 +156,7 @@ fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
         true => palette.good(),
         false => palette.status("suspect"),
     };
+
     let lagging = match agreement.laggards.is_empty() {
         true => String::new(),
         false => format!(

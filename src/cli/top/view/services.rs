@@ -69,13 +69,18 @@ fn services(area: Rect, model: &Model, palette: Palette) -> List {
     let (rows, selected) = model.services.service_rows(&model.filter);
     let range = visible(selected, rows.len(), area);
     let shown = &rows[range.clone()];
+
     let mut cells = vec![Group::HEADING.map(String::from)];
     cells.extend(shown.iter().map(|group| group.cells()));
     shorten(&mut cells, 0..1, area.width / 3);
+
     List {
         title: range_title("service", &range, rows.len()),
         text: align(&cells),
-        styles: shown.iter().map(|it| palette.service(it.status)).collect(),
+        styles: shown
+            .iter()
+            .map(|group| palette.service(group.status))
+            .collect(),
         selected: selected - range.start,
     }
 }
@@ -84,30 +89,37 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
     let (rows, selected) = model.services.instance_rows(&model.filter);
     let range = visible(selected, rows.len(), area);
     let shown = &rows[range.clone()];
+
     let mut cells = vec![["ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
     cells.extend(shown.iter().map(|instance| {
         let [_, rest @ ..] = instance.cells();
         rest
     }));
     shorten(&mut cells, 0..2, area.width / 4);
+
     let mut text = align(&cells);
     let heading = text.lines().next().unwrap_or_default();
-    if heading.len() - "REASON".len() + REASON_MIN > area.width.into() {
+    let width_needed = heading.len() - "REASON".len() + REASON_MIN;
+    if width_needed > area.width.into() {
         let narrow = cells
             .into_iter()
             .map(|[id, member, _, health, reason]| [id, member, health, reason]);
         text = align(&narrow.collect::<Vec<_>>());
     }
-    let healthy = model.services.opened_group().map_or(0, |it| it.healthy);
+
+    let healthy = model
+        .services
+        .opened_group()
+        .map_or(0, |group| group.healthy);
     let count = range_title("instance", &range, rows.len());
     List {
         title: format!("{}: {healthy} healthy, {count}", escape(name)),
         text,
         styles: shown
             .iter()
-            .map(|it| match it.drained {
+            .map(|instance| match instance.drained {
                 true => palette.status("left"),
-                false => palette.health(it.severity()),
+                false => palette.health(instance.severity()),
             })
             .collect(),
         selected: selected - range.start,
