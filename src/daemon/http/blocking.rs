@@ -39,6 +39,7 @@ impl Blocking<'_> {
             return Ok((known, content));
         };
         drop(content);
+
         let changed = async {
             // The result is read again after subscribing, so no change can fall between the two.
             let mut watcher = self.caller.app.views.watch(self.topic);
@@ -53,6 +54,7 @@ impl Blocking<'_> {
                 }
             }
         };
+
         let waited = self
             .caller
             .block(tokio::time::timeout(timeout, changed))

@@ -58,6 +58,7 @@ pub(super) fn document(
         paths[path.replace('*', "")][method] = operation.finish(&examples, &mut components);
     }
     let schemas = components.referenced_by(&paths);
+
     Ok(json!({
         "openapi": "3.1.0",
         "info": {"title": "rumord", "version": "1", "description": DESCRIPTION},

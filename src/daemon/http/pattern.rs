@@ -40,6 +40,7 @@ impl Pattern {
     ) -> Result<Self, String> {
         let parsed = ast::parse::Parser::new().parse(text);
         let parsed = parsed.map_err(|error| error.kind().to_string())?;
+
         let rewriter = Rewriter {
             dialect,
             source: text,
@@ -50,6 +51,7 @@ impl Pattern {
         };
         let Ok((text, steps)) = ast::visit(&parsed, rewriter);
         meter.spend(steps).map_err(|Spent| "it is too complex")?;
+
         let mut parser = regex_syntax::ParserBuilder::new();
         parser.dot_matches_new_line(dialect == Dialect::WholeText);
         let mut expression = parser.build().parse(&text).map_err(|error| match error {
@@ -61,6 +63,7 @@ impl Pattern {
             let (start, end) = (Hir::look(Look::Start), Hir::look(Look::End));
             expression = Hir::concat(vec![start, expression, end]);
         }
+
         let config = thompson::Config::new()
             .which_captures(WhichCaptures::Implicit)
             .nfa_size_limit(Some(bytes_max));
@@ -152,7 +155,10 @@ impl ast::Visitor for Rewriter<'_> {
     fn visit_pre(&mut self, node: &Ast) -> Result<(), Infallible> {
         match node {
             Ast::Flags(set) => self.flags(&set.flags),
-            Ast::Group(group) => group.flags().into_iter().for_each(|it| self.flags(it)),
+            Ast::Group(group) => group
+                .flags()
+                .into_iter()
+                .for_each(|flags| self.flags(flags)),
             Ast::ClassPerl(class) => self.perl_class(class),
             Ast::ClassUnicode(_) => self.fold(STEPS_PER_WIDE_CLASS),
             Ast::Assertion(assertion) if self.dialect == Dialect::Go => match assertion.kind {

@@ -219,6 +219,7 @@ impl CachedRead<'_> {
         if let Some(outcome) = attempt() {
             return Ok(outcome);
         }
+
         let turn = Box::pin(async {
             loop {
                 let done = self.entry.done.notified();
@@ -241,6 +242,7 @@ impl CachedRead<'_> {
             .renderer
             .render(self.lane, cause, &self.render)
             .await?;
+
         let is_watched = locked(&self.entry.rendered).is_watched;
         let hash = match &content {
             Content::Buffered(buffer) => buffer.hash,
@@ -255,15 +257,17 @@ impl CachedRead<'_> {
             }
             Content::Oversized => None,
         };
+
         let body = Some(self.cache.count(content.clone()));
         let mut rendered = locked(&self.entry.rendered);
-        if let Some(old) = rendered.stamp
-            && hash.is_some()
-            && hash == rendered.hash
-        {
+        let is_unchanged = hash.is_some() && hash == rendered.hash;
+        if is_unchanged && let Some(old) = rendered.stamp {
             stamp.index = old.index;
         }
-        (rendered.stamp, rendered.hash, rendered.body) = (Some(stamp), hash, body);
+
+        rendered.stamp = Some(stamp);
+        rendered.hash = hash;
+        rendered.body = body;
         Ok((stamp.index, content))
     }
 }

@@ -158,6 +158,7 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         Route::get("/openapi.json", openapi, openapi_doc),
     ];
+
     let reads = status::routes().into_iter();
     reads
         .map(|read| Route::new(Read, "get", read.path, read.handler, read.doc))
@@ -178,7 +179,9 @@ pub(super) fn router(app: Agent) -> Router {
     routes()
         .into_iter()
         .fold(Router::new(), |router, route| {
-            let (path, handler) = (route.path, route.into_service(&app));
+            let path = route.path;
+            let handler = route.into_service(&app);
+
             // A trailing slash is ignored, except after a wildcard, where it is part of the value.
             if path == "/" || path.contains('*') {
                 return router.route(path, handler);

@@ -106,8 +106,10 @@ pub(super) async fn serve_on(
     let registry = Registry::start(Restored::default(), move |changes, expected| {
         node.change_services(changes, expected)
     });
+
     let mut tasks = JoinSet::new();
     tasks.spawn(follow_catalog(Arc::clone(&views), Arc::clone(&state.node)));
+
     let subsystems = Subsystems {
         registry,
         views,
@@ -149,6 +151,7 @@ async fn run(
         stop,
     );
     let drain_deadline = drain_deadline(app.clone());
+
     let agent = Agent::new(AgentParts {
         app,
         writes: state.writes,
@@ -163,6 +166,7 @@ async fn run(
         working: Arc::default(),
     });
     let working = Arc::clone(&agent.working);
+
     let shutdown = async move {
         shutdown.await;
         drop(stopper);
@@ -172,6 +176,7 @@ async fn run(
         () = drain_deadline => tracing::warn!("closing HTTP connections that did not finish within the \
                                          shutdown timeout"),
     }
+
     // Let idempotent requests store their results even if their clients have disconnected.
     if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
         .await

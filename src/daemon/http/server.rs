@@ -62,6 +62,7 @@ pub(crate) async fn run(
         app,
         pause_timeout: listener.pause_timeout,
     });
+
     let mut connections = JoinSet::new();
     let mut refusals = Refusals::new("an HTTP connection");
     let mut shutdown = pin!(shutdown);
@@ -77,6 +78,7 @@ pub(crate) async fn run(
                 continue;
             }
         };
+
         let slot = tokio::select! {
             slot = slots.admit(peer.ip) => slot,
             () = &mut shutdown => break,
@@ -86,8 +88,10 @@ pub(crate) async fn run(
         } else {
             server.app.metrics.counter(Refusal::Share).increment(1);
         }
+
         while connections.try_join_next().is_some() {}
     }
+
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
@@ -133,6 +137,7 @@ impl Server {
                 .max_buf_size(HEAD_BYTES_MAX)
                 .serve_connection(TokioIo::new(stream), service)
         );
+
         tokio::select! {
             biased;
             _ = &mut served => return,

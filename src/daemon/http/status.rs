@@ -96,10 +96,12 @@ pub(in crate::daemon) fn router<S>(
     for route in routes::<App>() {
         router = router.route(&format!("{prefix}{}", route.path), route.handler);
     }
+
     // The page's relative links need the trailing slash. A relative redirect works behind a proxy.
     if let Some((_, last)) = prefix.rsplit_once('/') {
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
+
     let budgets = Budgets::new(BLOCKED_READS_MAX, Arc::clone(metrics));
     let views = Arc::new(Views::new(false, node));
     let stop = follow(node.clone(), Arc::clone(&views));
@@ -117,7 +119,9 @@ pub(in crate::daemon) fn router<S>(
 /// Keeps `views` and the outages current, and closes the returned channel when the node stops.
 fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
-    let (mut changes, retirements) = (node.changes(), retirement::serve(&node));
+    let mut changes = node.changes();
+    let retirements = retirement::serve(&node);
+
     tokio::spawn(async move {
         tokio::select! {
             () = retirements => {}

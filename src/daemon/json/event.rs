@@ -41,7 +41,7 @@ impl api::InstanceChange {
         Some(InstanceChange {
             id: self.id.clone(),
             service: self.service.clone(),
-            change: all.find(|&it| change_name(it) == self.change)?,
+            change: all.find(|&change| change_name(change) == self.change)?,
         })
     }
 }
@@ -143,15 +143,16 @@ impl api::Event {
                 let keys: Vec<_> = member
                     .keys
                     .iter()
-                    .filter_map(|it| ChangedKey::parse(it))
+                    .filter_map(|key| ChangedKey::parse(key))
                     .collect();
                 let more_keys = member.more_keys.unwrap_or(0);
                 let instances = member
                     .instances
                     .iter()
-                    .filter_map(|it| it.parse())
+                    .filter_map(|change| change.parse())
                     .collect();
                 let event = member.into_event(&self.kind, time)?;
+
                 match keys.is_empty() {
                     true => Logged::Member(event),
                     false => Logged::Update(Box::new(MemberUpdate {
@@ -173,6 +174,7 @@ impl api::Event {
             }),
             api::EventFields::Gap(gap) => gap.into_logged()?,
         };
+
         Some(LogEntry {
             id: self.id,
             time,
@@ -252,6 +254,7 @@ impl api::UserEvent {
         let delivery = delivery(&self.delivery)?;
         let sent = humantime::parse_rfc3339(&self.sent).ok()?;
         let sent = sent.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+
         let mut event = UserEvent {
             origin: self.origin.parse().ok()?,
             generation: Generation(self.origin_generation),
@@ -269,6 +272,7 @@ impl api::UserEvent {
         if event.uid().to_string() != self.uid {
             event.key = Some(key(&self.uid)?);
         }
+
         let event = Arc::new(event);
         Some(match self.overruled {
             None => Logged::User(event),

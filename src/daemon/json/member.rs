@@ -16,7 +16,8 @@ impl<'a> api::Member<'a> {
     pub(crate) fn cached(member: &'a MemberView, cache: Option<&ServiceCache>) -> Self {
         let metadata = member.metadata.as_deref();
         let definitions = compressed_definitions(member, cache);
-        let definition_bytes = definitions.as_ref().map_or(0, |it| it.len());
+        let definition_bytes = definitions.as_ref().map_or(0, |text| text.len());
+
         api::Member {
             name: member.name.as_str().into(),
             full_name: full_name(member).map(Cow::from),
@@ -37,11 +38,17 @@ impl<'a> api::Member<'a> {
                 .unwrap_or_default(),
             attributes: [Attribute::Health, Attribute::Voter]
                 .into_iter()
-                .filter_map(|it| Some((it.key().into(), metadata?.attribute(it)?.into())))
-                .chain(definitions.map(|it| (Attribute::Services.key().into(), it)))
+                .filter_map(|attribute| {
+                    Some((
+                        attribute.key().into(),
+                        metadata?.attribute(attribute)?.into(),
+                    ))
+                })
+                .chain(definitions.map(|text| (Attribute::Services.key().into(), text)))
                 .collect(),
-            oversized: metadata
-                .is_some_and(|it| it.check_record_limits_with(definition_bytes).is_err()),
+            oversized: metadata.is_some_and(|metadata| {
+                metadata.check_record_limits_with(definition_bytes).is_err()
+            }),
             maintenance: api::Maintenance::new(member),
             ephemeral_s: metadata
                 .and_then(Metadata::ephemeral_retention)
@@ -60,7 +67,7 @@ fn compressed_definitions<'a>(
 ) -> Option<Cow<'a, str>> {
     let metadata = member.metadata.as_ref()?;
     let attribute = metadata.attribute(Attribute::Services)?;
-    let compressed = match cache.and_then(|it| it.get(&member.name, metadata)) {
+    let compressed = match cache.and_then(|cache| cache.get(&member.name, metadata)) {
         Some(index) => index.compressed().map(Into::into),
         None => compress_definitions(attribute),
     };
@@ -69,7 +76,9 @@ fn compressed_definitions<'a>(
 
 impl<'a> api::UserTags<'a> {
     pub(crate) fn of(metadata: Option<&'a Metadata>) -> Self {
-        metadata.map_or_else(Self::default, |it| Self(Cow::Borrowed(&it.tags)))
+        metadata.map_or_else(Self::default, |metadata| {
+            Self(Cow::Borrowed(&metadata.tags))
+        })
     }
 }
 

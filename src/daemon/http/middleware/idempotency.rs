@@ -74,6 +74,7 @@ pub(crate) async fn once(
             return problem.into_response();
         }
     };
+
     let principal = request.extensions().get::<Principal>();
     let scope = principal.cloned().unwrap_or_default().0;
     let body = std::mem::take(request.body_mut());
@@ -87,10 +88,12 @@ pub(crate) async fn once(
         fingerprint: of_request(&request, &bytes),
     };
     *request.body_mut() = Body::from(bytes);
+
     if rule.once == KeyMode::Transacted {
         request.extensions_mut().insert(keyed);
         return next.run(request).await;
     }
+
     // The task outlives a disconnected client, and shutdown waits for this lock.
     let working = rule.app.working.clone().read_owned().await;
     let charge = request.extensions().get::<Charge>().cloned();
@@ -99,13 +102,15 @@ pub(crate) async fn once(
         drop((working, charge));
         response
     };
-    let work = tokio::spawn(work);
-    work.await.unwrap_or_else(|_| interrupted().into_response())
+    let task = tokio::spawn(work);
+    task.await.unwrap_or_else(|_| interrupted().into_response())
 }
 
 fn of_request(request: &Request, body: &Bytes) -> [u8; 32] {
     let uri = request.uri();
-    let target = uri.path_and_query().map_or(uri.path(), |it| it.as_str());
+    let target = uri
+        .path_and_query()
+        .map_or(uri.path(), |target| target.as_str());
     fingerprint(request.method().as_str(), target, body)
 }
 
@@ -229,6 +234,7 @@ fn to_response(answer: Answer, attempt: Attempt) -> Response {
         (StatusCode::CREATED, Attempt::Replay) => StatusCode::OK,
         (status, _) => status,
     };
+
     let headers = response.headers_mut();
     for (name, value) in answer.headers {
         if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {

@@ -33,6 +33,7 @@ pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, 
     }
     let index = query.integer("checkpoint")?;
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
+
     let outcome = converge(&caller, index, wait, pause).await?;
     let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
     agreement.checkpoint = index.map(|_| {
@@ -52,6 +53,7 @@ pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, 
             laggards,
         }
     });
+
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((head, Json(agreement)).into_response())
 }
@@ -87,12 +89,14 @@ async fn converge(
     wait: Duration,
     pause: Duration,
 ) -> Result<Result<(), Vec<NodeName>>, Problem> {
-    let (app, unknown) = (&caller.app, Err(Vec::new()));
+    let app = &caller.app;
+    let unknown = Err(Vec::new());
     if app.node.snapshot().agreement.converged {
         return Ok(Ok(()));
     } else if wait.is_zero() && checkpoint.is_none() {
         return Ok(unknown);
     }
+
     // An error means that the node has stopped.
     let agreed = async {
         let mut converged = app.node.await_agreement(wait, pause).await.ok()?;
@@ -103,6 +107,7 @@ async fn converge(
             .map(drop)
     };
     let reached = async { Some(app.node.await_checkpoint(checkpoint?, wait).await) };
+
     let outcome = async {
         tokio::select! {
             agreed = agreed => agreed.ok_or_else(Vec::new),

@@ -69,24 +69,28 @@ pub(crate) async fn list(
     let after = query.integer("after")?;
     let limit = query.integer("limit")?.unwrap_or(LIMIT_DEFAULT);
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
+
     if wants_stream(&headers) {
         let after = last_event_id(&headers)?.or(after).unwrap_or(0);
         return stream::serve(caller, &streams, after, filter);
     }
+
     // They would keep the connection's read buffer alive during the wait.
     drop(headers);
     let limit = limit.min(LIMIT_MAX) as usize;
     let held = wait_for_page(&caller, after.unwrap_or(0), limit, &filter, wait).await?;
+
     let fresh = [(header::CACHE_CONTROL, "no-store")];
     let sizes = held
         .page()
         .entries
         .iter()
-        .map(|it| ENTRY_BYTES + it.what.payload_bytes());
+        .map(|entry| ENTRY_BYTES + entry.what.payload_bytes());
     // Encoding a few entries costs less than handing them to another thread.
     if sizes.sum::<usize>() <= SMALL_BYTES {
         return Ok((fresh, Json(api::Events::new(held.page()))).into_response());
     }
+
     let response = caller.app.renderer.json(Lane::Plain, move |output| {
         let page = held.page();
         output.meter.spend(page.entries.len() * STEPS_PER_ENTRY)?;
@@ -272,6 +276,7 @@ async fn wait_for_page(
     if is_ready(held.page(), limit) || wait.is_zero() {
         return Ok(held);
     }
+
     let grown = async {
         let mut changes = app.node.events().changes();
         while !is_ready(held.page(), limit) {

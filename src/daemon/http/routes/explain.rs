@@ -72,10 +72,11 @@ impl api::Explanation {
         decision: Option<&Decision>,
         allowance: Option<Allowance>,
     ) -> Self {
-        let at = explained.map_or(SystemTime::UNIX_EPOCH, |it| it.at);
-        let what = explained.map(|it| &it.what);
+        let at = explained.map_or(SystemTime::UNIX_EPOCH, |explained| explained.at);
+        let what = explained.map(|explained| &explained.what);
         let report = what.and_then(|what| what.case.as_ref());
         let phi = report.map_or(member.phi, |report| report.phi);
+
         api::Explanation {
             name: member.name.to_string(),
             address: member.address,
@@ -90,7 +91,7 @@ impl api::Explanation {
             generation: member.generation.0,
             incarnation: member.incarnation.0,
             since: timestamp(member.since),
-            time: explained.map(|it| timestamp(it.at)),
+            time: explained.map(|explained| timestamp(explained.at)),
             phi: thousandths(phi),
             parts: report.map_or_else(
                 || parts_without_probes(member, what, decision),
@@ -103,16 +104,20 @@ impl api::Explanation {
                 .and_then(|what| what.verdict.as_ref())
                 .map(|verdict| api::Verdict::new(verdict, at)),
             probes: what.map_or_else(Vec::new, |what| probes(&what.probes, at)),
-            phi_history: all(what, |what| &what.phi, |it| api::PhiSample::new(it, at)),
+            phi_history: all(
+                what,
+                |what| &what.phi,
+                |sample| api::PhiSample::new(sample, at),
+            ),
             accusers: all(
                 what,
                 |what| &what.accusers,
-                |it| api::SuspicionReport::new(it, at),
+                |accuser| api::SuspicionReport::new(accuser, at),
             ),
             refutations: all(
                 what,
-                |it| &it.refutations,
-                |it| api::Refutation::new(it, at),
+                |what| &what.refutations,
+                |refutation| api::Refutation::new(refutation, at),
             ),
             heartbeats: what
                 .and_then(|what| what.heartbeats.as_ref())
@@ -131,13 +136,14 @@ fn parts_without_probes(
 ) -> api::Parts {
     let threshold = match member.status {
         Status::Alive | Status::Left => Some(0.0),
-        Status::Suspect => what.map(|it| it.thresholds.phi_suspect),
-        Status::Dead => what.map(|it| it.thresholds.phi_dead),
+        Status::Suspect => what.map(|what| what.thresholds.phi_suspect),
+        Status::Dead => what.map(|what| what.thresholds.phi_dead),
     };
     let verdict = decision
-        .map(|it| it.phi)
+        .map(|decision| decision.phi)
         .or(threshold)
         .map_or(member.phi, |phi| phi.min(member.phi));
+
     api::Parts {
         own_misses: 0.0,
         witnesses: thousandths(verdict),

@@ -41,6 +41,7 @@ pub(crate) async fn remove(
     let unknown = || unknown(given, &app.node.snapshot());
     let name = NodeName::shorten(given).map_err(|_| unknown())?;
     let was_listed = app.node.snapshot().member(name.as_str()).is_some();
+
     let request = if force {
         app.node.force_forget(name.clone())
     } else {
@@ -51,6 +52,7 @@ pub(crate) async fn remove(
         let refused = refuse(name.as_str(), progress);
         return Ok((progress, Err(refused.unwrap_or_else(unknown))));
     };
+
     if was_listed {
         let detail = format!(
             "asked to forget {name}{}",

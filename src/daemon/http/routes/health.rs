@@ -44,11 +44,12 @@ pub(crate) fn live_doc() -> Operation {
 pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["verbose"])?;
     let snapshot = app.sampled().await;
-    let cause = Condition::unready(&snapshot).map(|it| it.message(&snapshot));
+    let cause = Condition::unready(&snapshot).map(|condition| condition.message(&snapshot));
     let status = match cause {
         Some(_) => StatusCode::SERVICE_UNAVAILABLE,
         None => StatusCode::OK,
     };
+
     match (query.one("verbose")?, cause) {
         (Some(_), _) => Ok((status, TEXT, explain(&snapshot, app.process.dns)).into_response()),
         (None, Some(detail)) => Err(Problem::new(status, detail)),
@@ -75,7 +76,9 @@ pub(crate) fn not_ready(snapshot: &Snapshot) -> Problem {
 }
 
 fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
-    let (unready, mut text) = (Condition::unready(snapshot), String::new());
+    let unready = Condition::unready(snapshot);
+    let mut text = String::new();
+
     // Writing to a string cannot fail.
     for condition in Condition::ALL {
         let effect = match condition {
@@ -89,10 +92,12 @@ fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
             false => writeln!(text, "[+]{name} ok"),
         };
     }
+
     if let Some(address) = dns {
         let _ = writeln!(text, "[+]dns {address}");
     }
     text.push_str(&explain_others(snapshot));
+
     text.push_str(if unready.is_none() {
         "readyz check passed\n"
     } else {
@@ -117,11 +122,13 @@ fn explain_others(snapshot: &Snapshot) -> String {
              readiness)",
         ),
     };
-    let (agree, alive) = (agreement.agree, agreement.alive);
+    let agree = agreement.agree;
+    let alive = agreement.alive;
     let _ = writeln!(
         text,
         "[{sign}]agreement {agree} of {alive} members have the same table{advice}"
     );
+
     let _ = match snapshot.unreached.len() {
         0 if snapshot.node.isolated => writeln!(
             text,

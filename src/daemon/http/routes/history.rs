@@ -29,8 +29,9 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     let head = app.node.events().head();
     let after = query
         .integer("after")?
-        .filter(|&it| it <= head)
+        .filter(|&after| after <= head)
         .unwrap_or(0);
+
     let permit = app.budgets.wait(&app.store_reads, 1).await?;
     let Page {
         entries,
@@ -38,21 +39,25 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         head,
         ..
     } = search(&app, &mut filter, after).await?;
+
     let is_on_page =
         |note: &Note| (after..next).contains(&note.after) || (next, note.after) == (head, head);
     let notes = Vec::from_iter(
         app.store
             .notes()
-            .filter(|it| is_on_page(it) && filter.takes_note(it)),
+            .filter(|note| is_on_page(note) && filter.takes_note(note)),
     );
+
     let response = app.renderer.json(Lane::Plain, move |output| {
         let _held = &permit;
         let entries = entries
             .iter()
-            .map(|it| HistoryEntry::Event(api::Event::new(it)));
-        let notes = notes.iter().map(|it| HistoryEntry::Note(Note::clone(it)));
+            .map(|entry| HistoryEntry::Event(api::Event::new(entry)));
+        let notes = notes
+            .iter()
+            .map(|note| HistoryEntry::Note(Note::clone(note)));
         let mut events = Vec::from_iter(entries.chain(notes));
-        events.sort_by_key(|it| match it {
+        events.sort_by_key(|entry| match entry {
             HistoryEntry::Event(event) => event.id,
             HistoryEntry::Note(note) => note.after,
         });
@@ -64,34 +69,40 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
 async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Problem> {
     if let Some(service) = filter.service.as_mut().filter(|_| after > 0) {
         // The end of the previous page may name a host whose status changes on this one.
-        let (log, from) = (app.node.events(), after.saturating_sub(CHUNK as u64));
+        let log = app.node.events();
+        let from = after.saturating_sub(CHUNK as u64);
         let earlier = app.store.read_across_gaps(&log, from, CHUNK).await?;
-        for entry in earlier.entries.iter().filter(|it| it.id <= after) {
+        for entry in earlier.entries.iter().filter(|entry| entry.id <= after) {
             service.examine(entry);
         }
     }
+
     let mut page = scan(app, filter, after).await?;
     if let Some(service) = &filter.service {
-        page.entries.retain(|it| service.concerns(it));
+        page.entries.retain(|entry| service.concerns(entry));
     }
     Ok(page)
 }
 
 async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Problem> {
-    let (log, mut bytes) = (app.node.events(), 0);
+    let log = app.node.events();
+    let mut bytes = 0;
     let mut found = Page {
         entries: Vec::new(),
         next: after,
         head: after,
         reset: None,
     };
+
     for _ in 0..CHUNKS_MAX {
         let chunk = app.store.read_across_gaps(&log, found.next, CHUNK).await?;
-        (found.next, found.head) = (chunk.next, chunk.head);
+        found.next = chunk.next;
+        found.head = chunk.head;
+
         for entry in chunk
             .entries
             .into_iter()
-            .filter(|it| filter.takes_entry(it))
+            .filter(|entry| filter.takes_entry(entry))
         {
             let id = entry.id;
             bytes += entry.what.payload_bytes();
@@ -100,6 +111,7 @@ async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Proble
                 return Ok(Page { next: id, ..found });
             }
         }
+
         if found.next >= found.head {
             break;
         }

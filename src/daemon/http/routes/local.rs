@@ -54,7 +54,7 @@ impl api::Encryption {
 
 impl api::Detection {
     fn new(node: &NodeView) -> Self {
-        let (stats, quality) = (&node.stats, &node.quality);
+        let NodeView { stats, quality, .. } = node;
         let mistake = quality.last_mistake.as_ref();
         api::Detection {
             deaths: quality.detections,
@@ -148,8 +148,9 @@ pub(super) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1]
 
 impl<'a> api::AgentInfo<'a> {
     pub(super) fn new(snapshot: &'a Snapshot, process: &Process) -> Self {
-        let config = process.config.as_ref().map(|it| it.borrow().clone());
+        let config = process.config.as_ref().map(|state| state.borrow().clone());
         let config = config.unwrap_or_default();
+
         let node = &snapshot.node;
         let own = snapshot.members.iter().find(|member| member.local);
         let metadata = own.and_then(|member| member.metadata.as_deref());
@@ -157,6 +158,7 @@ impl<'a> api::AgentInfo<'a> {
         let uptime = SystemTime::now()
             .duration_since(node.started)
             .unwrap_or_default();
+
         api::AgentInfo {
             name: snapshot.local.to_string(),
             full_name: own.and_then(full_name).map(String::from),

@@ -42,7 +42,9 @@ pub(crate) async fn list(
     let after = query.integer("index")?.unwrap_or(0);
     let wait = wait_of(&query)?;
     let held = conditions(headers);
+
     wait_for_change(&caller, after, wait).await?;
+
     let app = caller.app;
     let filter_hash = filter.hash();
     let index = app.sampled().await.index;
@@ -50,6 +52,7 @@ pub(crate) async fn list(
         true => (index, StatusCode::NOT_MODIFIED.into_response()),
         false => table(&app, filter).await?,
     };
+
     let head = [
         (header::ETAG, text(&entity_tag(index, filter_hash))),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
@@ -69,6 +72,7 @@ fn conditions(headers: HeaderMap) -> HeaderMap {
 async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
     let key = format!("members {filter:?}");
     let cache = app.views.cache.clone();
+
     // Only a service filter needs the directory.
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
@@ -77,9 +81,13 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
         });
         return read.await;
     }
+
     let read = app.read_snapshot(&key, move |app, output| {
         let snapshot = app.node.snapshot();
-        let members = snapshot.members.iter().filter(|it| filter.matches(it));
+        let members = snapshot
+            .members
+            .iter()
+            .filter(|member| filter.matches(member));
         write(&snapshot, &cache, &filter, members, output)?;
         Ok(snapshot.index)
     });

@@ -29,12 +29,14 @@ pub(crate) async fn show(
         report = app.node.examine() => report.map_err(stopped)?,
         () = app.stopping() => return Err(stopping()),
     };
+
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let snapshot = app.node.snapshot();
     let mut paths = api::Paths::new(&snapshot, &report);
     paths.rtt_max_ms = app.node.round_trip_max().await.map(ms);
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
+
     for (member, settings) in app.node.shared_settings().await.map_err(stopped)? {
         let settings = settings.iter().map(|(name, value)| (name.into(), value));
         let mut tested = paths.paths.iter_mut();
@@ -44,12 +46,14 @@ pub(crate) async fn show(
             path.settings = settings.collect();
         }
     }
+
     for stall in app.node.event_stalls().await.map_err(stopped)? {
         match stall {
             EventStall::Delivery(member) => paths.stalled_deliveries.push(member.to_string()),
             EventStall::Fetch(origin) => paths.stalled_fetches.push(origin.to_string()),
         }
     }
+
     Ok((head, Json(paths)).into_response())
 }
 

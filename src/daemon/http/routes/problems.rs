@@ -45,21 +45,23 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         let snapshot = app.node.snapshot();
         let is_new = uptime < crate::daemon::telemetry::incidents::RESTART_TIME;
         all = problems::locks::find(&group, is_new, |name| {
-            snapshot.member(name).is_some_and(|it| {
-                Plans::of(it, &app.metrics.incidents()).explain(Symptom::MissingVote)
+            snapshot.member(name).is_some_and(|member| {
+                Plans::of(member, &app.metrics.incidents()).explain(Symptom::MissingVote)
             })
         });
     }
+
     let snapshot = app.sampled().await;
     all.extend(known(&app, &snapshot).await);
     members::advise_smaller_side(&mut all, &snapshot);
     if let Some(isolated) = all
         .iter_mut()
-        .find(|it| it.kind() == Some(api::FindingKind::Isolated))
+        .find(|problem| problem.kind() == Some(api::FindingKind::Isolated))
     {
         let last = app.store.load_last_run().view.unwrap_or_default();
         node::name_absent(isolated, &snapshot, &last.left);
     }
+
     let body = api::Findings {
         problems: problems::sorted(all),
     };
@@ -88,32 +90,37 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let host_loss = app.node.host_loss().await.unwrap_or_default();
     let recent = app.metrics.incidents().clone();
     let own = api::AgentInfo::new(snapshot, &app.process);
+
     let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
     all.extend(
         snapshot
             .overdue_members()
-            .map(|it| members::missing_metadata(&it.name)),
+            .map(|member| members::missing_metadata(&member.name)),
     );
     #[cfg(feature = "daemon")]
     all.extend(app.process.credentials.expiry().finding());
     for source in &app.process.reported {
         all.extend(source.problem().await);
     }
+
     all.extend(of_members(app, snapshot).await);
     let view = app.view();
     all.extend(members::unhealthy(&view, &recent));
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));
     all.extend(incidents::find(&recent, snapshot));
+
     let (losses, flapping) = {
         let outages = app.views.cache.outages();
         (outages.losses(), outages.flapping())
     };
     all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
+
     all.extend(host_loss.map(node::packet_loss));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
+
     members::blame_loopback_addresses(&mut all, snapshot);
     all
 }
@@ -123,8 +130,8 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     let failed = snapshot
         .members
         .iter()
-        .filter(|it| matches!(it.status, Status::Suspect | Status::Dead))
-        .filter(|it| !Plans::of(it, &app.metrics.incidents()).explain(Symptom::Silence));
+        .filter(|member| matches!(member.status, Status::Suspect | Status::Dead))
+        .filter(|member| !Plans::of(member, &app.metrics.incidents()).explain(Symptom::Silence));
 
     // A node cannot tell whether the failures that it found when it joined were exits. They suggest a
     // partition only if they make up half of the cluster.

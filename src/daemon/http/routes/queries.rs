@@ -109,17 +109,19 @@ pub(crate) async fn send(
         let detail = "this query name is reserved; use DELETE /v1/services/NAME";
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
+
     let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
     if !patterns.is_empty() {
         let node = app.node.clone();
         let job = move |meter: &Meter| matching(&node.snapshot().members, &patterns, meter);
-        let matching = app
+        let matched = app
             .renderer
             .workers
             .run(Lane::Pattern, Cause::Request, job)
             .await?;
-        query = query.with_filter(move |member| matching.contains(&member.name.hash()));
+        query = query.with_filter(move |member| matched.contains(&member.name.hash()));
     }
+
     let permit = app.budgets.hold(&app.budgets.blocked)?;
     let replies = app.node.query(query).await.map_err(refusal)?;
     let framing = if accepts(&headers, LINES.media_type) {
@@ -127,6 +129,7 @@ pub(crate) async fn send(
     } else {
         &DOCUMENT
     };
+
     // With room for every chunk, unread replies wait here, where they are charged.
     let (chunks, body) = mpsc::channel(replies.pending().len() + 3);
     // The replies end when the node stops, so this does not delay a shutdown.
@@ -135,6 +138,7 @@ pub(crate) async fn send(
         let _ = write(replies, framing, &app.budgets, chunks).await;
         drop(permit);
     });
+
     let head = [(header::CONTENT_TYPE, framing.media_type)];
     Ok((head, Chunks(body)).into_response())
 }
@@ -248,6 +252,7 @@ pub(crate) fn matching(
                 "invalid regular expression for tag {key:?}: {reason}"
             ))
         })?;
+
         for member in members {
             let is_match = member.tag(key).map(|value| pattern.is_match(value, meter));
             if is_match.transpose()? != Some(true) {

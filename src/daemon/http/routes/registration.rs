@@ -136,7 +136,11 @@ pub(crate) async fn put(
     query.allow(&["persist"])?;
     let keep_checks = body.checks.is_none();
     let id = path_id(path)?;
-    let current = app.registry.instance(&id).await?.map(|it| it.0);
+    let current = app
+        .registry
+        .instance(&id)
+        .await?
+        .map(|(instance, ..)| instance);
     let definition = body.into_definition(id, current.as_deref())?;
     let options = Registration {
         origin: persists(&app, &query)?.map(|persist| match persist {
@@ -146,8 +150,10 @@ pub(crate) async fn put(
         keep_checks,
         precondition: precondition(&headers)?,
     };
+
     let instance = definition.instance.clone();
     let edited = app.registry.register(definition, options).await?;
+
     let etag = edited.digest.map(digest_text).map(etag_header);
     let json = Json(api::LocalService::new(&instance));
     if edited.described.outcome != MetadataOutcome::Added {
@@ -317,38 +323,42 @@ impl ServiceBody {
     ) -> Result<Definition, Problem> {
         let spelling = self.id.as_ref().or(self.name.as_ref());
         let id = current
-            .filter(|it| spelling == Some(&it.id))
-            .map_or(id, |it| it.id.clone());
+            .filter(|current| spelling == Some(&current.id))
+            .map_or(id, |current| current.id.clone());
         if let Some(other) = self.id.filter(|other| !other.eq_ignore_ascii_case(&id)) {
             return Err(bad_request(format!(
                 "the body has the id {other:?} but the path has {id:?}; use one ID"
             )));
         }
+
         let name = match self.name {
-            Some(name) if current.is_some_and(|it| it.name == name) => name,
+            Some(name) if current.is_some_and(|current| current.name == name) => name,
             name => {
                 let name = name.filter(|name| !name.eq_ignore_ascii_case(&id));
                 check_name(name.as_ref().unwrap_or(&id))?.to_string()
             }
         };
+
         let tags = match self.tags {
             Some(TagsSpec::Pairs(pairs)) => Some(TagsSpec::List(tag_list(&pairs, &self.tag_list)?)),
             tags => tags,
         };
         let checks = self.checks.unwrap_or_default();
         Definition::validate_count(checks.count).map_err(RegistryError::from)?;
+
         // Consul's routes accept addresses that this one does not, and a GET shows them.
         let is_kept = self.address.as_deref() == current.and_then(address::local::get);
-        let (kept, new) = match is_kept {
+        let (kept_address, new_address) = match is_kept {
             true => (self.address, None),
             false => (None, self.address),
         };
+
         let spec = ServiceSpec {
             name,
             id: Some(id),
-            address: new,
+            address: new_address,
             port: self.port,
-            portless: current.is_some_and(|it| it.port == 0),
+            portless: current.is_some_and(|current| current.port == 0),
             weight: self.weight,
             warning_weight: self.warning_weight,
             tags,
@@ -357,11 +367,12 @@ impl ServiceBody {
         };
         let mut definition = spec.validate(CheckSpec::validate).map_err(bad_request)?;
         definition.instance.enable_tag_override = self.enable_tag_override;
+
         if definition.instance.address.as_deref() != Some(address::PLACEHOLDER) {
             // The body of a GET has the previous address there too.
             definition.instance.meta.remove(address::META_KEY);
         }
-        if let Some(text) = kept {
+        if let Some(text) = kept_address {
             address::local::set(&mut definition.instance, text);
         }
         Ok(definition)
@@ -371,7 +382,8 @@ impl ServiceBody {
 /// The tags in `pairs`. Those that `known` has with the same value come first, as written there.
 fn tag_list(pairs: &Tags, known: &[String]) -> Result<Vec<String>, Problem> {
     let mut kept: BTreeMap<_, _> = known.iter().map(|tag| split_tag(tag)).collect();
-    kept.retain(|&key, value| pairs.get(key).is_some_and(|it| it == value));
+    kept.retain(|&key, value| pairs.get(key).is_some_and(|given| given == value));
+
     let old = known
         .iter()
         .filter(|tag| kept.contains_key(split_tag(tag).0));
@@ -394,7 +406,8 @@ impl<'a> api::LocalService<'a> {
         let pairs = instance
             .tag_pairs()
             .map(|(key, value)| (key.into(), value.into()));
-        let is_exact = tag_list(&pairs.collect(), &[]).is_ok_and(|it| it == instance.tags);
+        let is_exact = tag_list(&pairs.collect(), &[]).is_ok_and(|tags| tags == instance.tags);
+
         api::LocalService {
             name: &instance.name,
             id: Some(instance.id.as_str()).filter(|id| *id != instance.name),

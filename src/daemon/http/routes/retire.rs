@@ -30,18 +30,22 @@ pub(crate) async fn retire(
     query.allow(&[])?;
     let service = path_text(path)?;
     if let Some(instance) = ServiceTable::of(&app.view()).instances(&service).next() {
-        let (id, member) = (instance.indexed.id(), &instance.host.member.name);
+        let id = instance.indexed.id();
+        let member = &instance.host.member.name;
         let detail = format!(
             "{service} still has the instance {id} on {member}; remove that there, or forget the \
              member if it is gone for good"
         );
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     }
-    let query = Query::new(QUERY)
+
+    let request = Query::new(QUERY)
         .with_payload(service.clone())
         .with_timeout(TIMEOUT);
-    let replies = app.node.query(query).await.map_err(refusal)?.all().await;
-    let (mut retired_by, mut silent) = (0, Vec::new());
+    let replies = app.node.query(request).await.map_err(refusal)?.all().await;
+
+    let mut retired_by = 0;
+    let mut silent = Vec::new();
     for reply in replies {
         match reply.outcome {
             QueryOutcome::Response(response) => retired_by += usize::from(response == RETIRED),
@@ -50,6 +54,7 @@ pub(crate) async fn retire(
             _ => silent.push(reply.member.to_string()),
         }
     }
+
     if retired_by > 0 {
         audit.record_about(Some(&service), None, &format!("retired {service}"));
     }

@@ -45,16 +45,19 @@ pub(crate) async fn show(
         );
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
+
     let wanted = match query.integer("n")?.unwrap_or(OWNERS_DEFAULT) {
         wanted @ 1..=OWNERS_MAX => usize::try_from(wanted).unwrap_or(usize::MAX),
         _ => return Err(Problem::parameter("n", "expected a number from 1 to 1000")),
     };
     let filter = Filter::from_query(&query)?;
+
     let view = app.view();
     let snapshot = &view.snapshot;
     if !snapshot.knows_owners() {
         return Err(not_ready(snapshot).with_retry_after(1));
     }
+
     let matched = match_patterns(&app, &query, &view).await?;
     let ring = ring(&view, &filter, matched.as_ref());
     let owners = ring.owners(&key, wanted).into_iter();
@@ -67,6 +70,7 @@ pub(crate) async fn show(
             .map(|owner| api::Owner::new(snapshot, owner, &filter))
             .collect(),
     };
+
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (INDEX_HEADER, HeaderValue::from(snapshot.index)),
@@ -144,6 +148,7 @@ async fn match_patterns(
     if patterns.is_empty() {
         return Ok(None);
     }
+
     let snapshot = view.snapshot.clone();
     let job = move |meter: &Meter| matching(&snapshot.members, &patterns, meter);
     Ok(Some(
@@ -174,7 +179,7 @@ fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> R
     let eligible = filter
         .select(view)
         .filter(|(member, ..)| member.is_present() && member.metadata.is_some())
-        .filter(|(member, ..)| matched.is_none_or(|it| it.contains(&member.name.hash())));
+        .filter(|(member, ..)| matched.is_none_or(|names| names.contains(&member.name.hash())));
     Ring::new(eligible.map(|(member, tags, instance)| {
         Selection::place_instance(
             &member.name,

@@ -40,16 +40,19 @@ const PARAMETERS: [&str; 10] = [
 
 pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, Problem> {
     query.allow(&PARAMETERS)?;
-    let (selection, wait) = (Arc::new(Selection::from_query(&query)?), wait_of(&query)?);
+    let selection = Arc::new(Selection::from_query(&query)?);
+    let wait = wait_of(&query)?;
     if let Some(after) = query.integer("index")? {
         block(&caller, Arc::clone(&selection), after, wait).await?;
     }
+
     let key = format!("services {selection:?}");
     let read = caller.app.read_snapshot(&key, move |app, output| {
         let view = app.view();
         let index = latest_index(&view);
         let table = ServiceTable::of(&view);
         let complete = table.may_deny() && !selection.is_emptied_by_leave(table);
+
         // This is `api::ServiceInstances`, without holding all instances at once.
         output.text(&format!(r#"{{"index":{index},"complete":{complete},"#))?;
         selection.write_known_members(&view, output)?;
@@ -58,6 +61,7 @@ pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, 
         output.text("}")?;
         Ok(index)
     });
+
     let (index, response) = read.await?;
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
@@ -138,7 +142,9 @@ async fn block(
         .filter
         .service()
         .map_or(Topic::All, Topic::service);
-    let (owner, watched) = (app.clone(), Arc::clone(&selection));
+
+    let owner = app.clone();
+    let watched = Arc::clone(&selection);
     let read = app
         .responses
         .read(&format!("instances {selection:?}"), move |output| {
@@ -147,6 +153,7 @@ async fn block(
             watched.write(&view, output)?;
             Ok(Stamp::at(view.index(topic)))
         });
+
     // The client's response came from another entry. This one shows the same instances only if
     // the topic is still unchanged after it has been rendered.
     let version = app.view().index(topic);
@@ -154,6 +161,7 @@ async fn block(
     if after < app.view().index(topic) {
         return Ok(());
     }
+
     let blocking = Blocking {
         caller,
         read: &read,
@@ -215,7 +223,8 @@ impl Selection {
     fn matches(&self, one: &Instance<'_>) -> bool {
         let has = |wanted: &String| {
             let service = one.service();
-            let (tags, keys) = (service.tags(), service.tag_pairs().map(|(key, _)| key));
+            let tags = service.tags();
+            let keys = service.tag_pairs().map(|(key, _)| key);
             tags.chain(keys).any(|tag| tag.eq_ignore_ascii_case(wanted))
         };
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
@@ -253,6 +262,7 @@ impl Selection {
     fn write(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
         self.check(view)?;
         let table = ServiceTable::of(view);
+
         let matching = |name| table.instances(name).filter(|one| self.matches(one));
         let of_service = |name| -> Vec<_> {
             if self.passing {
@@ -267,13 +277,18 @@ impl Selection {
                 .map(|one| (one, chosen.contains(&key(&one))))
                 .collect()
         };
+
         // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
         let mut names = Vec::new();
-        for name in table.names().filter(|it| self.filter.matches_service(it)) {
+        for name in table
+            .names()
+            .filter(|name| self.filter.matches_service(name))
+        {
             for one in table.instances(name) {
                 let comparisons = self.instance_tags.len() * one.service().tags().count();
                 output.meter.spend(self.filter.steps() + 2 * comparisons)?;
             }
+
             let has_instances = match self.passing {
                 true => !routable(matching(name)).is_empty(),
                 false => matching(name).next().is_some(),
@@ -284,6 +299,7 @@ impl Selection {
                 return Err(isolated());
             }
         }
+
         if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
         }
@@ -328,7 +344,10 @@ impl api::InstanceDetails {
 
 impl<'a> api::ServiceInstance<'a> {
     fn new(instance: Instance<'a>, routable: bool) -> Self {
-        let (host, service, rank) = (instance.host, instance.service(), instance.rank());
+        let host = instance.host;
+        let service = instance.service();
+        let rank = instance.rank();
+
         let own = service
             .checks
             .iter()
@@ -337,6 +356,7 @@ impl<'a> api::ServiceInstance<'a> {
             .checks()
             .iter()
             .map(|check| api::CheckState::new(None, check));
+
         api::ServiceInstance {
             service: Cow::Borrowed(service.name),
             id: Cow::Borrowed(service.id),

@@ -65,14 +65,17 @@ impl Exchanges {
         request: Request<Incoming>,
         state: &Arc<ConnectionState>,
     ) -> impl Future<Output = Result<Response<Download>, Infallible>> {
-        let (_busy, head) = (state.busy(), head_cost(&request));
+        let _busy = state.busy();
+        let head = head_cost(&request);
         // A write has taken effect, and the metrics must show the shortage.
         let may_refuse = request.method() == Method::GET && request.uri().path() != "/metrics";
+
         async move {
             let response = self.route(request, head, state).await;
             let refuse = |shortage| self.budgets.refuse(shortage).into_response();
             let is_last = response.is_none() || head > LARGE_HEAD_BYTES;
             let mut response = response.unwrap_or_else(|| refuse(NO_REQUEST_MEMORY));
+
             // Rendered responses and streams have no exact size, and are charged where they are made.
             let size = response.body().size_hint().exact().unwrap_or(0) as usize;
             let mut permit = None;
@@ -82,6 +85,7 @@ impl Exchanges {
                     response = refuse(NO_RESPONSE_MEMORY);
                 }
             }
+
             if is_last {
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(header::CONNECTION, close);
@@ -101,10 +105,12 @@ impl Exchanges {
         head: usize,
         state: &Arc<ConnectionState>,
     ) -> Option<Response> {
-        let (charge, refused) = (Charge::default(), Arc::default());
+        let charge = Charge::default();
+        let refused = Arc::default();
         if head > FREE_HEAD_BYTES {
             charge.add(self.requests.try_hold(head - FREE_HEAD_BYTES)?);
         }
+
         let extensions = request.extensions_mut();
         extensions.insert(charge.clone());
         extensions.insert(Arc::clone(state));
@@ -120,11 +126,13 @@ impl Exchanges {
                 state: Arc::clone(state),
             }),
         });
+
         let Ok(response) = self.router.call(request).await;
         drop(charge);
         let Some(rest) = locked(&refused).take() else {
             return Some(response);
         };
+
         // Closing at once would reset the connection, and the client would not learn the reason.
         state.pause();
         let mut rest = Limited::new(rest, METADATA_BODY_BYTES_MAX);
@@ -135,7 +143,10 @@ impl Exchanges {
 }
 
 fn head_cost(request: &Request<Incoming>) -> usize {
-    let target = request.uri().path_and_query().map_or("", |it| it.as_str());
+    let target = request
+        .uri()
+        .path_and_query()
+        .map_or("", |target| target.as_str());
     let headers = request.headers().iter();
     let headers = headers.map(|(name, value)| name.as_str().len() + value.len());
     target

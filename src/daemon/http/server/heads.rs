@@ -62,11 +62,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RewrittenHeads<S> {
         let [first, body @ ..] = slices else {
             return Poll::Ready(Ok(0));
         };
-        if pending.is_none() && first.starts_with(b"HTTP/1.") && first.ends_with(b"\r\n\r\n") {
+
+        let is_new_head =
+            pending.is_none() && first.starts_with(b"HTTP/1.") && first.ends_with(b"\r\n\r\n");
+        if is_new_head {
             *pending = with_body(first)
                 .or_else(|| with_capitals(first))
                 .zip(Some(first.len()));
         }
+
         while let Some((head, replaced)) = pending {
             // After a response without a body, hyper may have appended the next head.
             let slices = [
@@ -84,6 +88,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RewrittenHeads<S> {
                 }
             }
         }
+
         Pin::new(stream).poll_write_vectored(context, slices)
     }
 
@@ -107,6 +112,7 @@ fn with_body(answer: &[u8]) -> Option<Vec<u8>> {
         }
         _ => return None,
     };
+
     let offset = answer
         .windows(NO_BODY.len())
         .position(|part| part == NO_BODY)?;

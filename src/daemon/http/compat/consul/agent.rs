@@ -153,11 +153,13 @@ struct ConfigJson<'a> {
 impl<'a> MemberJson<'a> {
     fn new(member: &'a MemberView, cluster: &str) -> Self {
         let metadata = member.metadata.as_deref();
-        let wire = metadata.map_or((0, 0), |metadata| (metadata.wire.min, metadata.wire.max));
+        let (wire_min, wire_max) =
+            metadata.map_or((0, 0), |metadata| (metadata.wire.min, metadata.wire.max));
         let address = member.address;
+
         let mut tags = metadata.map_or(Tags::new(), Metadata::user_tags);
         // `consul members` prints these. A member's own tags take precedence.
-        let version = wire.1.to_string();
+        let version = wire_max.to_string();
         for (key, value) in [
             ("role", "node"),
             ("dc", cluster),
@@ -166,9 +168,12 @@ impl<'a> MemberJson<'a> {
         ] {
             tags.entry(key.into()).or_insert_with(|| value.into());
         }
+
         MemberJson {
             name: member.name.as_str(),
-            addr: address.map_or(String::new(), |it| it.ip().to_canonical().to_string()),
+            addr: address.map_or(String::new(), |address| {
+                address.ip().to_canonical().to_string()
+            }),
             port: address.map_or(0, |address| address.port()),
             tags,
             status: match member.status {
@@ -176,12 +181,12 @@ impl<'a> MemberJson<'a> {
                 Status::Left => 3,
                 Status::Dead => 4,
             },
-            protocol_min: wire.0,
-            protocol_max: wire.1,
-            protocol_cur: wire.1,
-            delegate_min: wire.0,
-            delegate_max: wire.1,
-            delegate_cur: wire.1,
+            protocol_min: wire_min,
+            protocol_max: wire_max,
+            protocol_cur: wire_max,
+            delegate_min: wire_min,
+            delegate_max: wire_max,
+            delegate_cur: wire_max,
         }
     }
 }
@@ -223,6 +228,7 @@ fn stats(snapshot: &Snapshot, services: &ServiceSet) -> Value {
             .count()
             .to_string()
     };
+
     json!({
         "agent": {
             "services": instances.len().to_string(),

@@ -193,7 +193,8 @@ fn update_doc() -> Operation {
 }
 
 async fn service_maintenance(Scoped(app): Scoped, id: Named, query: Parameters) -> Written {
-    let (id, reason) = (path_text(id)?, maintenance_reason(&query)?);
+    let id = path_text(id)?;
+    let reason = maintenance_reason(&query)?;
     Ok(app.registry.set_maintenance(Some(id), reason).await?)
 }
 

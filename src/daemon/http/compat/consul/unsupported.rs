@@ -36,6 +36,7 @@ pub(crate) fn unsupported(path: &str) -> Option<Problem> {
         }
         _ => return None,
     };
+
     let detail = format!("rumord does not implement this Consul route: {reason}");
     Some(Problem::new(StatusCode::NOT_IMPLEMENTED, detail))
 }

@@ -59,9 +59,10 @@ pub(crate) async fn publish(
     let draft = given.and_then(|RequiredBody(body)| draft(&app, body, keyed.as_ref()));
     let place = match &draft {
         Ok(draft) => place(&app, draft.payload.len()),
-        // Needs none.
+        // An invalid request needs no place.
         Err(_) => Err(not_ready()),
     };
+
     let is_keyed = keyed.is_some();
     let post = Post {
         keyed,
@@ -69,10 +70,12 @@ pub(crate) async fn publish(
         place: place.map_err(|problem| problem.into_answer()),
         render,
     };
+
     // Without a key, there is nothing to store for an invalid request.
-    if let (false, Err(answer)) = (is_keyed, &post.draft) {
+    if !is_keyed && let Err(answer) = &post.draft {
         return respond(&app, Outcome::Done(answer.clone()));
     }
+
     // The store keeps the payload in its queue even if the client disconnects.
     let owner = app.clone();
     let stored = tokio::spawn(async move {
@@ -82,6 +85,7 @@ pub(crate) async fn publish(
     let Ok(outcome) = stored.await else {
         return work::interrupted().into_response();
     };
+
     match &outcome {
         Outcome::Done(answer) if is_keyed => app.metrics.counter(word(answer)).increment(1),
         Outcome::Full if !is_keyed => return busy().into_response(),
@@ -130,10 +134,12 @@ fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, Pro
         };
         Problem::new(status, error.to_string())
     };
+
     let payload = payload(body.payload, body.payload_base64)?;
     if payload.len() > EVENT_PAYLOAD_BYTES_MAX {
         return Err(wrong(EventError::LargePayload(payload.len())));
     }
+
     let cluster = &app.node.snapshot().cluster;
     Ok(Draft {
         delivery: match &body.delivery {

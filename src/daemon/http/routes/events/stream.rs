@@ -80,11 +80,13 @@ async fn feed(
     _permits: [Permit; 2],
 ) {
     let app = &caller.app;
+
     // After a failure, the client reconnects and resumes at its last id.
     let write = async {
         let mut changes = app.node.events().changes();
         let mut cursor = after;
         chunks.send(PREAMBLE.into()).await.ok()?;
+
         loop {
             let next = next_page(app, &filter, &mut cursor, &mut changes);
             let Ok(held) = tokio::time::timeout(KEEP_ALIVE, next).await else {
@@ -92,6 +94,7 @@ async fn feed(
                 continue;
             };
             let held = held.ok()?;
+
             let render: Render<()> = Arc::new(move |output| encode(held.page(), output));
             let rendered = app
                 .renderer
@@ -101,11 +104,13 @@ async fn feed(
             let ((), Content::Buffered(buffer)) = rendered.ok()? else {
                 return None::<Infallible>;
             };
+
             for piece in buffer.pieces() {
                 chunks.send(piece).await.ok()?;
             }
         }
     };
+
     tokio::select! {
         biased;
         _ = caller.interrupted() => {}

@@ -26,7 +26,7 @@ pub(super) fn of(
     decision: Option<&Decision>,
 ) -> String {
     let mut text = verdict(snapshot, member, known, decision);
-    if decision.is_some_and(|it| it.exited) {
+    if decision.is_some_and(|decision| decision.exited) {
         text.push_str(" Its process exited: its host closed a connection and refused a new one.");
     }
     if let Some(until) = member.maintenance_until {
@@ -36,13 +36,18 @@ pub(super) fn of(
             " It is in maintenance until {until} and will not be declared dead before then."
         );
     }
+
     let Some(Explained { at, what }) = known else {
         return text;
     };
     if let Some(last) = what.refutations.last() {
-        let after = what.verdict.as_ref().is_none_or(|it| it.ago >= last.ago);
-        if member.status == Status::Alive && last.ago <= REFUTED_WITHIN && after {
-            let (status, at) = (last.lifted.as_str(), timestamp(before(*at, last.ago)));
+        let follows_verdict = what
+            .verdict
+            .as_ref()
+            .is_none_or(|verdict| verdict.ago >= last.ago);
+        if member.status == Status::Alive && last.ago <= REFUTED_WITHIN && follows_verdict {
+            let status = last.lifted.as_str();
+            let at = timestamp(before(*at, last.ago));
             let how = refuted(last.how, last.by.as_ref().map(|name| name.as_str()));
             let _ = write!(text, " Its {status} status was refuted at {at}: {how}.");
         }
@@ -57,13 +62,15 @@ fn verdict(
     known: Option<&Explained>,
     decision: Option<&Decision>,
 ) -> String {
-    let (name, since) = (member.name.as_str(), timestamp(member.since));
+    let name = member.name.as_str();
+    let since = timestamp(member.since);
+
     if member.local {
         let alone = match snapshot.node.isolated {
             true => " It is isolated: either its network has failed or all other members are down.",
             false => "",
         };
-        if known.is_some_and(|it| it.what.rule == "degraded") {
+        if known.is_some_and(|known| known.what.rule == "degraded") {
             return format!(
                 "{name} is the local node. It was evicted because most packets to or from it are \
                  lost, and will rejoin once its probes succeed."
@@ -71,17 +78,20 @@ fn verdict(
         }
         return format!("{name} is the local node.{alone}");
     }
+
     if member.stored {
         return format!(
             "{name} was last seen at {since}, before this node restarted, and has not been heard \
              from since."
         );
     }
-    let what = known.map(|it| &it.what);
+
+    let what = known.map(|known| &known.what);
     if let Some(decision) = decision.filter(|_| what.is_none_or(is_received)) {
         let local = what.map_or_else(String::new, |what| local_view(member, what));
         return decided_elsewhere(member, decision) + &local;
     }
+
     let Some(Explained { at, what }) = known else {
         return format!(
             "{name} is {} according to gossip received at {since}. This node has no probe \
@@ -143,17 +153,20 @@ fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
         .by
         .as_ref()
         .map_or("a former member", |by| by.as_str());
-    let names: Vec<&str> = decision.witnesses.iter().map(|it| it.as_str()).collect();
-    let witnesses = match (
-        names.len(),
-        decision.witness_count.saturating_sub(names.len()),
-    ) {
+    let names: Vec<&str> = decision
+        .witnesses
+        .iter()
+        .map(|name| name.as_str())
+        .collect();
+    let unnamed = decision.witness_count.saturating_sub(names.len());
+    let witnesses = match (names.len(), unnamed) {
         (0, 0) => "no peer".to_owned(),
         (0, 1) => "1 peer".to_owned(),
         (0, count) => format!("{count} peers"),
         (_, 0) => names.join(", "),
         (_, more) => format!("{} and {more} more", names.join(", ")),
     };
+
     format!(
         "{} is {}: {by} decided this at phi {:.1}, confirmed by {witnesses}.",
         member.name, member.status, decision.phi
@@ -194,6 +207,7 @@ fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
         format!(" (round trip {:.1} ms)", trip.as_secs_f64() * 1000.0)
     });
     let time = timestamp(before(at, what.rule_ago.unwrap_or_default()));
+
     let since = match (reached_by(what), &what.case) {
         (Some((relay, ago)), _) => format!(
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
@@ -229,7 +243,8 @@ fn decided(
     what: &Explanation,
     time: SystemTime,
 ) -> String {
-    let (name, status) = (&member.name, member.status);
+    let name = &member.name;
+    let status = member.status;
     if evidence.rule == "degraded" {
         return format!(
             "{name} is {}: this node evicted it at {} because most packets to or from it are \
@@ -240,6 +255,7 @@ fn decided(
             evidence.phi
         );
     }
+
     let silence = evidence.silence.as_secs_f64();
     let mut text = format!(
         "{name} is {}: this node decided this at {} after {silence:.1} s without an ack",
@@ -253,6 +269,7 @@ fn decided(
         let _ = write!(text, "; {}", confirmations(report));
     }
     text.push('.');
+
     if status == Status::Suspect && member.maintenance_until.is_none() {
         let tolerance = what.thresholds.pause_tolerance.as_secs_f64();
         let _ = write!(
