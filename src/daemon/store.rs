@@ -145,6 +145,7 @@ impl SqliteStore {
         let lock = lock(dir)?;
         let path = dir.join(database::FILE);
         let found = database::find(&path)?;
+
         let last = found.as_ref().map(|found| found.identity.clone());
         let generation = match &last {
             Some(last) => next_generation(last.generation, now_unix_seconds, &path)?,
@@ -155,13 +156,15 @@ impl SqliteStore {
             node_id: last.as_ref().map_or_else(random, |last| last.node_id),
             generation,
         };
+
         let failed = |error: WriteError| StoreError::File {
             path: path.clone(),
             reason: error.to_string(),
         };
         let (mut connection, mut restored, stored_at) = match found {
             Some(found) => {
-                let (stored, mut restored) = (&found.identity.cluster, found.restored);
+                let stored = &found.identity.cluster;
+                let mut restored = found.restored;
                 check_cluster(stored, cluster, &path, || {
                     !restored.members.is_empty() || !restored.user_events.is_empty()
                 })?;
@@ -178,10 +181,12 @@ impl SqliteStore {
                 (connection, Restored::default(), Vec::new())
             }
         };
+
         rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
         let has_crashed = last.is_some() && restored.next_event_id.is_none();
         let shutdown_mark = (!has_crashed).then(|| restored.next_event_id.unwrap_or(NO_EVENT_ID));
         restored.next_event_id.take_if(|id| *id == NO_EVENT_ID);
+
         let medium = Medium::File(path.clone());
         let mut store =
             Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
@@ -222,7 +227,8 @@ impl SqliteStore {
         lock: Option<File>,
     ) -> Result<Self, WriteError> {
         let shared = Arc::new(Shared::new(clock::Clock::resume(&connection)?));
-        let (node_id, generation) = (identity.node_id, identity.generation);
+        let node_id = identity.node_id;
+        let generation = identity.generation;
         let first_second = match &medium {
             Medium::Memory => FirstSecond::of(Generation(generation)),
             Medium::File(_) => FirstSecond::passed(),
@@ -230,6 +236,7 @@ impl SqliteStore {
         if matches!(medium, Medium::File(_)) {
             shared.retention().bytes = Some(retention::DISK_BYTES_DEFAULT);
         }
+
         shared.progress().oldest = retention::oldest_id(&connection)?;
         #[cfg(feature = "status")]
         {
@@ -246,10 +253,12 @@ impl SqliteStore {
         let origins = event_rows::read_origins(&connection)?;
         let handed_over = handover_row::read(&connection)?;
         let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
+
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
         let thread = writer.spawn(received)?;
+
         Ok(SqliteStore {
             previous_generation: None,
             has_crashed: false,
@@ -350,7 +359,11 @@ impl SqliteStore {
             return Ok(());
         }
         let request = Request::Task(Box::new(task), ticket);
-        let Some(Err(error)) = self.requests.as_ref().map(|it| it.try_send(request)) else {
+        let Some(Err(error)) = self
+            .requests
+            .as_ref()
+            .map(|sender| sender.try_send(request))
+        else {
             return Ok(());
         };
         match (error, watchdog.release(&[ticket]).pop().flatten()) {
@@ -376,11 +389,16 @@ impl SqliteStore {
     /// Waits up to five seconds for the disk.
     pub fn close(&self) {
         let (done, wait) = sync_channel(1);
-        let (deadline, mut request) = (Instant::now() + TIMEOUT, Request::Close { done });
+        let deadline = Instant::now() + TIMEOUT;
+        let mut request = Request::Close { done };
         let left = || deadline.saturating_duration_since(Instant::now());
         // A hanging disk leaves the queue full.
         let is_sent = loop {
-            match self.requests.as_ref().map(|it| it.try_send(request)) {
+            match self
+                .requests
+                .as_ref()
+                .map(|sender| sender.try_send(request))
+            {
                 Some(Err(TrySendError::Full(_))) if left().is_zero() => break false,
                 Some(Err(TrySendError::Full(refused))) => request = refused,
                 _ => break true,

@@ -260,18 +260,18 @@ impl<'a> Batch<'a> {
         let Some((key, mut held)) = event.key.zip(held.transpose()?.flatten()) else {
             return self.append(Logged::User(event)).map(drop);
         };
+
         let age = self.now.duration_since(held.logged_at).unwrap_or_default();
         if event.reuses_expired_key(&held.earliest, age) {
             self.release(key)?;
             return self.append(Logged::User(event)).map(drop);
         }
+
         event_rows::write_user_event(self.transaction, &event, self.now, self.journal.now, None)?;
         self.work.copies.push(Arc::clone(&event));
-        match KeyContest::judge(
-            &mut held.earliest,
-            &event,
-            content_of(&event) == held.content,
-        ) {
+
+        let has_same_content = content_of(&event) == held.content;
+        match KeyContest::judge(&mut held.earliest, &event, has_same_content) {
             KeyContest::Duplicate => {
                 winner_rows::write_earliest(self.transaction, key, held.earliest)
             }
@@ -372,6 +372,7 @@ impl<'a> Batch<'a> {
         {
             return Ok(outcome);
         }
+
         let offer = match (draft, place) {
             (Ok(draft), Ok(place)) => match self.existing(&draft)? {
                 // Not stored: the key belongs to another request, which may still be retried.
@@ -382,6 +383,7 @@ impl<'a> Batch<'a> {
             (Ok(_), Err(refusal)) => return Ok(Outcome::Done(refusal)),
             (Err(wrong), _) => Err(wrong),
         };
+
         let token = match &keyed {
             Some(keyed) => match self.claim(keyed, key_rows::LEASE)? {
                 Ok(token) => Some((keyed, token)),
@@ -389,12 +391,14 @@ impl<'a> Batch<'a> {
             },
             None => None,
         };
+
         let event = offer.as_ref().ok().and_then(|(draft, ..)| draft.key);
         let answer = match offer {
             Ok((_, _, Some(Existing::Same(accepted)))) => render(&Verdict::Accepted(accepted)),
             Ok((draft, place, _)) => render(&Verdict::Accepted(self.log_own(draft, place)?)),
             Err(wrong) => wrong,
         };
+
         if let Some((keyed, token)) = token {
             key_rows::complete(self.transaction, keyed, token, &answer, event)?;
             self.work.count.bytes += answer_bytes(keyed, &answer);

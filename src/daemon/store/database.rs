@@ -134,6 +134,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         path: path.into(),
         reason,
     };
+
     match header(path).map_err(|error| failed(error.to_string()))? {
         Header::Absent => return Ok(None),
         Header::Foreign => return Err(StoreError::Foreign { path: path.into() }),
@@ -143,6 +144,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
                 // A restored backup. SQLite would apply the previous database's WAL to it.
                 files::move_stale_wal(path).map_err(|error| failed(error.to_string()))?;
             }
+
             let opened = match committed_schema(path) {
                 Ok(schema) => {
                     check_schema(path, schema)?;
@@ -158,6 +160,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         }
         Header::Damaged => tracing::error!("the database is damaged: it has no valid header"),
     }
+
     let kept = files::move_aside(path).map_err(|error| failed(error.to_string()))?;
     tracing::error!(
         kept = %kept.display(),

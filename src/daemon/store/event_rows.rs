@@ -138,6 +138,7 @@ fn scan(
          where id between ?1 and ?2 and (id >= ?3 or not {IS_ROUTINE})
          order by 10 {order}"
     ))?;
+
     let mut rows = statement.query([*ids.start(), *ids.end(), routine_from].map(clamped))?;
     while let Some(row) = rows.next()? {
         let id = unsigned(row, 9)?;
@@ -151,7 +152,8 @@ fn scan(
                 })
             }
             None => {
-                let (what, time) = (Logged::User(user_event(row)?.into()), time(row.get(8)?));
+                let what = Logged::User(user_event(row)?.into());
+                let time = time(row.get(8)?);
                 let bytes = what.payload_bytes();
                 visit(LogEntry { id, time, what }, bytes, stored_at(row)?)
             }
@@ -191,12 +193,14 @@ pub(super) fn read_log(
     connection: &Connection,
     now: Reading,
 ) -> rusqlite::Result<(Vec<LogEntry>, Recent)> {
-    let (mut entries, mut events) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut events = Vec::new();
     let mut budget = Budget {
         entries: EVENTS_MAX,
         bytes: EVENT_BYTES_MAX,
     };
     let cutoff = now.before(RECENT);
+
     let routine_from = routine_rows::start_of_newest(connection, EVENTS_MAX)?;
     scan(
         connection,
@@ -204,7 +208,9 @@ pub(super) fn read_log(
         routine_from,
         Order::NewestFirst,
         |entry, _, at| {
-            if let (Logged::User(event), true) = (&entry.what, at >= cutoff) {
+            if let Logged::User(event) = &entry.what
+                && at >= cutoff
+            {
                 events.push((Arc::clone(event), at));
             }
             let more = entry.what.is_routine() || budget.spend(entry.what.payload_bytes());
@@ -213,6 +219,7 @@ pub(super) fn read_log(
         },
     )?;
     entries.reverse();
+
     let mut statement = connection.prepare(&format!(
         "select {COLUMNS} from user_event where log_id is null and kept_ms - lag_ms >= ?1
          order by kept_ms desc"
@@ -224,6 +231,7 @@ pub(super) fn read_log(
         }
         events.push((copy.into(), at));
     }
+
     events.sort_by_cached_key(|(event, _)| (event.generation, event.event_ref()));
     Ok((entries, events))
 }
@@ -276,6 +284,7 @@ pub(super) fn read_range(
             last,
         )
     };
+
     // The log outlives the retention period, so the range may begin with many expired events.
     // Bisect to avoid scanning them.
     let (mut low, mut high) = (clamped(range.first), last.saturating_add(1));
@@ -288,6 +297,7 @@ pub(super) fn read_range(
         }
         probe = low.midpoint(high);
     }
+
     let mut events = Vec::new();
     for event in statement.query_map(from(low), user_event)? {
         let event = event?;

@@ -79,6 +79,7 @@ pub(super) fn take(
              and idempotency.fingerprint = excluded.fingerprint)
          returning 1",
     )?;
+
     let wall = SystemTime::now();
     let now_ms = millis(wall);
     let taken: Option<i64> = statement

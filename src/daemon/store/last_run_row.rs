@@ -36,20 +36,30 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
              begin delete from last_run_limit; end;
          delete from last_run",
     )?;
+
     let view = run.view.as_ref();
     let peers = PEERS
         .iter()
-        .find(|it| Some(it.0) == view.map(|it| it.peers));
-    let left = Vec::from_iter(view.iter().flat_map(|it| &it.left).map(|it| it.as_str()));
-    let forgotten = Vec::from_iter(view.iter().flat_map(|it| &it.forgotten).map(format_peer));
+        .find(|entry| Some(entry.0) == view.map(|view| view.peers));
+    let left = Vec::from_iter(
+        view.iter()
+            .flat_map(|view| &view.left)
+            .map(|name| name.as_str()),
+    );
+    let forgotten = Vec::from_iter(
+        view.iter()
+            .flat_map(|view| &view.forgotten)
+            .map(format_peer),
+    );
     let row = params![
-        peers.map(|it| it.1),
+        peers.map(|&(_, label)| label),
         left.join("\n"),
         forgotten.join("\n"),
         run.has_left,
         run.join.join("\n")
     ];
     transaction.execute("insert into last_run values (?1, ?2, ?3, ?4, ?5)", row)?;
+
     if let Some(view) = view {
         write_limits(transaction, "ephemeral", &view.ephemeral)?;
         write_limits(transaction, "restarting", &view.restarting)?;
@@ -106,16 +116,17 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let query = "select peers, left_members, forgotten, has_left, join_list from last_run";
     let (peers, left, forgotten, has_left, join): (Option<String>, String, String, bool, String) =
         connection.query_row(query, [], |row| row.try_into())?;
-    let peers = PEERS.iter().find(|it| Some(it.1) == peers.as_deref());
+    let peers = PEERS.iter().find(|entry| Some(entry.1) == peers.as_deref());
     let ephemeral = read_limits(connection, "ephemeral")?;
     let restarting = read_limits(connection, "restarting")?;
+
     Ok(LastRun {
         view: peers.map(|&(peers, _)| LastView {
             peers,
             ephemeral,
             restarting,
             forgotten: forgotten.lines().filter_map(parse_peer).collect(),
-            left: left.lines().filter_map(|it| it.parse().ok()).collect(),
+            left: left.lines().filter_map(|line| line.parse().ok()).collect(),
         }),
         has_left,
         join: join.lines().map(String::from).collect(),
@@ -123,7 +134,9 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
 }
 
 fn format_peer(peer: &Remembered) -> String {
-    let (id, generation, silence) = (peer.node_id.0, peer.generation.0, peer.silence.as_secs());
+    let id = peer.node_id.0;
+    let generation = peer.generation.0;
+    let silence = peer.silence.as_secs();
     format!("{} {} {id} {generation} {silence}", peer.name, peer.address)
 }
 

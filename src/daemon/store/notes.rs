@@ -53,9 +53,9 @@ impl Notes {
         let newest = self
             .by_kind
             .values()
-            .flat_map(|it| it.iter().rev().take_while(|it| it.0 > number));
+            .flat_map(|queue| queue.iter().rev().take_while(|entry| entry.0 > number));
         let mut found = Vec::from_iter(newest.cloned());
-        found.sort_by_key(|it| it.0);
+        found.sort_by_key(|entry| entry.0);
         found
     }
 }
@@ -67,6 +67,7 @@ pub(super) fn save(connection: &mut Connection, notes: &Mutex<Notes>) -> rusqlit
     let Some(&(last, _)) = unsaved.last() else {
         return Ok(false);
     };
+
     let transaction = connection.transaction()?;
     transaction.execute_batch(
         "create table if not exists note (
@@ -75,17 +76,19 @@ pub(super) fn save(connection: &mut Connection, notes: &Mutex<Notes>) -> rusqlit
              body text not null
          ) strict",
     )?;
+
     for (number, note) in unsaved {
         let row = params![number, note.kind, serde_json::json!(*note).to_string()];
         transaction
             .prepare_cached("insert or replace into note values (?1, ?2, ?3)")?
             .execute(row)?;
     }
+
     let oldest = Vec::from_iter(
         locked(notes)
             .by_kind
             .values()
-            .filter_map(|it| it.front().cloned()),
+            .filter_map(|queue| queue.front().cloned()),
     );
     for (number, note) in oldest {
         transaction.execute(
@@ -93,6 +96,7 @@ pub(super) fn save(connection: &mut Connection, notes: &Mutex<Notes>) -> rusqlit
             params![number, note.kind],
         )?;
     }
+
     transaction.commit()?;
     locked(notes).saved = last;
     Ok(true)

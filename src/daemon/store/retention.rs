@@ -136,8 +136,10 @@ impl Pruner {
         if excess == 0 {
             return Ok(());
         }
+
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let (mut freed, mut entries) = (0, 0);
+        let mut freed = 0;
+        let mut entries = 0;
         let next = routine_rows::trim(&transaction, self.routine_from, |bytes| {
             freed += bytes + ROW_BYTES;
             entries += 1;
@@ -145,6 +147,7 @@ impl Pruner {
         })?;
         routine_rows::forget_before(&transaction, oldest_id(&transaction)?.unwrap_or(next))?;
         transaction.commit()?;
+
         self.routine_from = next;
         self.routine_bytes = self.routine_bytes.saturating_sub(freed);
         Ok(())
@@ -160,7 +163,7 @@ impl Pruner {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let entries =
             format!("delete from event where id < ?1 returning octet_length(body), {IS_ROUTINE}");
-        for (sql, bound) in [
+        let deletions = [
             (entries.as_str(), id.cast_signed()),
             (
                 "delete from user_event where rowid <=
@@ -173,7 +176,9 @@ impl Pruner {
                  returning length(payload), false",
                 copy_cutoff.0,
             ),
-        ] {
+        ];
+
+        for (sql, bound) in deletions {
             let mut statement = transaction.prepare_cached(sql)?;
             for row in statement.query_map([bound], charge)? {
                 let (bytes, routine) = row?;
@@ -194,14 +199,15 @@ impl Pruner {
         log: &EventLog,
     ) -> rusqlite::Result<Option<u64>> {
         let mut excess = bytes_to_delete(self.bytes, limit);
-        let (mut keep_from, mut entries) = (None, 0);
+        let mut keep_from = None;
+        let mut entries = 0;
         event_rows::scan_log(
             connection,
             0..=u64::MAX,
             Order::OldestFirst,
             |entry, bytes, stored_at| {
                 if stored_at < cutoff {
-                    log.evict_while(|it| it.id <= entry.id);
+                    log.evict_while(|logged| logged.id <= entry.id);
                 } else if excess == 0 {
                     return false;
                 }

@@ -25,6 +25,7 @@ pub(super) fn trim(
              first_id integer not null
          ) strict",
     )?;
+
     let mut runs: Vec<Range<i64>> = Vec::new();
     let mut statement = transaction.prepare(&format!(
         "select id, octet_length(body) from event where id >= ?1 and {IS_ROUTINE} order by id"
@@ -39,6 +40,7 @@ pub(super) fn trim(
             break;
         }
     }
+
     let mut delete = transaction.prepare("delete from event where id >= ?1 and id < ?2")?;
     let mut extend = transaction
         .prepare("update or replace event_trimmed set next_id = ?2 where next_id = ?1")?;

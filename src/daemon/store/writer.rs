@@ -120,6 +120,7 @@ impl Writer {
         let count = key_rows::measure(&connection)?;
         shared.progress().keys = count.keys;
         let (.., seen) = rows::read_node(&connection)?;
+
         Ok(Writer {
             lag_ms: shared.clock.now().lag_behind(seen),
             open_files: medium.open_files(),
@@ -235,7 +236,8 @@ impl Writer {
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
                 // An error means that nobody waits any more.
-                let _ = done.send(self.attempt(|it| Ok(it.save_identity(renumbering.as_deref())?)));
+                let _ = done
+                    .send(self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?)));
             }
             Some(Request::Read(read)) => self.read(read),
             Some(Request::Close { done }) => {
@@ -264,20 +266,23 @@ impl Writer {
 
     /// Commits the queued tasks and received items, then replies.
     fn serve(&mut self, inbox: &mut Inbox) {
-        let (arrivals, watchdog) = (self.shared.take_arrivals(), &self.shared.watchdog);
+        let arrivals = self.shared.take_arrivals();
+        let watchdog = &self.shared.watchdog;
         let is_wanted =
             |(task, ticket): &(Task, Ticket)| !task.needs_caller() || watchdog.is_waiting(*ticket);
         let (tasks, tickets): (Vec<_>, Vec<_>) = inbox.tasks.drain(..).filter(is_wanted).unzip();
         if tasks.is_empty() && arrivals.is_empty() {
             return;
         }
+
         let outcome = if self.kept.is_none() {
             Err("no node runs on the store yet".to_owned())
         } else if Instant::now() < self.retry_at {
             Err(self.shared.progress().failure.clone().unwrap_or_default())
         } else {
-            self.attempt(|writer| writer.transact((tasks, &tickets), arrivals.clone()))
+            self.attempt(|writer| writer.transact(tasks, &tickets, arrivals.clone()))
         };
+
         match outcome {
             Ok(answers) => {
                 for (result, caller) in answers {
@@ -290,7 +295,7 @@ impl Writer {
                 callers
                     .into_iter()
                     .flatten()
-                    .for_each(|it| it.refuse(&reason));
+                    .for_each(|caller| caller.refuse(&reason));
             }
         }
     }
@@ -298,7 +303,8 @@ impl Writer {
     /// Commits unsaved member events, received items and tasks in one transaction.
     fn transact(
         &mut self,
-        (tasks, tickets): (Vec<Task>, &[Ticket]),
+        tasks: Vec<Task>,
+        tickets: &[Ticket],
         arrivals: Vec<Incoming>,
     ) -> Result<Answers, WriteError> {
         let undoable = Vec::from_iter(tasks.iter().map(Task::can_be_undone));
@@ -309,12 +315,14 @@ impl Writer {
         let Some(reservation) = kept.events.reserve() else {
             return Err(WriteError::Detached);
         };
+
         let began = Instant::now();
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         doubt::undo(&transaction, self.doubt.as_ref())?;
         let targets = self.shared.targets();
         let journal = Journal::new(&transaction, &targets, &kept, &self.shared);
         journal.catch_up(&kept, self.written.event)?;
+
         let context = BatchContext {
             journal,
             local: &kept.local,
@@ -332,17 +340,23 @@ impl Writer {
         let output = tasks.into_iter().map(|task| batch.run(task));
         let output = output.collect::<rusqlite::Result<Vec<TaskResult>>>()?;
         let work = batch.finish()?;
+
         let committing = Instant::now();
         self.doubt = Some(Doubt::of(&work, reservation.first(), self.doubt.take()));
         transaction.commit()?;
         self.shared
             .committed(committing - began, committing.elapsed());
+
         let callers = self.shared.watchdog.release(tickets);
-        let mut needed = callers.iter().zip(undoable).filter(|it| it.1);
+        let mut needed = callers
+            .iter()
+            .zip(undoable)
+            .filter(|&(_, can_be_undone)| can_be_undone);
         if needed.any(|(caller, _)| caller.is_none()) {
             // A caller was refused, so the next write undoes this commit.
             return Err(WriteError::Overdue);
         }
+
         self.doubt = None;
         self.publish(work, reservation, &kept);
         Ok(output.into_iter().zip(callers).collect())
@@ -409,16 +423,15 @@ impl Writer {
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
-        let renumbered = renumbering.and_then(|it| {
-            let sequence = self.marks.upto(&it.first);
-            Some((
-                it,
-                it.apply(&EventRef {
-                    sequence,
-                    ..it.first
-                })?,
-            ))
+        let renumbered = renumbering.and_then(|renumbering| {
+            let sequence = self.marks.upto(&renumbering.first);
+            let last = renumbering.apply(&EventRef {
+                sequence,
+                ..renumbering.first
+            })?;
+            Some((renumbering, last))
         });
+
         let transaction = connection.transaction()?;
         rows::write_node(&transaction, &self.identity)?;
         if renumbering.is_some() {
@@ -429,6 +442,7 @@ impl Writer {
             event_rows::renumber(&transaction, &kept.local, renumbering, &last)?;
         }
         transaction.commit()?;
+
         if let Some((renumbering, last)) = renumbered {
             self.marks.rewind(&renumbering.first);
             self.marks.advance(&last);
@@ -441,12 +455,14 @@ impl Writer {
         let Some(kept) = self.kept.clone() else {
             return Ok(());
         };
+
         let is_recovering =
             self.failing > 0 || !self.written.marks || self.shared.watchdog.is_failing();
         if is_recovering || Instant::now() >= self.flush_at || self.shared.must_save(&kept.events) {
             self.save_events(&kept)?;
             self.flush_at = Instant::now() + FLUSH_PERIOD;
         }
+
         #[cfg(feature = "status")]
         if let (Medium::File(_), Some(connection)) = (&self.medium, &mut self.connection)
             && Instant::now() >= self.notes_at
@@ -454,6 +470,7 @@ impl Writer {
         {
             self.notes_at = Instant::now() + FLUSH_PERIOD;
         }
+
         self.prune(&kept)?;
         self.sweep()?;
         let snapshot = kept.snapshot.load();

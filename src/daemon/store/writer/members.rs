@@ -37,6 +37,7 @@ impl Writer {
         if !matches!(self.medium, Medium::File(_)) {
             return Ok(());
         }
+
         // A node that ignores its saved members keeps them until it has joined another cluster.
         if self.written.members.index.is_none()
             && !snapshot.knows_owners()
@@ -44,6 +45,7 @@ impl Writer {
         {
             return Ok(());
         }
+
         let seen = self.written.members.seen;
         let run = locked(&self.shared.last_run).clone();
         let is_run_new = self.written.members.run.as_ref() != Some(&run);
@@ -51,6 +53,7 @@ impl Writer {
         if self.written.members.index == Some(snapshot.index) && !due {
             return Ok(());
         }
+
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
@@ -65,10 +68,9 @@ impl Writer {
             self.written.members.index = Some(snapshot.index);
             return Ok(());
         }
-        let (members, held) = (
-            BTreeMap::from_iter(member_rows(snapshot)),
-            BTreeMap::from_iter(held),
-        );
+
+        let members = BTreeMap::from_iter(member_rows(snapshot));
+        let held = BTreeMap::from_iter(held);
         let transaction = connection.transaction()?;
         if self.written.members.index.is_none() {
             // The snapshot includes every stored member that is still wanted.
@@ -82,6 +84,7 @@ impl Writer {
         for name in held.keys().filter(|name| !members.contains_key(*name)) {
             rows::delete_member(&transaction, name)?;
         }
+
         rows::note_time(&transaction, self.shared.clock, None)?;
         if members != held {
             stamps::stamp_members(&transaction)?;
@@ -90,6 +93,7 @@ impl Writer {
             last_run_row::write(&transaction, &run)?;
         }
         transaction.commit()?;
+
         self.written.members = WrittenMembers {
             rows: member_rows(snapshot)
                 .map(|(name, row)| (name.clone(), row))
