@@ -84,12 +84,11 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
         Purpose::Load => file.one_and_many(one, many),
         Purpose::Import => file.one_and_many(many, one),
     };
+
     let mut checks = Vec::new();
     for fields in objects("check", "checks")? {
-        let (id, named) = (
-            id_of(&fields),
-            fields.search("ServiceID").map(str::to_owned),
-        );
+        let id = id_of(&fields);
+        let named = fields.search("ServiceID").map(str::to_owned);
         let check = separate_check(fields, Source::File);
         checks.push(Entry {
             label: format!("check {id}"),
@@ -98,14 +97,16 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
             content: check.map(|(_, check)| Content::Check(check.into())),
         });
     }
+
     let mut entries = Vec::new();
     for fields in objects("service", "services")? {
         add_service(fields, purpose, &mut entries);
     }
+
     // An unusable check that names no instance counts for all of those in its file.
     if checks
         .iter()
-        .any(|it| it.content.is_err() && it.checks_of.is_none())
+        .any(|check| check.content.is_err() && check.checks_of.is_none())
     {
         for entry in &mut entries {
             if let Ok(Content::Service(service)) = &entry.content {
@@ -113,6 +114,7 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
             }
         }
     }
+
     entries.extend(checks);
     Ok(entries)
 }
@@ -139,15 +141,18 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
             content: Err(NO_MESH.into()),
         });
     }
+
     let checks: Vec<_> = match fields.one_and_many("Check", "Checks") {
         Ok(checks) => checks
             .into_iter()
-            .map(|it| check(it, Source::File))
+            .map(|object| check(object, Source::File))
             .collect(),
         Err(problem) => vec![Err(problem)],
     };
     let checks_of = (!checks.is_empty()).then(|| id.clone());
-    let (is_complete, mut usable) = (checks.iter().all(Result::is_ok), Vec::new());
+
+    let is_complete = checks.iter().all(Result::is_ok);
+    let mut usable = Vec::new();
     for (number, check) in (1..).zip(checks) {
         match check {
             Ok(mut check) => {
@@ -169,14 +174,15 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
             }),
         }
     }
-    let definition = service(fields, Source::File).map(|it| Definition {
+
+    let definition = service(fields, Source::File).map(|definition| Definition {
         checks: usable,
-        ..it
+        ..definition
     });
     entries.push(Entry {
         label: service_label(&id),
         id: (id != UNNAMED).then_some(Id::Service(id)),
         checks_of,
-        content: definition.map(|it| Content::Service(it.into())),
+        content: definition.map(|definition| Content::Service(definition.into())),
     });
 }

@@ -161,7 +161,10 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
     let agent_only = [
         (
             "a webhook secret",
-            config.recipients.iter().any(|it| it.keys.is_some()),
+            config
+                .recipients
+                .iter()
+                .any(|recipient| recipient.keys.is_some()),
         ),
         (
             "a service or check definition",
@@ -195,6 +198,7 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
             reason,
         ));
     }
+
     let resolve = |key: &str, spec: &AddressSpec, port| {
         let place = Location::Flag(format!("--{key}"));
         spec.listen_address(port).map_err(|error| {
@@ -207,6 +211,7 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
         .advertise
         .as_ref()
         .map(|spec| resolve("advertise", spec, bind.port()));
+
     Ok(Settings {
         bind,
         advertise: advertise.transpose()?,

@@ -27,6 +27,7 @@ fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), S
     if !matches!(key.kind, Kind::List(_)) {
         return raw.add(key, Value { text, place });
     }
+
     // Filters and commands contain commas.
     let separator = if key.name == "event_handler" {
         '\n'
@@ -47,6 +48,7 @@ fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), S
             );
             return Err(SettingsError::at(&place, problem));
         }
+
         previous = item;
         let value = Value {
             text: item.into(),

@@ -43,6 +43,7 @@ pub(super) fn read(
                 path.display()
             ));
         }
+
         for file in files {
             if file != path && consul::has_hcl_name(&file) {
                 optional.push(file);
@@ -51,6 +52,7 @@ pub(super) fn read(
             }
         }
     }
+
     let mut raw = raw.overridden_by(overrides.clone());
     if !optional.is_empty() {
         merge_optional(&optional, phase, &mut raw);
@@ -72,25 +74,29 @@ pub(super) fn read_only(
             }
             let bytes = contents(&path, Phase::Startup).ok()?;
             let text = String::from_utf8_lossy(&bytes);
+
             // Lines are parsed one by one, so that a syntax error hides no other.
             let mut lines = text
                 .lines()
-                .take_while(|it| !it.trim_start().starts_with('['));
+                .take_while(|line| !line.trim_start().starts_with('['));
             while let Some(line) = lines.next() {
-                let mut text = line.to_owned();
-                let name = text
+                let mut statement = line.to_owned();
+                let name = statement
                     .split_once('=')
-                    .map(|it| it.0.trim_start_matches('\u{feff}').trim());
-                if name.is_some_and(|it| names.contains(&it)) {
+                    .map(|(name, _)| name.trim_start_matches('\u{feff}').trim());
+                if name.is_some_and(|name| names.contains(&name)) {
                     // An array may continue on further lines.
                     for line in lines.clone().take(ARRAY_LINES_MAX) {
-                        if DeTable::parse(&text).is_ok() {
+                        if DeTable::parse(&statement).is_ok() {
                             break;
                         }
-                        text = format!("{text}\n{line}");
+                        statement = format!("{statement}\n{line}");
                     }
-                    let (path, text) = (&path, &text);
-                    File { path, text }.merge_into(&mut raw).ok()?;
+                    let file = File {
+                        path: &path,
+                        text: &statement,
+                    };
+                    file.merge_into(&mut raw).ok()?;
                 }
             }
         }
@@ -138,7 +144,9 @@ fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>, Vec<OsStr
     if !path.is_dir() {
         return Ok((vec![path.into()], Vec::new()));
     }
-    let (mut files, mut skipped) = (Vec::new(), Vec::new());
+
+    let mut files = Vec::new();
+    let mut skipped = Vec::new();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
@@ -151,6 +159,7 @@ fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>, Vec<OsStr
             skipped.push(entry.file_name());
         }
     }
+
     files.sort();
     skipped.sort();
     Ok((files, skipped))
@@ -233,9 +242,11 @@ impl File<'_> {
                 .iter()
                 .try_for_each(|entry| consul::add(self.path, entry, raw));
         }
+
         let table = DeTable::parse(self.text).map_err(|error| self.syntax_error(&error))?;
         let mut entries: Vec<_> = table.get_ref().iter().collect();
         entries.sort_by_key(|(name, _)| name.span().start);
+
         for (name, value) in entries {
             if name.get_ref() == undecided::KEY {
                 let problem = undecided::problem(value.get_ref());
@@ -253,11 +264,13 @@ impl File<'_> {
                 services::read(name.get_ref(), value, |span| self.place(span), raw)?;
                 continue;
             }
+
             let key = find(name.get_ref())
                 .map_err(|problem| SettingsError::at(&self.place(name.span()), problem))?;
             let values = self.values(key, value)?;
             let before = self.text.get(..name.span().start).unwrap_or_default();
-            if before.trim_end_matches(' ').ends_with('[') {
+            let is_table_header = before.trim_end_matches(' ').ends_with('[');
+            if is_table_header {
                 raw.warnings.extend(
                     values
                         .iter()
@@ -377,7 +390,8 @@ impl File<'_> {
     }
 
     fn wrong_type(&self, key: &Key, value: &Spanned<DeValue<'_>>) -> SettingsError {
-        let (name, kind) = (key.file_key(), value.get_ref().type_str());
+        let name = key.file_key();
+        let kind = value.get_ref().type_str();
         let reason = format!("unexpected {kind}; write it like {name} = {}", sample(key));
         SettingsError::value(&self.place(value.span()), key, &reason)
     }
@@ -386,7 +400,8 @@ impl File<'_> {
 /// Warns of a setting written below a header such as `[tags]`, where TOML makes it a tag.
 fn misplaced_setting(table: &Key, value: &Value) -> Option<String> {
     let name = find(value.item_key()).ok()?.file_key();
-    let (place, table) = (&value.place, table.file_key());
+    let place = &value.place;
+    let table = table.file_key();
     Some(format!(
         "{place}: {name} is part of [{table}], not a setting; move it above [{table}], or write \
          {table} = {{ ... }} if this is intended"

@@ -245,7 +245,9 @@ impl Import {
         if is_cloud_auto_join(text) {
             return self.set(option, name, text);
         }
-        let (product, port) = (self.product, self.product.gossip_port());
+
+        let product = self.product;
+        let port = product.gossip_port();
         // A join address may be written as NODE/HOST:PORT.
         let address = text
             .rsplit('/')
@@ -253,6 +255,7 @@ impl Import {
             .filter(|_| name == "join")
             .unwrap_or(text)
             .trim();
+
         let has_port = address.contains("]:") || address.matches(':').count() == 1;
         match address
             .strip_suffix(&format!(":{port}"))

@@ -60,15 +60,11 @@ pub(super) fn read(
         } else {
             let mut spec: CheckSpec = deserialize(table.clone()).map_err(at)?;
             spec.id = spec.id.or_else(|| spec.name.clone());
-            if spec.id.is_none()
-                || raw
-                    .definitions
-                    .checks
-                    .iter()
-                    .any(|(_, other)| other.spec.id == spec.id)
-            {
+            let checks = &raw.definitions.checks;
+            if spec.id.is_none() || checks.iter().any(|(_, other)| other.spec.id == spec.id) {
                 return Err(invalid("give each node check its own name or id".into()));
             }
+
             let check = spec
                 .validate_allowing_commands()
                 .map_err(|error| invalid(error.to_string()))?;
@@ -95,7 +91,8 @@ fn deserialize<T: DeserializeOwned>(
 ) -> Result<T, (Range<usize>, String)> {
     let span = table.span();
     serde_path_to_error::deserialize(table.into_deserializer()).map_err(|error| {
-        let (path, error) = (error.path(), error.inner());
+        let path = error.path();
+        let error = error.inner();
         let problem = match path.iter().next() {
             Some(_) => format!("{}: {}", without_header_name(path), error.message()),
             None => error.message().to_owned(),

@@ -120,6 +120,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
             attempts: ATTEMPTS_DEFAULT,
         };
         let mut recipient = Recipient::from(target);
+
         // The format decides which kinds are valid, so it is read first.
         let mut fields: Vec<_> = fields.iter().collect();
         fields.sort_by_key(|(key, _)| key.get_ref() != "format");
@@ -129,6 +130,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
                 SettingsError::at(&(self.place)(value.span()), text)
             })?;
         }
+
         let target = &recipient.target;
         let missing = match &target.action {
             _ if target.name.is_empty() => Some("name = \"NAME\""),
@@ -173,6 +175,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Res
     }
     let kinds = serf_kinds(filters.split_terminator(','))
         .map_err(|problem| format!("{problem}; put *= before a command that contains ="))?;
+
     // The name identifies pending deliveries, so it must not depend on the handler's position.
     let hash = keyed_hash(NAME_HASH_DOMAIN, text.as_bytes()) >> 32;
     let target = Target {
@@ -188,7 +191,8 @@ pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Res
         timeout: TIMEOUT_MAX,
         attempts: SERF_ATTEMPTS,
     };
-    if targets.iter().any(|it| it.target == target) {
+
+    if targets.iter().any(|other| other.target == target) {
         return Ok(());
     }
     add(targets, target.into())
@@ -256,6 +260,7 @@ fn set(
         }
         (unknown, action) => return Err(unknown_key(unknown, action)),
     }
+
     if let (Action::Webhook { headers, .. }, Some(_)) = (&target.action, keys) {
         check_not_set(headers, &SIGNATURE_HEADERS)?;
     }
@@ -332,9 +337,11 @@ fn pairs(prefix: &str, value: &DeValue<'_>) -> Result<BTreeMap<String, String>, 
             value.type_str()
         ));
     };
+
     let mut all = BTreeMap::new();
     for (key, value) in fields {
-        let (key, value) = (format!("{prefix}{}", key.get_ref()), value.get_ref());
+        let key = format!("{prefix}{}", key.get_ref());
+        let value = value.get_ref();
         if key.len() > KEY_BYTES_MAX {
             return Err(format!(
                 "a key is longer than {KEY_BYTES_MAX} bytes; shorten it"

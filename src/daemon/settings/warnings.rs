@@ -18,6 +18,7 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
     let mut warnings = raw.warnings.clone();
     let mut profiles = [Profile::Lan, Profile::Wan, Profile::Local].into_iter();
     warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
+
     if let Some(Value { place, .. }) = raw.last("dns")
         && config.protects_reads()
         && config.dns.possible().any(|dns| !dns.ip().is_loopback())
@@ -27,6 +28,7 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
              client; bind it to a loopback address or firewall it"
         ));
     }
+
     if let Some(Value { place, .. }) = raw.last("dns_forward_from")
         && config.recursors.is_empty()
     {
@@ -34,6 +36,7 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
             "{place}: dns_forward_from has no effect without recursors; set them"
         ));
     }
+
     if let Some(Value { place, .. }) = raw.last("http_write_from")
         && refuses_local_writes(config)
     {
@@ -42,6 +45,7 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
              anything; add 127.0.0.1"
         ));
     }
+
     for Value { text, place } in raw.all("tag") {
         warnings.extend(tag_list_warning(text).map(|warning| format!("{place}: {warning}")));
     }
@@ -61,7 +65,7 @@ fn refuses_local_writes(config: &AgentConfig) -> bool {
     let is_listed = |ip| config.http_write_from.scopes_of(ip).is_some();
     config.http_writes != HttpWrites::Off
         && !config.http_security.authenticates()
-        && config.http.known().any(|it| is_local(it.ip()))
+        && config.http.known().any(|address| is_local(address.ip()))
         && !is_listed(Ipv4Addr::LOCALHOST.into())
         && !is_listed(Ipv6Addr::LOCALHOST.into())
 }
@@ -113,6 +117,7 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
             key.name
         ))
     });
+
     let programs = raw
         .recipients
         .iter()
@@ -120,21 +125,25 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
             let Action::Program { command } = &target.action else {
                 return None;
             };
-            let (name, program) = (&target.name, command.first()?);
+            let name = &target.name;
+            let program = command.first()?;
             (!is_runnable(program)).then(|| {
                 format!("handler {name:?}: program {program:?} is missing or not executable")
             })
         });
-    let secrets = raw.recipients.iter().filter_map(|it| {
-        let error = it.keys.as_ref()?.load().err()?;
-        Some(format!("webhook {:?}: {error}", it.target.name))
+
+    let secrets = raw.recipients.iter().filter_map(|recipient| {
+        let error = recipient.keys.as_ref()?.load().err()?;
+        Some(format!("webhook {:?}: {error}", recipient.target.name))
     });
+
     let seeds = raw.last("join_command").and_then(|Value { text, place }| {
         let program = first_program(text).filter(|program| !is_runnable(program))?;
         Some(format!(
             "{place}: join_command: program {program:?} is missing or not executable"
         ))
     });
+
     files.chain(programs).chain(secrets).chain(seeds).collect()
 }
 
@@ -145,7 +154,7 @@ fn first_program(command: &str) -> Option<&str> {
     let is_plain = word
         .chars()
         .all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    (is_plain && !SHELL_WORDS.split(' ').any(|it| it == word)).then_some(word)
+    (is_plain && !SHELL_WORDS.split(' ').any(|reserved| reserved == word)).then_some(word)
 }
 
 /// The values of the settings whose placeholder is `value_name`.

@@ -44,13 +44,16 @@ pub(super) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
             false => format!("{name}.{}", key.to_ascii_lowercase()),
         };
         match (is_map || SECTIONS.contains(&name.as_str()), value) {
-            (true, Value::Array(blocks)) => {
-                flatten(blocks.into_iter().map(|it| (name.clone(), it)).collect())
-            }
+            (true, Value::Array(blocks)) => flatten(
+                blocks
+                    .into_iter()
+                    .map(|block| (name.clone(), block))
+                    .collect(),
+            ),
             (true, Value::Object(block)) => flatten(
                 block
                     .into_iter()
-                    .map(|(key, it)| (option(key), it))
+                    .map(|(key, value)| (option(key), value))
                     .collect(),
             ),
             (_, value) => vec![(name, value)],
@@ -99,7 +102,7 @@ impl Import {
         self.convert_listeners(&mut options, &access);
         let port = self.convert_gossip(&mut options);
         self.set_ttl(&options);
-        for (option, value) in options.iter().filter(|it| it.0 != DEFAULT_TTL) {
+        for (option, value) in options.iter().filter(|entry| entry.0 != DEFAULT_TTL) {
             self.convert_consul_option(option, value, &port);
         }
     }
@@ -109,6 +112,7 @@ impl Import {
         if let Some(key) = option.strip_prefix("node_meta.") {
             return self.set_tag(option, key, value);
         }
+
         match (option, value) {
             ("datacenter", Value::String(text)) => {
                 self.set(option, "cluster", &text.to_ascii_lowercase())
@@ -122,11 +126,8 @@ impl Import {
             }
             ("start_join" | "retry_join", Value::String(text)) => {
                 let text = bracketed(text);
-                let port = if text.contains(':') && !text.ends_with(']') {
-                    ""
-                } else {
-                    port
-                };
+                let has_port = text.contains(':') && !text.ends_with(']');
+                let port = if has_port { "" } else { port };
                 self.set_address(option, "join", &format!("{text}{port}"));
             }
             ("dns_config.only_passing", &Value::Bool(on)) => {
@@ -179,7 +180,7 @@ impl Import {
     fn set_ttl(&mut self, options: &Options) {
         let ttls = options
             .iter()
-            .filter(|it| it.0.starts_with(DEFAULT_TTL.trim_end_matches('*')));
+            .filter(|(option, _)| option.starts_with(DEFAULT_TTL.trim_end_matches('*')));
         let ttls = ttls.map(|(_, ttl)| ttl.as_str().unwrap_or_default());
         let shortest = ttls.min_by_key(|ttl| crate::value::duration(ttl).ok());
         if let Some(ttl) = shortest.filter(|_| options.contains_key(DEFAULT_TTL)) {

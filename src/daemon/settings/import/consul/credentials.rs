@@ -85,14 +85,16 @@ impl Import {
         };
         let sign = options
             .iter()
-            .find(|it| is_sign(*it))
-            .map(|it| it.0.clone());
+            .find(|entry| is_sign(*entry))
+            .map(|(name, _)| name.clone());
         let option = match self.take::<bool>(options, "acl.enabled") {
             Some(is_enabled) => is_enabled.then(|| "acl.enabled".to_owned()),
             None => sign,
         }?;
-        let policies = ["acl.default_policy", "acl_default_policy"].map(|it| options.remove(it));
-        let primaries = ["primary_datacenter", "acl_datacenter"].map(|it| options.get(it));
+
+        let policies =
+            ["acl.default_policy", "acl_default_policy"].map(|name| options.remove(name));
+        let primaries = ["primary_datacenter", "acl_datacenter"].map(|name| options.get(name));
         let is_own = |primary| Some(primary) == options.get("datacenter");
         let is_authority = options.get("server") == Some(&Value::Bool(true))
             && primaries.into_iter().flatten().all(is_own);
@@ -101,6 +103,7 @@ impl Import {
             None if is_authority => Policy::Default,
             _ => Policy::Deny,
         };
+
         self.require_key(&option);
         self.require_token(&option, policy != Policy::Allow);
         Some(policy)
@@ -110,7 +113,8 @@ impl Import {
     pub(super) fn convert_https(&mut self, options: &mut Options, access: &Credentials) -> bool {
         let mut find = |name: &str| {
             let places = ["tls.https.", "tls.defaults.", ""];
-            let found = places.map(|it| self.take::<String>(options, &format!("{it}{name}")));
+            let found =
+                places.map(|prefix| self.take::<String>(options, &format!("{prefix}{name}")));
             found.into_iter().flatten().next()
         };
         let [certificate, key, ca, version, ciphers] = [
@@ -121,6 +125,7 @@ impl Import {
             "tls_cipher_suites",
         ]
         .map(&mut find);
+
         if let Some((certificate, key)) = certificate.zip(key) {
             self.set("cert_file", "tls_cert", &certificate);
             self.set("key_file", "tls_key", &key);
@@ -128,7 +133,8 @@ impl Import {
             let decision = "the files name no certificate for HTTPS; set tls_cert and tls_key";
             self.refuse("ports.https", decision);
         }
-        if version.is_some_and(|it| it.ends_with('3')) {
+
+        if version.is_some_and(|version| version.ends_with('3')) {
             let decision = "TLS 1.2 is accepted too; allow that, or put a proxy in front";
             self.refuse("tls_min_version", decision);
         }
@@ -137,6 +143,7 @@ impl Import {
                             proxy in front";
             self.refuse("tls_cipher_suites", decision);
         }
+
         if !access.verifies_clients {
             return false;
         }

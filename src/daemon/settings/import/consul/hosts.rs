@@ -21,7 +21,9 @@ pub(super) fn parse(mut text: &str) -> Vec<Item> {
     let mut items = Vec::new();
     loop {
         text = text.trim_start();
-        let template = text.strip_prefix("{{").and_then(|it| it.split_once("}}"));
+        let template = text
+            .strip_prefix("{{")
+            .and_then(|rest| rest.split_once("}}"));
         let (item, rest) = match template {
             Some((pipeline, rest)) => (selection(pipeline).map(Item::Host), rest),
             None if text.is_empty() => return items,
@@ -30,6 +32,7 @@ pub(super) fn parse(mut text: &str) -> Vec<Item> {
                 (literal(word.trim()), rest)
             }
         };
+
         // Text beside a template changes its result, and control structures span several.
         if !(rest.is_empty() || rest.starts_with(char::is_whitespace)) {
             return vec![Item::Unknown];
@@ -50,8 +53,8 @@ fn literal(word: &str) -> Option<Item> {
 /// The interface or network that a template selects.
 fn selection(pipeline: &str) -> Option<String> {
     let words = |stage| {
-        let words = str::split_whitespace(stage).map(|it| it.trim_matches(['"', '`']));
-        Vec::from_iter(words.filter(|it| !it.is_empty()))
+        let words = str::split_whitespace(stage).map(|word| word.trim_matches(['"', '`']));
+        Vec::from_iter(words.filter(|word| !word.is_empty()))
     };
     let mut stages = Vec::from_iter(pipeline.trim_matches('-').split('|').map(words));
     // One IPv4 address is what rumord takes from an interface or network anyway.
@@ -59,6 +62,7 @@ fn selection(pipeline: &str) -> Option<String> {
         let stage = stage.join(" ").to_ascii_lowercase();
         !["limit 1", "include type ipv4", "exclude type ipv6"].contains(&stage.as_str())
     });
+
     let (kind, value) = match Vec::from_iter(stages.iter().map(Vec::as_slice))[..] {
         [["GetInterfaceIP" | "GetInterfaceIPs", name]] => ("name", *name),
         [
@@ -74,6 +78,7 @@ fn selection(pipeline: &str) -> Option<String> {
         ] if is_private(network) => ("network", *network),
         _ => return None,
     };
+
     match (kind, value) {
         ("name", _) => {
             let name = value.trim_start_matches('^').trim_end_matches('$');
@@ -87,7 +92,7 @@ fn selection(pipeline: &str) -> Option<String> {
 
 fn is_private(network: &str) -> bool {
     let mut private = PRIVATE_NETWORKS.split(' ').flat_map(str::parse::<Network>);
-    (network.parse()).is_ok_and(|network| private.any(|it| it.includes(&network)))
+    (network.parse()).is_ok_and(|network| private.any(|range| range.includes(&network)))
 }
 
 /// Whether `text` is a plain name, and not a regular expression or a variable.
@@ -117,7 +122,10 @@ pub(super) fn local_network(host: &str) -> Option<String> {
         .with_port(0)
         .local_address()?;
     let mut interfaces = if_addrs::get_if_addrs().ok()?.into_iter();
-    match interfaces.find(|it| it.ip() == address.ip())?.addr {
+    match interfaces
+        .find(|interface| interface.ip() == address.ip())?
+        .addr
+    {
         if_addrs::IfAddr::V4(own) if own.ip.is_private() && own.prefixlen < 32 => {
             Some(format!("{}/{}", own.ip & own.netmask, own.prefixlen))
         }

@@ -52,8 +52,10 @@ impl Import {
         let client: String = client.unwrap_or_else(|| LOOPBACK.into());
         let defaults = [("http", 8500), ("https", -1), ("dns", 8600)];
         let [plain, secure, dns] = defaults.map(|(name, default)| {
-            let port = self.take(options, &format!("ports.{name}"));
-            let (port, own) = (port.unwrap_or(default), format!("addresses.{name}"));
+            let port = self
+                .take(options, &format!("ports.{name}"))
+                .unwrap_or(default);
+            let own = format!("addresses.{name}");
             let (option, text) = match self.take(options, &own) {
                 Some(text) => (own, text),
                 None => ("client_addr".into(), client.clone()),
@@ -65,10 +67,11 @@ impl Import {
                 port,
             }
         });
+
         let mut authenticates = access.acl.is_some();
         let http = if secure.items.is_empty() {
             plain
-        } else if plain.items.iter().all(|it| *it == Item::UnixSocket) {
+        } else if plain.items.iter().all(|item| *item == Item::UnixSocket) {
             authenticates |= self.convert_https(options, access);
             secure
         } else {
@@ -77,6 +80,7 @@ impl Import {
             self.skip("ports.https", reason);
             plain
         };
+
         self.set_listener("http", &http);
         self.set_listener("dns", &dns);
         self.allow_own_name(options, &http, &dns);
@@ -116,7 +120,7 @@ impl Import {
 
     /// If HTTP is served only on loopback, DNS gives out that address, which checks the `Host` header.
     fn allow_own_name(&mut self, options: &Options, http: &Listener, dns: &Listener) {
-        let zone = options.get("domain").and_then(|it| it.as_str());
+        let zone = options.get("domain").and_then(|domain| domain.as_str());
         let is_consul = |zone: &str| zone.trim_end_matches('.').eq_ignore_ascii_case("consul");
         let is_local = !http.items.is_empty() && http.remote_hosts().next().is_none();
         if is_local && !dns.items.is_empty() && zone.is_none_or(is_consul) {
@@ -127,17 +131,21 @@ impl Import {
     fn convert_http_rules(&mut self, options: &mut Options, http: &Listener, authenticates: bool) {
         let [blocking, allowing] =
             ["block_endpoints", "allow_write_http_from"].map(|name| format!("http_config.{name}"));
-        let [blocked, writers] = [&blocking, &allowing]
-            .map(|it| self.take::<Vec<String>>(options, it).unwrap_or_default());
+        let [blocked, writers] = [&blocking, &allowing].map(|option| {
+            self.take::<Vec<String>>(options, option)
+                .unwrap_or_default()
+        });
         if http.items.is_empty() {
             return;
         }
-        let is_absent = |path: &String| ABSENT_ROUTES.iter().any(|it| path.starts_with(it));
+
+        let is_absent = |path: &String| ABSENT_ROUTES.iter().any(|route| path.starts_with(route));
         if !blocked.iter().all(is_absent) {
             let decision = "single routes cannot be blocked; limit clients with scopes and \
                             http_reads, or set http_writes to off";
             self.refuse(&blocking, decision);
         }
+
         match (authenticates, writers.is_empty()) {
             (true, true) => {}
             (true, false) => self.refuse(
