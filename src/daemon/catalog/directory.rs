@@ -93,14 +93,17 @@ impl Directory {
             Some(positions) => self.update_origin(positions.iter().map(|&at| &members[at])),
             None => self.update_origin(members.iter()),
         };
+
         let replaced = replaced.filter(|_| !has_moved);
         let names = self.rows.iter().map(|row| &row.name);
         if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
             self.realign(members, &mut changed);
         }
+
         for position in replaced.unwrap_or_else(|| (0..members.len()).collect()) {
             let member = &members[position];
-            let (old, status) = (&self.rows[position], self.status(member));
+            let old = &self.rows[position];
+            let status = self.status(member);
             if has_moved || !old.describes(member, status) {
                 let (new, keys) = Row::new(
                     member,
@@ -115,6 +118,7 @@ impl Directory {
                 self.offer(position, &new, Some((&old, &keys)), &mut changed);
             }
         }
+
         self.record(&changed, index);
         changed
     }
@@ -142,12 +146,12 @@ impl Directory {
 
     /// Returns whether this node is among `members` and has changed its site.
     fn update_origin<'a>(&mut self, mut members: impl Iterator<Item = &'a MemberView>) -> bool {
-        let moved = members.find(|it| it.local && it.site() != Site::of(&self.origin));
+        let moved = members.find(|member| member.local && member.site() != Site::of(&self.origin));
         if let Some(own) = moved {
             self.origin = own
                 .metadata
                 .as_ref()
-                .map(|it| it.user_tags())
+                .map(|metadata| metadata.user_tags())
                 .unwrap_or_default();
         }
         moved.is_some()
@@ -167,18 +171,23 @@ impl Directory {
     /// Adds and removes rows so that they have the names of `members`. Both are sorted by name.
     fn realign(&mut self, members: &[MemberView], changed: &mut BTreeSet<Topic>) {
         let mut kept = vec![None; members.len()];
-        let (mut moved, mut next) = (vec![0; self.rows.len()], 0);
+        let mut moved = vec![0; self.rows.len()];
+        let mut next = 0;
         for (from, row) in std::mem::take(&mut self.rows).into_iter().enumerate() {
             match (next..members.len()).find(|&to| members[to].name >= row.name) {
                 Some(to) if members[to].name == row.name => {
-                    (moved[from], kept[to], next) = (to, Some(row), to + 1);
+                    moved[from] = to;
+                    kept[to] = Some(row);
+                    next = to + 1;
                 }
                 _ => self.withdraw(from, &row, None, changed),
             }
         }
+
         for position in self.providers.values_mut().flatten() {
             *position = moved[*position];
         }
+
         for (position, (member, row)) in members.iter().zip(kept).enumerate() {
             let row = row.unwrap_or_else(|| {
                 let (row, _) = Row::new(

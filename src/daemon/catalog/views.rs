@@ -72,6 +72,7 @@ impl Views {
         let mut state = self.lock();
         let snapshot = load();
         let is_serving = self.authority.may_answer(&snapshot);
+
         if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
             state.snapshot = Arc::downgrade(&snapshot);
             let replaced = state.cursor.advance(&snapshot);
@@ -82,6 +83,7 @@ impl Views {
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
             let is_same_view =
                 directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);
+
             let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
             if is_serving && is_same_view {
                 changed
@@ -91,10 +93,12 @@ impl Views {
             } else {
                 state.watchers.values().for_each(wake);
             }
+
             if !state.has_stopped {
                 self.used.notify_one();
             }
         }
+
         View {
             #[cfg(feature = "daemon")]
             awaits_restarts: self.authority.awaits_restarts(&snapshot),

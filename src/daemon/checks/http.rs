@@ -37,6 +37,7 @@ impl HttpCheck {
         let method = spec.method.as_deref().unwrap_or("GET").parse();
         let method =
             method.map_err(|_| InvalidField::new("method", "expected a method such as GET"))?;
+
         let mut headers = HeaderMap::new();
         for (name, values) in &spec.headers {
             let invalid = || {
@@ -51,6 +52,7 @@ impl HttpCheck {
         }
         // It would replace the default.
         headers.remove(MARKER_HEADER);
+
         let request = Request {
             method,
             url,

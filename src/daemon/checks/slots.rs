@@ -94,6 +94,7 @@ impl CheckSlots {
         // The check keeps its place in this queue across attempts.
         let mut full = pin!(acquire(quota, &self.full, cost));
         let mut next_attempt = Instant::now();
+
         loop {
             let (quota, length, if_abandoned) = self.trial_terms(demand.history);
             let trial = async move {
@@ -105,6 +106,7 @@ impl CheckSlots {
                 held = &mut full => (held, false),
                 held = trial => (held, true),
             };
+
             let started = Instant::now();
             let abandoned = async {
                 if is_trial {
@@ -126,7 +128,9 @@ impl CheckSlots {
                 }
                 () = abandoned => {}
             }
-            (demand.history, next_attempt) = (if_abandoned, started + demand.interval);
+
+            demand.history = if_abandoned;
+            next_attempt = started + demand.interval;
             self.warn();
         }
     }

@@ -99,12 +99,14 @@ pub(super) fn prepare(
         }
         Parsed::Query(question) => question,
     };
+
     let (reply, outcome) = decide(&question, cx, catalog, seed);
     let queries = match cx.recursion {
         Recursion::Off => Vec::new(),
         _ if outcome == DnsOutcome::ForwardFailed => vec![Query::of(&question)],
         _ => completion::queries(cx.zone, &reply.data, question.kind),
     };
+
     let needs_addresses = question.header.rd()
         && matches!(question.kind, Rtype::A | Rtype::AAAA)
         && outcome == DnsOutcome::Answered
@@ -194,7 +196,8 @@ impl Draft {
 
     /// The number of answers that it holds.
     pub(super) fn records(&self) -> usize {
-        self.reply.data.len() + self.fallback.as_ref().map_or(0, |it| it.0.data.len())
+        let fallback = self.fallback.as_ref();
+        self.reply.data.len() + fallback.map_or(0, |fallback| fallback.0.data.len())
     }
 
     /// Encodes the response, given the recursors' `responses` to any of its queries.
@@ -224,8 +227,10 @@ impl Draft {
     }
 
     fn encode(mut self, zone: &Zone) -> Answer {
-        let (question, reply) = (&self.question, &mut self.reply);
+        let question = &self.question;
+        let reply = &mut self.reply;
         let mut written = write(question, reply, (zone, self.serial), self.bytes_max);
+
         // The TC bit means "retry over TCP", so it applies only to UDP.
         if let Some(part) = &mut written
             && part.answers < reply.data.len()
@@ -241,6 +246,7 @@ impl Draft {
                 self.outcome = DnsOutcome::Truncated;
             }
         }
+
         Answer {
             bytes: written.map(|written| written.bytes),
             outcome: self.outcome,
@@ -270,7 +276,7 @@ fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
     };
     is_private
         || client.is_loopback()
-        || catalog.is_some_and(|it| it.hosts().any(|host| host.ip == client))
+        || catalog.is_some_and(|catalog| catalog.hosts().any(|host| host.ip == client))
 }
 
 /// A query that is to be forwarded gets the failure that stands unless a recursor responds.
@@ -285,11 +291,13 @@ fn decide(
     if question.edns.is_some_and(|edns| edns.version > 0) {
         return (failed(OptRcode::BADVERS), DnsOutcome::BadVersion);
     }
+
     let refused = (failed(OptRcode::REFUSED), DnsOutcome::Refused);
     let transfer = matches!(question.kind, Rtype::AXFR | Rtype::IXFR);
     if transfer || !matches!(question.class, Class::IN | Class::ANY) {
         return refused;
     }
+
     let outside = match forwards {
         true => (failed(OptRcode::SERVFAIL), DnsOutcome::ForwardFailed),
         false => refused,
@@ -304,6 +312,7 @@ fn decide(
             false => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         };
     };
+
     let known = |code, data: Vec<_>| Reply {
         code,
         authoritative: true,

@@ -88,6 +88,7 @@ fn view(
         copy => format!("{name}-{copy}").parse().ok()?,
     };
     let address: SocketAddr = address.parse().ok()?;
+
     let tags: Tags = (!tag.is_empty())
         .then(|| (tag.chars().filter(char::is_ascii).collect(), tag.to_owned()))
         .into_iter()
@@ -107,6 +108,7 @@ fn view(
         wire: WireRange { min: 1, max: 1 },
         maintenance: None,
     };
+
     Some(MemberView {
         name,
         address: Some(address),

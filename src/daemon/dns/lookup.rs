@@ -126,12 +126,14 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
 
 /// Looks `name` up in one table.
 fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
-    let (zone, policy) = (cx.zone, cx.policy);
+    let zone = cx.zone;
+    let policy = cx.policy;
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
         let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
         return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
+
     let relative = cluster_label::strip(&labels, catalog.cluster).unwrap_or(&labels);
     let target = match target(catalog, relative) {
         // The cluster's name alone is not the apex.
@@ -141,6 +143,7 @@ fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype
         }
         target => target,
     };
+
     let data = match target {
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
@@ -168,12 +171,17 @@ fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype
             found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
             let mut found = routable(found);
+
             let mut plain = None;
-            if relative.last().is_some_and(|it| it == NEARBY.as_bytes()) {
+            if relative
+                .last()
+                .is_some_and(|label| label == NEARBY.as_bytes())
+            {
                 Nearby::ANY.narrow(&mut found, Instance::distance, Instance::weight);
                 plain = replace_label(name, relative.len() - 1, SERVICE);
             }
             let names = [name, plain.as_ref().unwrap_or(name)];
+
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.
             return match found {
@@ -234,17 +242,20 @@ fn service_entry(
         let records = records.filter(|record| seen.insert(record.clone()));
         return Entry::Found(Found::of(records.collect()));
     }
-    let (mut ips, mut names) = (Vec::new(), Vec::new());
+
+    let mut ips = Vec::new();
+    let mut aliases = Vec::new();
     for (_, location) in located {
         match location {
             Location::Member(ip) | Location::Ip(ip) => ips.push(ip),
-            Location::Name(name) => names.push(name),
+            Location::Name(name) => aliases.push(name),
         }
     }
+
     match kind {
-        Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(names),
-        Rtype::A | Rtype::AAAA if names.iter().any(|name| zone.contains(name)) => {
-            Entry::Mixed(addresses(ips.into_iter(), kind), names)
+        Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(aliases),
+        Rtype::A | Rtype::AAAA if aliases.iter().any(|name| zone.contains(name)) => {
+            Entry::Mixed(addresses(ips.into_iter(), kind), aliases)
         }
         _ => Entry::Found(Found::of(addresses(ips.into_iter(), kind))),
     }

@@ -78,19 +78,24 @@ pub(super) fn write(
     };
     // The builder's limit is exclusive.
     builder.set_push_limit(bytes_max - opt_bytes + 1);
+
     answer_header(builder.header_mut(), question.header, reply.code);
     builder.header_mut().set_aa(reply.authoritative);
     builder.header_mut().set_ra(reply.recursive);
+
     let mut builder = builder.question();
     let asked = (&question.name, question.kind, question.class);
     builder.push(asked).ok()?;
+
     let mut builder = builder.answer();
     let written = push_answers(&mut builder, question, reply, (zone, serial));
+
     let mut builder = builder.authority();
     if reply.negative {
         // Omit the SOA if a long name leaves no room for it.
         let _ = builder.push(record(zone.apex(), Ttl::ZERO, authority(zone, serial)?));
     }
+
     let mut builder = builder.additional();
     // Instances on one member share a target.
     let mut targets = HashSet::new();
@@ -105,6 +110,7 @@ pub(super) fn write(
             }
         }
     }
+
     builder.set_push_limit(bytes_max + 1);
     if let Some(edns) = question.edns {
         push_opt(&mut builder, reply.code, edns).ok()?;
@@ -195,7 +201,8 @@ fn address(ip: IpAddr) -> Rdata {
 
 fn authority(zone: &Zone, serial: u32) -> Option<Rdata> {
     let [refresh, retry, expire, minimum] = SOA_SECONDS.map(Ttl::from_secs);
-    let (server, responsible) = (zone.name_server()?, zone.responsible()?);
+    let server = zone.name_server()?;
+    let responsible = zone.responsible()?;
     let serial = Serial::from(serial);
     Some(Soa::new(server, responsible, serial, refresh, retry, expire, minimum).into())
 }

@@ -76,7 +76,8 @@ pub(in crate::daemon) async fn serve(
     options: Options,
 ) {
     let responder = Arc::new(Responder::new(served, options));
-    let (streams, mut tasks) = (Streams::default(), JoinSet::new());
+    let streams = Streams::default();
+    let mut tasks = JoinSet::new();
     while let Some(Sockets { udp, tcp, address }) = sockets.recv().await {
         tasks.spawn(serve_udp(udp, address, Arc::clone(&responder)));
         tasks.spawn(serve_tcp(tcp, Arc::clone(&streams), Arc::clone(&responder)));
@@ -99,6 +100,7 @@ async fn serve_udp(mut datagrams: Datagrams, address: SocketAddr, responder: Arc
                         continue;
                     }
                 };
+
                 let local = sender.to.or(Some(address.ip()));
                 match responder.start(query, Client::new(Transport::Udp, sender.from.ip(), local)) {
                     Step::Done(answer) => (answer, sender),
@@ -110,6 +112,7 @@ async fn serve_udp(mut datagrams: Datagrams, address: SocketAddr, responder: Arc
             }
             Some(Ok((resumed, sender))) = waiting.join_next() => (responder.finish(resumed), sender),
         };
+
         // If the send buffer is full, drop the response; the client will retry.
         if let Some(answer) = answer
             && let Err(error) = datagrams.answer(&answer, &sender)
@@ -155,6 +158,7 @@ async fn serve_connection(
     let local = stream.local_addr().ok().map(|local| local.ip());
     let client = Client::new(Transport::Tcp, peer.ip(), local);
     let (mut reader, mut writer) = stream.split();
+
     let mut waiting = JoinSet::new();
     loop {
         let mut next = pin!(timeout(TCP_TIMEOUT, framing::receive(&mut reader)));
@@ -166,12 +170,14 @@ async fn serve_connection(
                 }
             }
         };
+
         let Ok(Ok(query)) = received else { break };
         match responder.start(&query, client) {
             Step::Done(answer) => send(&mut writer, &answer?, &responder).await?,
             Step::Deferred(deferred) => drop(waiting.spawn(deferred.wait())),
         }
     }
+
     // The client may have closed only its own direction.
     while let Some(Ok(resumed)) = waiting.join_next().await {
         send(&mut writer, &responder.finish(resumed)?, &responder).await?;

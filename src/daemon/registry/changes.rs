@@ -9,7 +9,8 @@ pub(crate) type Author = Arc<dyn Fn(Option<&str>, &str) + Send + Sync>;
 
 pub(super) fn report(old: &State, new: &State, author: &Author) {
     for (key, local) in &new.instances {
-        let (service, id) = (Some(&*local.instance.name), &local.instance.id);
+        let service = Some(&*local.instance.name);
+        let id = &local.instance.id;
         match old.instances.get(key) {
             None => author(service, &format!("registered {id}")),
             Some(was) if (&was.instance, was.origin) != (&local.instance, local.origin) => {
@@ -21,6 +22,7 @@ pub(super) fn report(old: &State, new: &State, author: &Author) {
             Some(_) => {}
         }
     }
+
     for (_, gone) in old
         .instances
         .iter()
@@ -31,6 +33,7 @@ pub(super) fn report(old: &State, new: &State, author: &Author) {
             &format!("deregistered {}", gone.instance.id),
         );
     }
+
     if old.maintenance != new.maintenance {
         author(
             None,
@@ -49,11 +52,12 @@ fn report_checks(old: &State, new: &State, author: &Author) {
             .and_then(|key| old.instances.get(key).and(new.instances.get(key)));
         if owner.is_some() || check.service.is_none() {
             author(
-                owner.map(|it| &*it.instance.name),
+                owner.map(|owner| &*owner.instance.name),
                 &format!("{verb} check {id}"),
             );
         }
     };
+
     for (id, check) in &new.checks {
         match old.checks.get(id) {
             None => report("added", id, check),
@@ -63,6 +67,7 @@ fn report_checks(old: &State, new: &State, author: &Author) {
             Some(_) => {}
         }
     }
+
     for (id, check) in old
         .checks
         .iter()

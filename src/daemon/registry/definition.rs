@@ -64,6 +64,7 @@ impl ServiceSpec {
                 self.name
             ));
         }
+
         let mut instance = ServiceInstance {
             id: self.id.unwrap_or_else(|| self.name.clone()),
             address: self.address,
@@ -85,6 +86,7 @@ impl ServiceSpec {
             .or_else(|| Some(instance.to_service()?.tags))
             .unwrap_or_default();
         instance.validate().map_err(|error| error.to_string())?;
+
         let checks = self.checks.into_iter().enumerate().map(|(index, check)| {
             validate_check(check).map_err(|error| format!("checks[{index}].{error}"))
         });

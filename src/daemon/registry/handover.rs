@@ -81,7 +81,8 @@ impl Handover {
     ) -> io::Result<()> {
         let contents = registry.read(None, move |state| Contents::of(state, generation, window));
         let contents = contents.await.map_err(io::Error::other)?;
-        let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
+        let path = self.0.clone();
+        let bytes = serde_json::to_vec(&contents)?;
         on_disk(move || write_atomically(&path, &bytes, PRIVATE)).await
     }
 
@@ -98,26 +99,31 @@ impl Handover {
     pub(super) fn resume(dir: DataDir<'_>, state: &mut State) -> Option<Window> {
         let file = dir.path.join(FILE_NAME);
         let path = file.display();
-        let mut contents: Contents = match fs::read(&file).map(|it| serde_json::from_slice(&it)) {
-            Ok(Ok(contents)) => contents,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-            // The message of a parse error could quote a check's credentials.
-            _ => {
-                tracing::warn!(%path, "cannot read the state from before the restart");
-                return None;
-            }
-        };
+        let mut contents: Contents =
+            match fs::read(&file).map(|bytes| serde_json::from_slice(&bytes)) {
+                Ok(Ok(contents)) => contents,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+                // The message of a parse error could quote a check's credentials.
+                _ => {
+                    tracing::warn!(%path, "cannot read the state from before the restart");
+                    return None;
+                }
+            };
+
         // The clock may have been set back.
         let age = contents.written.elapsed();
         let age = age.unwrap_or_else(|ahead| ahead.duration());
         // A release that does not know the file leaves it in place.
         let last = contents.generation.replace(dir.generation.0);
-        if age > AGE_MAX || last.is_some_and(|it| Some(Generation(it)) < dir.previous) {
+        let is_superseded = last.is_some_and(|last| Some(Generation(last)) < dir.previous);
+        if age > AGE_MAX || is_superseded {
             tracing::info!(%path, "the state from the announced restart is out of date");
             return None;
         }
+
         // This matters only if this start fails, and lets the next one resume.
-        let _ = serde_json::to_vec(&contents).map(|it| write_atomically(&file, &it, PRIVATE));
+        let _ = serde_json::to_vec(&contents).map(|bytes| write_atomically(&file, &bytes, PRIVATE));
+
         let mut resumed = state.clone();
         match contents.register(&mut resumed) {
             Ok(()) => *state = resumed,
@@ -126,6 +132,7 @@ impl Handover {
                 "cannot resume the services that were registered over HTTP; register them again"
             ),
         }
+
         for (id, handed) in contents.checks {
             if let Some(check) = state.checks.get_mut(&id) {
                 if handed.target == target_digest(&check.definition) {
@@ -135,6 +142,7 @@ impl Handover {
                 }
             }
         }
+
         let mut window = contents.window?;
         window.remaining = window.remaining.saturating_sub(age);
         (!window.remaining.is_zero()).then_some(window)

@@ -49,8 +49,10 @@ pub(super) async fn run(restored: Restored, publish: Publish, mut inbox: Inbox) 
     };
     owner.state.mark_published();
     owner.runners.update(&owner.state);
+
     loop {
-        let (deadline, mut runs) = (owner.state.next_deadline(), Vec::new());
+        let deadline = owner.state.next_deadline();
+        let mut runs = Vec::new();
         tokio::select! {
             request = inbox.next() => match request {
                 Some(request) => owner.handle(request).await,
@@ -97,23 +99,34 @@ impl Owner {
 
     /// Whether an earlier edit of the same keys waits for the disk.
     fn is_behind(&mut self, edit: &Edit) -> bool {
-        self.saver.as_mut().is_some_and(|it| it.holds(&edit.keys))
+        self.saver
+            .as_mut()
+            .is_some_and(|saver| saver.holds(&edit.keys))
     }
 
     async fn edit(&mut self, edit: Edit, reply: Reply<Edited>) {
-        let (is_behind, preview) = (self.is_behind(&edit), edit.preview(&self.state));
+        let is_behind = self.is_behind(&edit);
+        let preview = edit.preview(&self.state);
         let may_overtake = edit.kind == Kind::Drain && preview.is_ok();
-        if let Some(saver) = self.saver.as_mut().filter(|_| is_behind && !may_overtake) {
+        if is_behind
+            && !may_overtake
+            && let Some(saver) = &mut self.saver
+        {
             return saver.add(edit, reply);
         }
+
         let (next, expected) = match preview {
             Ok(previewed) => previewed,
             Err(error) => return reply.send(Err(error), None),
         };
+
         let needs_disk = self.saver.is_some()
             && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
         let is_addition = edit.kind == Kind::Addition;
-        if let Some(saver) = self.saver.as_mut().filter(|_| is_addition && needs_disk) {
+        if is_addition
+            && needs_disk
+            && let Some(saver) = &mut self.saver
+        {
             // Only the node can compare versions of its metadata.
             if matches!(expected, Expected::OneOf(_))
                 && let Err(error) = (self.publish)(Vec::new(), expected).await
@@ -122,13 +135,17 @@ impl Owner {
             }
             return saver.add(edit, reply);
         }
+
         let mut result = self.apply(&edit, next, expected).await;
-        if let (Ok(edited), Some(saver)) = (&mut result, self.saver.as_mut().filter(|_| is_behind))
+        if is_behind
+            && let Ok(edited) = &mut result
+            && let Some(saver) = &mut self.saver
         {
             saver.note_overtaker(&edit, &reply.share);
             // It changes the result of those edits, even if it has found nothing to change yet.
             edited.described.outcome = MetadataOutcome::Changed;
         }
+
         let saving = self.note_change((needs_disk || is_behind) && result.is_ok());
         reply.send(result, saving);
     }

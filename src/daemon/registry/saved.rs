@@ -76,6 +76,7 @@ impl Saved {
             tags: state.tag_overrides.clone(),
             ..Saved::default()
         };
+
         for (key, local) in &state.instances {
             if local.origin == Origin::Persistent {
                 saved.instances.push(Shared(Arc::clone(&local.instance)));
@@ -86,11 +87,13 @@ impl Saved {
                     .insert(key.clone(), reason.clone());
             }
         }
-        let (now, wall_clock) = (Instant::now(), SystemTime::now());
+
+        let now = Instant::now();
+        let wall_clock = SystemTime::now();
         for (id, local) in &state.checks {
             if local.origin == Origin::Persistent {
-                let (service, check) =
-                    (local.service.clone(), Shared(Arc::clone(&local.definition)));
+                let service = local.service.clone();
+                let check = Shared(Arc::clone(&local.definition));
                 saved
                     .checks
                     .insert(id.clone(), SavedCheck { service, check });
@@ -142,6 +145,7 @@ impl Saved {
                 tracing::warn!(%error, "skipped a saved service instance");
             }
         }
+
         for (id, SavedCheck { service, check }) in self.checks {
             if state.checks.contains_key(&id) {
                 continue;
@@ -154,6 +158,7 @@ impl Saved {
                 local.await_first_result();
             }
         }
+
         let now = Instant::now();
         for (id, report) in self.reports {
             if let Some(check) = state.checks.get_mut(&id)
@@ -167,6 +172,7 @@ impl Saved {
                 check.set(&id, report.status, report.output);
             }
         }
+
         for (key, reason) in self.service_maintenance {
             if let Ok(local) = state.instance_mut(&key) {
                 local.maintenance = Some(reason);

@@ -108,6 +108,7 @@ impl State {
     ) -> Result<(), RegistryError> {
         definition.instance.validate()?;
         Definition::validate_count(definition.checks.len())?;
+
         let key = definition.instance.id.to_ascii_lowercase();
         let instance = LocalInstance {
             instance: Arc::new(definition.instance.clone()),
@@ -116,17 +117,24 @@ impl State {
         };
         self.instances.insert(key.clone(), instance);
         self.stop_withholding(&key);
+
         let mut ids = BTreeSet::new();
         for (id, check) in definition.identified_checks() {
             let existing = self.checks.get(&id);
-            if existing.is_some_and(|other| !other.belongs_to(&key)) || !ids.insert(id.clone()) {
+            let has_other_owner = existing.is_some_and(|other| !other.belongs_to(&key));
+            if has_other_owner || !ids.insert(id.clone()) {
                 return Err(RegistryError::DuplicateCheck(id));
             }
             self.put_check(id, Some(&key), check, origin)?;
         }
+
         self.checks
             .retain(|id, check| keep_checks || !check.belongs_to(&key) || ids.contains(id));
-        for check in self.checks.values_mut().filter(|it| it.belongs_to(&key)) {
+        for check in self
+            .checks
+            .values_mut()
+            .filter(|check| check.belongs_to(&key))
+        {
             check.restart();
             // An instance must not outlast its checks.
             if (origin, check.origin) == (Origin::Persistent, Origin::Transient) {
@@ -186,12 +194,14 @@ impl State {
         check: &Check,
         origin: Origin,
     ) -> Result<(), RegistryError> {
-        if id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE) {
+        let is_reserved = id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
+        if is_reserved {
             return Err(RegistryError::DuplicateCheck(id));
         }
         if let Some(service) = service {
             self.instance_mut(service)?;
         }
+
         if let Some(old) = self.checks.get(&id) {
             self.unpublished.insert(old.service.clone());
         }
@@ -201,6 +211,7 @@ impl State {
             .or_insert_with(|| LocalCheck::new(check, origin));
         local.service = service.map(str::to_ascii_lowercase);
         self.unpublished.insert(local.service.clone());
+
         local.origin = origin;
         if *local.definition != *check {
             if target_digest(&local.definition) != target_digest(check) {
@@ -265,6 +276,7 @@ impl State {
         self.unpublished.extend(changed.map(Some));
         self.with_skipped_checks
             .clone_from(&new.with_skipped_checks);
+
         let owners = new.check_owners();
         self.checks.retain(|id, check| {
             let stays = check.origin != Origin::Settings || owners.get(id) == Some(&check.service);
@@ -273,11 +285,13 @@ impl State {
             }
             stays
         });
+
         for Definition { instance, .. } in &old.services {
             if new.service(&instance.id).is_none() {
                 self.deregister(&instance.id);
             }
         }
+
         for definition in &new.services {
             let key = definition.instance.id.to_ascii_lowercase();
             let is_missing = self.instances.get(&key).is_none_or(|local| {
@@ -289,6 +303,7 @@ impl State {
                 self.register(definition, Origin::Settings, true)?;
             }
         }
+
         for entry @ (service, check) in &new.checks {
             let id = super::definition::standalone_id(check);
             if !self.checks.contains_key(&id) || !old.checks.contains(entry) {
@@ -389,10 +404,12 @@ impl State {
             }
             instances.insert(key, instance);
         }
+
         let mut node_checks = Vec::new();
         if let Some(reason) = &self.maintenance {
             node_checks.push(maintenance_check(NODE_MAINTENANCE.into(), "Node", reason));
         }
+
         for (id, check) in &self.checks {
             let Some(key) = &check.service else {
                 node_checks.push(check.describe(id, id.clone(), output));
@@ -403,8 +420,11 @@ impl State {
                 instance.checks.push(check.describe(id, name, output));
             }
         }
+
         for key in &self.with_skipped_checks {
-            if let Some(instance) = instances.get_mut(key).filter(|it| it.checks.is_empty()) {
+            if let Some(instance) = instances.get_mut(key)
+                && instance.checks.is_empty()
+            {
                 instance.checks.push(skipped_check(&instance.id));
             }
         }

@@ -63,6 +63,7 @@ impl Row {
         let metadata = member.metadata.as_deref();
         let lease = metadata.and_then(|metadata| metadata.maintenance.as_ref());
         let reason = lease.map_or("", |lease| &lease.reason);
+
         let read = |metadata| cache.read(&member.name, metadata, old.map(|old| &*old.services));
         let services: Arc<ServiceIndex> = member.metadata.as_ref().map(read).unwrap_or_default();
         let keys = old
@@ -74,6 +75,7 @@ impl Row {
             }
             _ => Arc::new(metadata.map(Metadata::user_tags).unwrap_or_default()),
         };
+
         let mut row = Row {
             name: member.name.clone(),
             identity: Identity::of(member),
@@ -129,19 +131,21 @@ impl Row {
         other: Option<Difference<'_>>,
         changed: &mut BTreeSet<Topic>,
     ) -> Vec<IndexedInstance<'_>> {
-        let same_host = other.filter(|(it, _)| it.has_host_of(self));
+        let same_host = other.filter(|(other, _)| other.has_host_of(self));
         let same_health = same_host.filter(|(other, keys)| {
             self.has_status_of(other)
                 && self.distance == other.distance
                 && self.maintenance == other.maintenance
                 && !keys.contains(&ChangedKey::NodeChecks)
         });
+
         let affected: Vec<_> = match same_health {
             Some((_, keys)) => self.services.select(keys).collect(),
             None => self.services.instances().collect(),
         };
         changed.extend(affected.iter().map(|one| Topic::service(one.name())));
         let differs = same_health.is_none() || !affected.is_empty();
+
         let redefined = other.map_or(affected, |(_, keys)| {
             let keys = keys
                 .iter()
@@ -149,6 +153,7 @@ impl Row {
             keys.filter_map(|key| self.services.instance(key.instance()?))
                 .collect()
         });
+
         if same_host.is_none() {
             changed.insert(Topic::Hosts);
         }
