@@ -28,7 +28,8 @@ impl Candidate {
         &self,
         is_withdrawn: impl Fn() -> bool,
     ) -> Result<Option<Grant>, ElectionError> {
-        let (mut outage, mut may_hold) = (Outage::default(), false);
+        let mut outage = Outage::default();
+        let mut may_hold = false;
         while !is_withdrawn() {
             let began = now();
             match self.attempt(WAIT_ROUND).await {
@@ -46,10 +47,12 @@ impl Candidate {
                     outage.tolerate(self.election(), error)?;
                 }
             }
+
             if now() < began + RETRY_PAUSE {
                 sleep(RETRY_PAUSE).await;
             }
         }
+
         // Only another request reveals a grant whose response was lost.
         Ok(match may_hold {
             true => self.attempt(Duration::ZERO).await.ok().and_then(Result::ok),
@@ -75,15 +78,15 @@ impl Candidate {
 
     /// Returns `None` if the lease has ended.
     pub(super) async fn renew(&self, token: u64) -> Result<Option<Grant>, LockError> {
-        let (name, holder) = (self.claim.name.clone(), self.claim.holder.clone());
-        let (sent, command) = (
-            now(),
-            Command::Renew {
-                name,
-                holder,
-                token,
-            },
-        );
+        let name = self.claim.name.clone();
+        let holder = self.claim.holder.clone();
+        let sent = now();
+        let command = Command::Renew {
+            name,
+            holder,
+            token,
+        };
+
         Ok(match self.gateway.write(command).await? {
             Outcome::Granted(lock) => Some(lock.grant(sent)),
             _ => None,
@@ -92,7 +95,8 @@ impl Candidate {
 
     /// Tries twice, because the first request may go to a voter that has just failed.
     pub(super) async fn release(&self, token: u64) -> Result<(), LockError> {
-        let (name, holder) = (self.claim.name.clone(), self.claim.holder.clone());
+        let name = self.claim.name.clone();
+        let holder = self.claim.holder.clone();
         let command = Command::Release {
             name,
             holder,

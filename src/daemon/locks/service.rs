@@ -49,8 +49,11 @@ impl Service {
         let Some(dir) = data_dir.filter(|_| settings.voter) else {
             return service;
         };
+
         let mut attempt = start_voter(dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
-        let (dir, node, metrics) = (dir.to_owned(), node.clone(), Arc::clone(metrics));
+        let dir = dir.to_owned();
+        let node = node.clone();
+        let metrics = Arc::clone(metrics);
         let started = Arc::clone(&service.voter);
         service.tasks.spawn(async move {
             let mut pause = RETRY_PAUSE_MIN;
@@ -59,6 +62,7 @@ impl Service {
                     Ok(voter) => break started.get_or_init(|| Arc::new(voter)),
                     Err(error) => tracing::error!(%error, "this agent cannot vote; retrying"),
                 }
+
                 let gauges = LockGauges {
                     is_voter: true,
                     ..LockGauges::default()
@@ -68,6 +72,7 @@ impl Service {
                 pause = RETRY_PAUSE_MAX.min(pause * 2);
                 attempt = start_voter(&dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
             };
+
             tokio::join!(
                 tcp.listen(Arc::clone(voter)),
                 advertise(node, Arc::clone(voter)),

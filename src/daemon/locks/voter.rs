@@ -133,11 +133,13 @@ impl Voter {
             return Err(LockError::NotExecuted);
         }
         self.check()?;
+
         let replica = self
             .replica
             .get()
-            .filter(|replica| replica.spec.id() == group);
-        let replica = replica.ok_or(LockError::NotExecuted);
+            .filter(|replica| replica.spec.id() == group)
+            .ok_or(LockError::NotExecuted);
+
         match request {
             Request::Pinned => self.pin.get().await.map(Response::Pinned),
             Request::Bind(spec) => self.bind(spec).await,
@@ -184,7 +186,8 @@ impl Voter {
     async fn start_replica(&self, spec: GroupSpec) -> Result<(), LockError> {
         let mut tasks = self.tasks.lock().await;
         if self.replica.get().is_none() {
-            let (database, transport) = (self.database.clone(), Arc::clone(&self.transport));
+            let database = self.database.clone();
+            let transport = Arc::clone(&self.transport);
             let replica =
                 Replica::start(spec, database, transport, self.tuning, &mut tasks).await?;
             let replica = self.replica.get_or_init(|| Arc::new(replica));

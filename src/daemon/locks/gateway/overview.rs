@@ -80,6 +80,7 @@ impl Gateway {
         let leader = leader_id.and_then(|id| status_of(replies.get(&id)?));
         let statuses = replies.values().filter_map(status_of);
         let best = leader.or(statuses.max_by_key(|status| status.applied));
+
         let problem = match (&group, leader) {
             (Err(error), _) => Some(error.clone()),
             (_, None) if best.is_none() && self.has_only_spares() => {
@@ -90,6 +91,7 @@ impl Gateway {
                 (!leader.is_open && leader.spec.replaces.is_some()).then_some(LockError::Recovering)
             }
         };
+
         let membership = best
             .map(|status| status.membership.clone())
             .unwrap_or_default();
@@ -139,6 +141,7 @@ impl Gateway {
                 .and_then(|status| status.applied),
             problem: duplicate_problem(&peers, id).or_else(|| problem(replies.get(&id)?)),
         };
+
         let mut rows = Vec::new();
         for (id, name) in &membership.names {
             let role = match replies.get(id) {
@@ -152,6 +155,7 @@ impl Gateway {
             };
             rows.push(row(*id, name, role));
         }
+
         for peer in peers.iter() {
             let id = peer.advertisement.voter;
             if membership.names.is_empty() && peer.advertisement.group.is_some() {
@@ -160,6 +164,7 @@ impl Gateway {
                 rows.push(row(id, &peer.name, Role::Spare));
             }
         }
+
         rows.sort_by(|one, other| one.name.cmp(&other.name));
         rows
     }
@@ -169,6 +174,7 @@ fn problem(reply: &Reply) -> Option<String> {
     if let Err(error @ LockError::Storage(_)) = reply {
         return Some(error.to_string());
     }
+
     let status = status_of(reply)?;
     if let Some(disk) = status.disk.filter(|disk| disk.is_slow) {
         return Some(format!(
@@ -177,7 +183,8 @@ fn problem(reply: &Reply) -> Option<String> {
             disk.commit.as_millis()
         ));
     }
-    let latency = status.latency.filter(|it| it.is_excessive())?;
+
+    let latency = status.latency.filter(|latency| latency.is_excessive())?;
     Some(format!(
         "the latency to a majority of the voters is {} ms per round trip, and the limit is {} ms; \
          use the wan profile on all agents, or choose voters that are closer together",

@@ -32,6 +32,7 @@ impl Gateway {
         };
         spec.earlier = self.earlier_groups(&spec).await?;
         let group = spec.id();
+
         // Binding in the order of the ids lets one of two overlapping commands succeed.
         for (&voter, name) in &spec.founders {
             self.instruct(group, voter, name, Request::Bind(spec.clone()))
@@ -42,6 +43,7 @@ impl Gateway {
                 .await?;
         }
         self.pin.set(group, &spec.predecessors()).await?;
+
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match self.leader_status().await {
@@ -84,7 +86,8 @@ impl Gateway {
     async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
         // A leader that has removed itself still leads briefly, and then the others need an election.
-        let (group, deadline) = (self.group().await?, Instant::now() + SETUP_TIMEOUT);
+        let group = self.group().await?;
+        let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             let (leader, replies) = Survey::start(&self.transport, group).finish().await;
             if let Some(leader) = leader
@@ -101,7 +104,8 @@ impl Gateway {
     /// The other groups that this agent, the founders or stopped voters remember. After two
     /// recoveries they can differ, so `replaces` need only name one of them.
     async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
-        let (group, peers) = (spec.id(), self.transport.peers());
+        let group = spec.id();
+        let peers = self.transport.peers();
         let mut known = BTreeSet::from_iter(self.pin.get().await?);
         let mut ancestors = BTreeSet::new();
         for peer in peers.iter() {
@@ -111,6 +115,7 @@ impl Gateway {
             }
             ancestors.extend(&peer.advertisement.replaces);
         }
+
         for &voter in spec.founders.keys() {
             let transport = Arc::clone(&self.transport);
             // A voter that does not answer this checks its own pin when it binds.
@@ -120,6 +125,7 @@ impl Gateway {
                 known.extend(pinned);
             }
         }
+
         known.remove(&group);
         let named = spec
             .replaces
@@ -144,7 +150,8 @@ impl Gateway {
         let peer = peers
             .iter()
             .find(|peer| peer.is_live && peer.name.eq_ignore_ascii_case(name));
-        if let Some(problem) = peer.and_then(|it| duplicate_problem(&peers, it.advertisement.voter))
+        if let Some(problem) =
+            peer.and_then(|peer| duplicate_problem(&peers, peer.advertisement.voter))
         {
             return Err(LockError::Refused(problem));
         }

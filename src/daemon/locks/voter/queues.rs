@@ -65,11 +65,13 @@ impl Queues {
             grace,
             _request: Arc::clone(requests),
         };
+
         let mut queues = locked(&self.0);
         let mut places = queues.get(name).into_iter().flatten();
         if let Some(place) = places.find(|place| place.holder == holder) {
             return Ok(presence(&place.requests));
         }
+
         let is_full = |queues: &BTreeMap<String, Vec<QueueEntry>>| {
             queues.values().map(Vec::len).sum::<usize>() >= PLACES_MAX
         };
@@ -79,6 +81,7 @@ impl Queues {
                 return Err(LockError::Busy);
             }
         }
+
         let requests = Arc::default();
         queues.entry(name.into()).or_default().push(QueueEntry {
             holder: holder.into(),
@@ -99,7 +102,8 @@ impl Queues {
 
     /// Whether only overdue waiters are ahead of `holder`.
     pub(super) fn is_next(&self, name: &str, holder: &str) -> bool {
-        let (queues, now) = (locked(&self.0), Instant::now());
+        let queues = locked(&self.0);
+        let now = Instant::now();
         let places = queues.get(name).into_iter().flatten();
         !places
             .take_while(|place| place.holder != holder)

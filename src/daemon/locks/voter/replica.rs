@@ -108,7 +108,9 @@ impl Replica {
         let id = database.voter;
         let machine = Machine::load(database.clone()).await?;
         let log = Log::new(database.clone()).purging_after(machine.clone());
+        // A voter that resumed as leader could serve stale reads.
         log.resign().await?;
+
         let timing = transport.timing();
         let contacts = Arc::new(sync::Mutex::new(Contacts::new(id, timing.clone())));
         let network = Network {
@@ -120,6 +122,7 @@ impl Replica {
         let raft = Raft::new(id, config, network, log, machine.clone())
             .await
             .map_err(|error| LockError::Storage(error.to_string()))?;
+
         Ok(Replica {
             id,
             spec,
@@ -243,9 +246,11 @@ impl Replica {
 
     /// Lets the first waiter claim a free lock before anybody else, if it does so in time.
     async fn acquire(&self, claim: Claim) -> Result<Outcome, LockError> {
-        let (name, holder) = (claim.name.clone(), claim.holder.clone());
+        let name = claim.name.clone();
+        let holder = claim.holder.clone();
         self.queues
             .keep(&name, &holder, RETURN_TIMEOUT * self.timing.scale);
+
         let may_claim = |state: &State| {
             state.table.holder(&name) == Some(holder.as_str())
                 || self.queues.is_next(&name, &holder)
@@ -260,6 +265,7 @@ impl Replica {
                 return Ok(Outcome::Held(lock.clone()));
             }
         }
+
         let outcome = self.propose(Command::Acquire(claim)).await?;
         if !matches!(outcome, Outcome::Held(_)) {
             self.queues.leave(&name, &holder);
