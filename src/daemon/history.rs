@@ -61,19 +61,21 @@ impl Audit {
             change = detail,
             "change over HTTP"
         );
+
         let Some(recorder) = &self.history.0 else {
             return;
         };
         let note = Note {
-            peer: peer.map(|it| it.to_string()),
+            peer: peer.map(|peer| peer.to_string()),
             service: service.map(String::from),
             client: self.client.clone(),
             ..recorder.note(api::API_CHANGE, detail)
         };
+
+        // Clients poll the removal of a member by repeating it, so such repeats are recorded once.
         let last = locked(&recorder.last_change).replace((Instant::now(), note.clone()));
-        if note.peer.is_none()
-            || last.is_none_or(|(at, last)| last != note || at.elapsed() >= REPEAT_TIME)
-        {
+        let is_new = |(at, last): (Instant, Note)| last != note || at.elapsed() >= REPEAT_TIME;
+        if note.peer.is_none() || last.is_none_or(is_new) {
             recorder.append(note);
         }
     }
@@ -94,31 +96,36 @@ impl History {
             address_problem: watch::Sender::new(None),
         });
         recorder.review_start(metrics);
-        let (history, mut stalls) = (
-            History(Some(Arc::clone(&recorder))),
-            metrics.stalls.subscribe(),
-        );
-        let (metrics, mut snapshot) = (Arc::clone(metrics), node.snapshot());
+
+        let history = History(Some(Arc::clone(&recorder)));
+        let mut stalls = metrics.stalls.subscribe();
+        let metrics = Arc::clone(metrics);
+        let mut snapshot = node.snapshot();
         let task = async move {
             let mut hosts = Hosts::new(Arc::clone(&recorder)).await;
-            let (mut broken, mut warned) = (BTreeMap::new(), None);
+            let mut broken = BTreeMap::new();
+            let mut warned = None;
             let mut address = AddressWatch::default();
+
             loop {
                 let before = std::mem::replace(&mut snapshot, recorder.node.snapshot());
                 hosts.review(before, &snapshot);
                 recorder.review_paths(&snapshot, &mut broken);
                 recorder.on_address(address.review(&snapshot));
+
                 metrics.incidents().excuse(|name| {
                     let member = snapshot.member(name.as_str());
-                    member.is_some_and(|it| {
-                        Plans::of(it, &Incidents::default()).explain(Symptom::Interruptions)
+                    member.is_some_and(|member| {
+                        Plans::of(member, &Incidents::default()).explain(Symptom::Interruptions)
                     })
                 });
+
                 let expiry = credentials.expiry().finding();
                 if let Some(problem) = expiry.as_ref().filter(|_| expiry != warned) {
                     tracing::warn!("{problem}");
                 }
                 warned = expiry;
+
                 tokio::select! {
                     Ok(()) = stalls.changed() => {
                         let length = *stalls.borrow_and_update();
@@ -137,7 +144,7 @@ impl History {
         let recorder = self.0.as_ref();
         recorder.map_or_else(
             || watch::channel(None).1,
-            |it| it.address_problem.subscribe(),
+            |recorder| recorder.address_problem.subscribe(),
         )
     }
 }
@@ -172,14 +179,15 @@ impl Recorder {
         let crashes = self
             .store
             .notes()
-            .filter(|it| it.kind == api::AGENT_CRASHED);
+            .filter(|note| note.kind == api::AGENT_CRASHED);
         let ages = crashes
-            .filter_map(|it| humantime::parse_rfc3339(&it.time).ok()?.elapsed().ok())
+            .filter_map(|note| humantime::parse_rfc3339(&note.time).ok()?.elapsed().ok())
             .filter(|&age| age < WINDOW);
         for age in ages.chain(self.store.has_crashed.then_some(Duration::ZERO)) {
             let at = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
             metrics.incidents().add(at, Incident::Crash(local.clone()));
         }
+
         if self.store.has_crashed {
             let detail = "started after a run that ended without a shutdown";
             tracing::info!("{detail}");
@@ -222,6 +230,7 @@ impl Recorder {
             }
             self.append(note);
         };
+
         let mut before = std::mem::take(broken);
         for pair in &snapshot.unreached {
             let ends = (pair.observer.clone(), pair.subject.clone());
@@ -234,11 +243,12 @@ impl Recorder {
             }
             broken.insert(ends, pair.cause);
         }
+
         // A path also leaves the list with one of its members.
         let is_active = |name: &NodeName| {
             snapshot
                 .member(name.as_str())
-                .is_some_and(|it| it.status.is_active())
+                .is_some_and(|member| member.status.is_active())
         };
         for ends in before
             .into_keys()

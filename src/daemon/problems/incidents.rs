@@ -28,7 +28,7 @@ pub(in crate::daemon) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec
     let repeated =
         frequent.filter_map(|(incident, count)| repeated(incident, count, incidents, snapshot));
     let (flapping, mut all): (Vec<_>, Vec<_>) =
-        repeated.partition(|it| it.kind() == Some(Kind::MemberFlapping));
+        repeated.partition(|finding| finding.kind() == Some(Kind::MemberFlapping));
 
     let is_stalling = |finding: &Finding| finding.kind() == Some(Kind::AgentStalling);
     if !all.iter().any(is_stalling) {
@@ -58,7 +58,11 @@ fn merge_flapping(mut each: Vec<Finding>) -> Option<Finding> {
     if each.len() < 2 {
         return each.pop();
     }
-    let names = Vec::from_iter(each.iter().flat_map(|it| &it.members).map(String::as_str));
+    let names = Vec::from_iter(
+        each.iter()
+            .flat_map(|finding| &finding.members)
+            .map(String::as_str),
+    );
     let finding = Finding::new(
         Kind::MemberFlapping,
         format!("{} members are flapping", names.len()),
@@ -82,6 +86,7 @@ fn repeated(
         WINDOW.as_secs() / 60
     );
     let history = |name| format!("`rumord history --member {name}` shows when");
+
     Some(match incident {
         Incident::Stall => Finding::new(
             Kind::AgentStalling,
@@ -92,7 +97,7 @@ fn repeated(
         Incident::Pause(name) | Incident::Crash(name)
             if !snapshot
                 .member(name.as_str())
-                .is_some_and(|it| is_expected(it, incidents)) =>
+                .is_some_and(|member| is_expected(member, incidents)) =>
         {
             return None;
         }
@@ -123,11 +128,11 @@ fn is_expected(member: &MemberView, incidents: &Incidents) -> bool {
 
 /// A scale-down looks like a failed rollout, so this warning ends by itself.
 fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
-    let overdue = snapshot.members.iter().filter(|it| {
-        let plans = Plans::of(it, incidents);
-        it.status != Status::Alive && plans.is_awaited && !plans.explain(Symptom::Interruptions)
+    let overdue = snapshot.members.iter().filter(|member| {
+        let plans = Plans::of(member, incidents);
+        member.status != Status::Alive && plans.is_awaited && !plans.explain(Symptom::Interruptions)
     });
-    let names = Vec::from_iter(overdue.map(|it| it.name.as_str()));
+    let names = Vec::from_iter(overdue.map(|member| member.name.as_str()));
     let finding = Finding::new(
         Kind::RestartOverdue,
         "An announced restart is overdue",
@@ -141,18 +146,21 @@ fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Findin
 fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Finding> {
     let error = &incidents.send_failures().last()?.error;
     let members = snapshot.members.iter();
-    let present = members.filter(|it| {
-        it.status == Status::Alive || it.isolated_verdict || is_expected(it, incidents)
+    let present = members.filter(|member| {
+        member.status == Status::Alive || member.isolated_verdict || is_expected(member, incidents)
     });
-    let addresses = BTreeSet::from_iter(present.filter_map(|it| it.address));
-    let sends: u64 = incidents.send_failures().map(|it| it.sends).sum();
+    let addresses = BTreeSet::from_iter(present.filter_map(|member| member.address));
+
+    let sends: u64 = incidents.send_failures().map(|failure| failure.sends).sum();
     let failed: u64 = incidents
         .send_failures()
-        .flat_map(|it| &it.destinations)
+        .flat_map(|failure| &failure.destinations)
         .filter(|(to, _)| addresses.contains(to) || !snapshot.is_complete())
         .map(|(_, failed)| failed)
         .sum();
-    (failed >= FAILED_SENDS_MIN && failed * 100 >= sends * FAILED_PERCENT_MIN).then(|| {
+
+    let is_frequent = failed >= FAILED_SENDS_MIN && failed * 100 >= sends * FAILED_PERCENT_MIN;
+    is_frequent.then(|| {
         Finding::new(
             Kind::UdpSendsFailing,
             "UDP sends fail in this host's kernel",

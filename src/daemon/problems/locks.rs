@@ -18,10 +18,11 @@ pub(crate) fn find(
     let working = group
         .voters
         .iter()
-        .filter(|it| it.role == Role::Follower)
+        .filter(|voter| voter.role == Role::Follower)
         .count();
     let is_electing = 2 * working > group.voters.len()
-        && (is_new || group.voters.iter().any(|it| is_excused(&it.name)));
+        && (is_new || group.voters.iter().any(|voter| is_excused(&voter.name)));
+
     let state = match group.state {
         GroupState::Ready => None,
         GroupState::NoGroup if group.voters.is_empty() => None,
@@ -35,6 +36,7 @@ pub(crate) fn find(
     let mut all = Vec::from_iter(state.map(|(kind, state)| {
         Finding::from_message(kind, format!("The lock voters {state}"), message)
     }));
+
     if group.changing {
         all.push(Finding::new(
             Kind::LockGroupChanging,
@@ -43,6 +45,7 @@ pub(crate) fn find(
             "repeat `rumord voters replace` or `set`",
         ));
     }
+
     for voter in &group.voters {
         let (kind, state, message) = match (voter.role, voter.problem.as_deref()) {
             (Role::Failed, problem) => (Kind::VoterFailed, "has failed", problem.unwrap_or(FAILED)),

@@ -27,9 +27,9 @@ const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of 
 /// The problems of a whole table of `members`.
 #[cfg(feature = "daemon")]
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
-    let alive = || members.iter().filter(|it| it.status == "alive");
+    let alive = || members.iter().filter(|member| member.status == "alive");
     find_among(members, &[], |site| {
-        alive().any(|it| Site::of(&it.tags) == site)
+        alive().any(|member| Site::of(&member.tags) == site)
     })
 }
 
@@ -41,37 +41,38 @@ pub(crate) fn find_among(
     is_reachable: impl Fn(Site<'_>) -> bool,
 ) -> Vec<Finding> {
     // The verdicts of an isolated node say nothing about their members.
-    let is_excused =
-        |it: &Member<'_>| Plans::listed(it).explain(Symptom::Silence) || it.isolated_verdict;
+    let is_excused = |member: &Member<'_>| {
+        Plans::listed(member).explain(Symptom::Silence) || member.isolated_verdict
+    };
     let with_status = |status| {
         members
             .iter()
-            .filter(move |it| it.status == status && !is_excused(it))
+            .filter(move |member| member.status == status && !is_excused(member))
     };
+
     let mut deaths = Vec::from_iter(with_status("dead"));
-    deaths.sort_by_key(|it| &it.since);
+    deaths.sort_by_key(|member| &member.since);
     let exited = BTreeSet::from_iter(exited.iter().map(NodeName::as_str));
     let (exits, silent): (Vec<_>, Vec<_>) = deaths
         .into_iter()
-        .partition(|it| exited.contains(&*it.name));
+        .partition(|member| exited.contains(&*member.name));
+
     // An exit goes unverified if its watchers exit too. A group is therefore no partition if at least as
     // many verified exits coincide with it.
     let groups = simultaneous(&silent).flat_map(|group| {
-        let first = exits.partition_point(|it| !are_within(AT_ONCE, it, group[0]));
-        let end = exits.partition_point(|it| are_within(AT_ONCE, group[0], it));
-        group.chunks(if end >= first + group.len() {
-            1
-        } else {
-            group.len()
-        })
+        let first = exits.partition_point(|exit| !are_within(AT_ONCE, exit, group[0]));
+        let end = exits.partition_point(|exit| are_within(AT_ONCE, group[0], exit));
+        let has_exited = end >= first + group.len();
+        group.chunks(if has_exited { 1 } else { group.len() })
     });
     let groups = groups.chain(exits.chunks(1));
+
     let dead = groups.map(|group| match group {
         [member] => failure(Kind::MemberDead, member),
         _ => partition(group, lost_zone(group, &is_reachable)),
     });
-    dead.chain(with_status("suspect").map(|it| failure(Kind::MemberSuspect, it)))
-        .collect()
+    let suspects = with_status("suspect").map(|member| failure(Kind::MemberSuspect, member));
+    dead.chain(suspects).collect()
 }
 
 /// Splits the sorted `deaths` into groups that probably have one cause.
@@ -116,18 +117,19 @@ fn failure(kind: Kind, member: &Member<'_>) -> Finding {
 
 /// The name of the zone that has all of `group`, and no alive member.
 fn lost_zone(group: &[&Member<'_>], is_reachable: impl Fn(Site<'_>) -> bool) -> Option<String> {
-    let mut sites = group.iter().map(|it| Site::of(&it.tags));
+    let mut sites = group.iter().map(|member| Site::of(&member.tags));
     let site = sites.next()?;
     site.zone_name()
-        .filter(|_| sites.all(|it| it == site) && !is_reachable(site))
+        .filter(|_| sites.all(|other| other == site) && !is_reachable(site))
 }
 
 fn partition(group: &[&Member<'_>], zone: Option<String>) -> Finding {
     let zone = zone
-        .map(|it| format!(" (zone {} is unreachable)", it.escape_debug()))
+        .map(|zone| format!(" (zone {} is unreachable)", zone.escape_debug()))
         .unwrap_or_default();
-    let mut names = Vec::from_iter(group.iter().map(|it| display_name(it)));
+    let mut names = Vec::from_iter(group.iter().map(|member| display_name(member)));
     names.sort_unstable();
+
     let finding = Finding::new(
         Kind::Partition,
         format!(
@@ -144,28 +146,33 @@ fn partition(group: &[&Member<'_>], zone: Option<String>) -> Finding {
     );
     group
         .iter()
-        .fold(finding, |finding, it| finding.about(&it.name))
+        .fold(finding, |finding, member| finding.about(&member.name))
 }
 
 /// Replaces the remedies that would harm the rest of the cluster, if this node has lost at least half
 /// of it at once.
 pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot: &Snapshot) {
-    let members = || snapshot.members.iter().filter(|it| !it.stored);
-    let is_isolated = problems.iter().any(|it| it.kind() == Some(Kind::Isolated));
+    let members = || snapshot.members.iter().filter(|member| !member.stored);
+    let is_isolated = problems
+        .iter()
+        .any(|problem| problem.kind() == Some(Kind::Isolated));
     let partitions = problems
         .iter()
-        .filter(|it| it.kind() == Some(Kind::Partition));
+        .filter(|problem| problem.kind() == Some(Kind::Partition));
     let cut_off = match is_isolated {
-        true => members().filter(|it| it.status == Status::Dead).count(),
+        true => members()
+            .filter(|member| member.status == Status::Dead)
+            .count(),
         false => partitions
-            .map(|it| it.members.len())
+            .map(|partition| partition.members.len())
             .max()
             .unwrap_or_default(),
     };
-    let running = members().filter(|it| it.status.is_active()).count();
+    let running = members().filter(|member| member.status.is_active()).count();
     if cut_off < running.max(2) {
         return;
     }
+
     let kinds = [
         Kind::Isolated,
         Kind::Partition,
@@ -175,7 +182,7 @@ pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot:
     ];
     for problem in problems
         .iter_mut()
-        .filter(|it| it.kind().is_some_and(|it| kinds.contains(&it)))
+        .filter(|problem| problem.kind().is_some_and(|kind| kinds.contains(&kind)))
     {
         problem.remedy = SMALLER_SIDE_REMEDY.into();
     }
@@ -187,7 +194,8 @@ pub(in crate::daemon) fn unhealthy(
     incidents: &Incidents,
 ) -> impl Iterator<Item = Finding> {
     view.members().filter_map(|(member, _, services)| {
-        let (name, check) = (&member.name, services.failed_node_checks().next()?);
+        let name = &member.name;
+        let check = services.failed_node_checks().next()?;
         let is_planned = services.node_drain().is_some() || Plans::of(member, incidents).explain(Symptom::FailingChecks);
         let finding = Finding::new(
             Kind::MemberUnhealthy,

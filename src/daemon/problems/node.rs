@@ -11,7 +11,9 @@ pub(crate) const CLOCK_REMEDY: &str = "synchronise the clock with NTP (chrony, s
 /// The problems in `/v1/self`.
 pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
     let mut all = Vec::new();
-    if let Some(reload) = own.reload.as_ref().filter(|it| !it.errors.is_empty()) {
+    if let Some(reload) = &own.reload
+        && !reload.errors.is_empty()
+    {
         let remedy = "correct this and run `rumord reload`; the next start may fail too";
         all.push(Finding::new(
             Kind::ReloadFailed,
@@ -20,6 +22,7 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
             remedy,
         ));
     }
+
     for detail in &own.skipped_definitions {
         let remedy = "run `rumord reload` after editing, or convert with `rumord config import`";
         all.push(Finding::new(
@@ -29,7 +32,9 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
             remedy,
         ));
     }
+
     all.extend(own.sealing.strangers.iter().map(key_mismatch));
+
     if own.clock_skew_s.unsigned_abs() >= CLOCK_OFF_FROM {
         let detail = format!("it differs from the cluster's by {:+} s", own.clock_skew_s);
         all.push(Finding::new(
@@ -92,8 +97,8 @@ pub(in crate::daemon) fn name_absent(
     let listed = snapshot
         .members
         .iter()
-        .filter(|it| it.stored || it.isolated_verdict);
-    let mut names = Vec::from_iter(listed.map(|it| it.name.as_str()));
+        .filter(|member| member.stored || member.isolated_verdict);
+    let mut names = Vec::from_iter(listed.map(|member| member.name.as_str()));
     if snapshot.members.len() == 1 {
         names.extend(left.iter().map(NodeName::as_str));
     }

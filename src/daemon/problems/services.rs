@@ -19,14 +19,15 @@ pub(in crate::daemon) fn find(
 ) -> Vec<Finding> {
     let troubled = table
         .all_instances()
-        .filter(|it| it.health() != Health::Passing);
-    let names = BTreeSet::from_iter(troubled.map(|it| it.indexed.name().to_ascii_lowercase()));
+        .filter(|instance| instance.health() != Health::Passing);
+    let names =
+        BTreeSet::from_iter(troubled.map(|instance| instance.indexed.name().to_ascii_lowercase()));
     let listed = names
         .iter()
         .filter_map(|name| of_service(table, name, incidents));
     let unlisted = losses
         .iter()
-        .filter(|it| table.instances(&it.service).next().is_none());
+        .filter(|loss| table.instances(&loss.service).next().is_none());
     listed.chain(unlisted.map(lost)).collect()
 }
 
@@ -84,11 +85,18 @@ pub(in crate::daemon) fn flapping(
 /// A listed service without a healthy instance is down, even if that was planned.
 fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Option<Finding> {
     let all = Vec::from_iter(table.instances(name));
-    let mut failing = Vec::from_iter(all.iter().filter(|it| it.health() != Health::Passing));
+    let mut failing = Vec::from_iter(
+        all.iter()
+            .filter(|instance| instance.health() != Health::Passing),
+    );
     let service = failing.first()?.indexed.name();
+
     // An isolated node does not know the health of other members' instances.
-    let is_known = !all.iter().any(|it| it.host.member.isolated_verdict);
-    failing.retain(|it| !it.host.member.isolated_verdict);
+    let is_known = !all
+        .iter()
+        .any(|instance| instance.host.member.isolated_verdict);
+    failing.retain(|instance| !instance.host.member.isolated_verdict);
+
     let healthy = routable(all.iter().copied()).len();
     let (kind, title) = if healthy == 0 && is_known {
         (
@@ -96,9 +104,9 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
             format!("{service} has no healthy instance"),
         )
     } else {
-        failing.retain(|it| {
-            it.rank() != Rank::Drained
-                && !Plans::of(it.host.member, incidents).explain(Symptom::FailingChecks)
+        failing.retain(|instance| {
+            instance.rank() != Rank::Drained
+                && !Plans::of(instance.host.member, incidents).explain(Symptom::FailingChecks)
         });
         let plural = if failing.len() == 1 { "" } else { "s" };
         (
@@ -106,8 +114,13 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
             format!("{service} has {} failing instance{plural}", failing.len()),
         )
     };
-    let worst = failing.iter().rev().max_by_key(|it| it.rank())?;
-    let (id, member) = (worst.indexed.id(), &worst.host.member.name);
+
+    let worst = failing
+        .iter()
+        .rev()
+        .max_by_key(|instance| instance.rank())?;
+    let id = worst.indexed.id();
+    let member = &worst.host.member.name;
     let detail = format!(
         "{healthy} of {} healthy; {id} on {member}: {}",
         all.len(),

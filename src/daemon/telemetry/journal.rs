@@ -95,6 +95,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
             | Event::ProbeAnswered(_)
             | Event::Late(_) => {}
         }
+
         let lost = dropped.swap(0, Ordering::Relaxed);
         if lost > 0 {
             tracing::warn!(

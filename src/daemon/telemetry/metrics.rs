@@ -122,11 +122,13 @@ impl Metrics {
             if cfg!(feature = "locks") {
                 LockGauges::default().record();
             }
+
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             gauge!(RELOAD_FAILING).set(0.0);
             counter!(SEND_FAILURES).absolute(0);
             set_calls((0, 0));
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
+
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
             let kinds = kinds.chain([USER_KIND, GAP_KIND, HEALTH_KIND]);
             let events = kinds.map(|kind| (kind, counter!(EVENTS, "kind" => kind)));
@@ -144,6 +146,7 @@ impl Metrics {
                 stalls: watch::Sender::default(),
             }
         });
+
         // A counter that is never touched would not be shown as 0.
         for (_, counter) in &metrics.events {
             counter.absolute(0);
@@ -158,6 +161,7 @@ impl Metrics {
             self.incidents().add(Instant::now(), Incident::Stall);
             self.stalls.send_replace(length);
         }
+
         match event {
             Event::ProbeAnswered(rtt) => self.probe_rtt.record(rtt.as_secs_f64()),
             Event::Late(lateness) => {
@@ -304,15 +308,19 @@ fn export(snapshot: &Snapshot) {
     for status in Status::ALL {
         gauge!(MEMBERS, "status" => status.as_str()).set(snapshot.count(status) as f64);
     }
+
     let agreement = &snapshot.agreement;
     let ratio = agreement.agree as f64 / agreement.alive.max(1) as f64;
     gauge!(AGREEMENT_RATIO).set(ratio);
+
     let by_datagram = snapshot.unreached_by_datagram() as f64;
     gauge!(UNREACHED, "transport" => Transport::Datagram.as_str()).set(by_datagram);
     let by_stream = snapshot.unreached_by_stream() as f64;
     gauge!(UNREACHED, "transport" => Transport::Stream.as_str()).set(by_stream);
+
     gauge!(CLOCK_SKEW).set(f64::from(snapshot.node.clock_skew));
     gauge!(LOCAL_HEALTH).set(f64::from(snapshot.node.local_health));
+
     gauge!(QUEUE_LENGTH, "queue" => "updates").set(snapshot.node.queued_updates as f64);
     for (queue, length) in snapshot.node.queues {
         gauge!(QUEUE_LENGTH, "queue" => queue.as_str()).set(length as f64);
@@ -321,9 +329,11 @@ fn export(snapshot: &Snapshot) {
     gauge!(QUEUE_LENGTH, "queue" => "store").set(store.unsaved_events as f64);
     gauge!(QUEUE_LENGTH, "queue" => "arrivals").set(store.unsaved_arrivals as f64);
     gauge!(QUEUE_LENGTH, "queue" => "events").set(snapshot.node.backlog.events as f64);
+
     gauge!(IDEMPOTENCY_KEYS).set(store.keys as f64);
     gauge!(STORE_FAILING).set(f64::from(u8::from(store.failure.is_some())));
     counter!(STORE_FAILURES).absolute(store.failures);
+
     let stats = &snapshot.node.stats;
     counter!(EVENTS_LOST).absolute(stats.events.get(EventCount::Missed));
     counter!(REFUTATIONS).absolute(stats.refutations);
@@ -331,14 +341,16 @@ fn export(snapshot: &Snapshot) {
     counter!(FALSE_DEATHS).absolute(stats.false_deaths);
     counter!(STREAMS_FAILED).absolute(stats.streams_failed);
     counter!(PLAIN_ACCEPTED).absolute(snapshot.node.sealing.plain_accepted);
+
     let answered = snapshot
         .node
         .stream_answered
         .unwrap_or(SystemTime::UNIX_EPOCH);
-    let answered = answered
+    let since_epoch = answered
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    gauge!(STREAM_ANSWERED).set(answered.as_secs_f64());
+    gauge!(STREAM_ANSWERED).set(since_epoch.as_secs_f64());
+
     export_traffic(stats);
     export_detection(stats);
     export_exchanges(stats);

@@ -21,6 +21,7 @@ pub(super) fn render() -> String {
             );
         }
     };
+
     let cpu = stat.as_ref().map(|stat| stat.cpu_seconds);
     metric(
         "process_cpu_seconds_total",
@@ -46,6 +47,7 @@ pub(super) fn render() -> String {
         "Threads.",
         status_field("Threads:"),
     );
+
     metric(
         "process_max_fds",
         "gauge",
@@ -58,6 +60,7 @@ pub(super) fn render() -> String {
         "Open file descriptors.",
         open_files(),
     );
+
     let start = stat.and_then(|stat| Some(boot_seconds()? + stat.start_after_boot));
     metric(
         "process_start_time_seconds",

@@ -59,10 +59,12 @@ fn describe_exchanges() {
 /// Registers the help texts with the current recorder.
 pub(super) fn all() {
     use metrics::{describe_counter, describe_gauge, describe_histogram};
+
     describe_mistakes();
     describe_store();
     describe_gauge!(RELOAD_FAILING, "1 if the last reload failed.");
     describe_exchanges();
+
     describe_gauge!(MEMBERS, "Listed members by status, this node included.");
     describe_counter!(PROBES, "Completed probes by kind and outcome.");
     describe_histogram!(
@@ -89,6 +91,7 @@ pub(super) fn all() {
         Unit::Seconds,
         "Time from a member table change until all members were known to have it."
     );
+
     describe_counter!(MESSAGES, "Messages by direction, kind and transport.");
     describe_counter!(BYTES, "Payload bytes by direction and transport.");
     describe_counter!(REJECTED, "Received messages that were rejected, by reason.");
@@ -107,6 +110,7 @@ pub(super) fn all() {
         Unit::Seconds,
         "Unix time of the last response to an outgoing TCP exchange, or 0 if there was none."
     );
+
     describe_histogram!(
         LATENESS,
         Unit::Seconds,
@@ -129,6 +133,7 @@ pub(super) fn all() {
         UNREACHED,
         "Pairs of members in which one cannot reach the other, by transport."
     );
+
     describe_gauge!(QUEUE_LENGTH, "Entries waiting, by queue.");
     describe_counter!(EVENTS, "Event log entries by kind.");
     describe_counter!(

@@ -28,6 +28,7 @@ pub(super) fn register() {
     );
     counter!(PROBES_SHED).absolute(0);
     gauge!(PROBE_BACKOFF).set(1.0);
+
     describe_counter!(PATCHES, "Changes of tags and services received as patches.");
     describe_counter!(
         FETCHES,
@@ -35,11 +36,13 @@ pub(super) fn register() {
     );
     counter!(PATCHES).absolute(0);
     counter!(FETCHES).absolute(0);
+
     describe_counter!(
         CROSS_ZONE_BYTES,
         "Payload bytes sent to members of other zones."
     );
     counter!(CROSS_ZONE_BYTES).absolute(0);
+
     describe_counter!(QUERIES, "Queries sent and received, without retries.");
     describe_counter!(RATE_LIMITED, "Local queries refused by the rate limit.");
     describe_counter!(
@@ -50,6 +53,7 @@ pub(super) fn register() {
         COORDINATE_ERROR,
         "Moving average of the relative error of predicted round-trip times."
     );
+
     for direction in ["sent", "received"] {
         counter!(QUERIES, "direction" => direction).absolute(0);
     }
@@ -65,6 +69,7 @@ pub(super) fn register() {
         counter!(REPLIES, "status" => outcome.as_str()).absolute(0);
     }
     gauge!(COORDINATE_ERROR).set(Coordinate::INITIAL.error());
+
     describe_gauge!(
         STALLS,
         "Alive members that do not acknowledge events, and origins whose events cannot be fetched."
