@@ -67,6 +67,7 @@ pub(crate) async fn run_configured(
     log_warnings(&settings);
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
+
     let writes = startup::decide_writes(&settings)?;
     let credentials = startup::load_credentials(&settings)?;
     let store = startup::open_store(&settings)?;
@@ -74,6 +75,7 @@ pub(crate) async fn run_configured(
     let keyring = startup::load_keys(&settings)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
+
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
@@ -81,6 +83,7 @@ pub(crate) async fn run_configured(
     let callers = start_handlers(&node, &settings, &store);
     node.sample_on_demand().await;
     node.authority.last_until_exit();
+
     let state = State {
         node: Arc::new(node.clone()),
         store: Arc::clone(&store),
@@ -92,10 +95,12 @@ pub(crate) async fn run_configured(
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
+
     let running = Running::new(reread, &settings, node.snapshot().node.bound, &bound);
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_sockets(&requests, &settings, &bound, (&reloads, &credentials));
+
     let (history, _background) = start_background(&node, &views, &state);
     let (names, unresolved) = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
     let next = NextStart::new(&running, &settings, &node);
@@ -113,6 +118,7 @@ pub(crate) async fn run_configured(
     };
     let server =
         (!settings.http.is_off()).then(|| Server::start(listeners.http, state, subsystems));
+
     let _supervised = announce(&node, &bound, &supervisor);
     let reloader = Reloader {
         running,
@@ -126,6 +132,7 @@ pub(crate) async fn run_configured(
         callers,
         supervisor: Arc::clone(&supervisor),
     };
+
     let serving = Serving {
         server,
         names,
@@ -193,7 +200,8 @@ fn serve_sockets(
 
 /// Runs the tasks for the history, catalog and metrics until the set is dropped.
 fn start_background(node: &Node, views: &Arc<Views>, state: &State) -> (History, JoinSet<()>) {
-    let (mut tasks, metrics) = (JoinSet::new(), &state.metrics);
+    let mut tasks = JoinSet::new();
+    let metrics = &state.metrics;
     let (history, recording) =
         History::start(node, &state.store, metrics, state.credentials.clone());
     tasks.spawn(recording);
@@ -272,6 +280,7 @@ fn serve_dns(
     if settings.dns.is_off() {
         return (None, unresolved);
     }
+
     let node = Arc::clone(&state.node);
     let served = dns::Served {
         table: Arc::new(move || views.latest(|| node.snapshot())),
@@ -279,12 +288,13 @@ fn serve_dns(
         policy: settings.dns_policy,
         metrics: Arc::clone(&state.metrics),
     };
+
     let mut server = JoinSet::new();
     let networks = settings.dns_forward_from.clone();
     let options = dns::Options {
         recursors: settings.recursors.clone(),
         unresolved: unresolved.clone(),
-        may_forward: Box::new(move |ip| networks.iter().any(|it| it.contains(ip))),
+        may_forward: Box::new(move |ip| networks.iter().any(|network| network.contains(ip))),
         http: bound.http.clone(),
     };
     server.spawn(dns::serve(sockets, served, options));
@@ -312,6 +322,7 @@ async fn start_node(
         let key = Attribute::Ephemeral.key().into();
         metadata.tags.insert(key, retention.as_secs().to_string());
     }
+
     let config = NodeConfig {
         name: settings.name.clone(),
         cluster: settings.cluster.clone(),
@@ -337,6 +348,7 @@ async fn start_node(
         join_command: settings.join_command.clone(),
         host: None,
     };
+
     store.tell(Recipient::targets(&settings.recipients));
     config.start().await
 }
@@ -351,7 +363,7 @@ fn registry(restored: Restored, node: Node) -> Registry {
 /// stdout is not fatal.
 fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> JoinSet<()> {
     let snapshot = node.snapshot();
-    let [http, dns] = [&bound.http, &bound.dns].map(|it| it.borrow().clone());
+    let [http, dns] = [&bound.http, &bound.dns].map(|addresses| addresses.borrow().clone());
     let ready = Ready {
         name: snapshot.local.clone(),
         gossip: snapshot.node.bound,
@@ -361,6 +373,7 @@ fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> Joi
     let further = [("http", &http), ("dns", &dns)]
         .map(|(name, addresses)| ready::further_addresses(name, addresses))
         .concat();
+
     let mut stdout = io::stdout().lock();
     if let Err(error) = writeln!(stdout, "{ready}{further}").and_then(|()| stdout.flush()) {
         tracing::warn!(%error, "cannot print the ready line");
@@ -371,6 +384,7 @@ fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> Joi
         gossip = %ready.gossip, http = ready::list(&http),
         dns = ready::list(&dns), "agent started"
     );
+
     supervisor.ready();
     let mut tasks = JoinSet::new();
     tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));

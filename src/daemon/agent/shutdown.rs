@@ -84,12 +84,14 @@ impl Serving {
             request = requests.next() => Cause::Signal(request),
             reply = self.restarter.accept(node) => Cause::Restart(reply),
         };
+
         self.restarter.close();
         match cause {
             // The process keeps its id, so to the service manager this is a reload.
             Cause::Restart(_) => self.supervisor.reloading(),
             Cause::Stopped | Cause::Signal(_) => self.supervisor.stopping(),
         }
+
         let store = Arc::clone(&self.store);
         let ending = tokio::select! {
             outcome = self.end(node, cause) => outcome?,
@@ -101,6 +103,7 @@ impl Serving {
                 return Err(RunError::Cut { cause: second.as_str(), code: second.exit_code() });
             }
         };
+
         // Whoever sent a signal waits for the process to exit.
         Ok(if requests.has_asked() {
             Ending::Exit
@@ -116,6 +119,7 @@ impl Serving {
         let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
             || (self.on_sigterm == OnSigterm::Restart
                 && matches!(cause, Cause::Signal(Request::Terminate)));
+
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
             Cause::Signal(request) if is_restart => {
@@ -140,10 +144,12 @@ impl Serving {
                 }
             }
         }
+
         if let Some(server) = self.server {
             server.stop().await;
         }
         drop(self.names);
+
         if is_restart && !has_left(node) {
             self.restarter.hand_over(node).await;
         }

@@ -48,6 +48,7 @@ pub(crate) fn read(
             ..CredentialError::new(path, problem)
         }
     };
+
     let mut options = OpenOptions::new();
     if access == Access::Owner {
         // Opening a FIFO would otherwise block until it has a writer.
@@ -55,8 +56,10 @@ pub(crate) fn read(
     }
     let file = options.read(true).open(path);
     let file = file.map_err(|error| misplaced_secret(path).unwrap_or_else(|| unread(error)))?;
+
     // Check the open file, because the path may have been replaced since.
     check(path, access, &file.metadata().map_err(unread)?, own_user())?;
+
     // Allocate once: a growing buffer would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     let limit = bytes_max as u64 + 1;
@@ -65,6 +68,7 @@ pub(crate) fn read(
         let problem = format!("file is larger than {bytes_max} bytes; check the path");
         return Err(CredentialError::new(path, problem));
     }
+
     if bytes.starts_with(BYTE_ORDER_MARK) {
         bytes.drain(..BYTE_ORDER_MARK.len());
     }

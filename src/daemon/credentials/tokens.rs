@@ -164,6 +164,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
             certificates.push(certificate(rest).map_err(wrong)?);
             continue;
         }
+
         let (principal, token, scopes) = entry(line).map_err(wrong)?;
         let digest = digest(token.as_bytes());
         if entries.iter().any(|entry| entry.digest == digest) {
@@ -172,6 +173,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
         if entries.len() >= TOKENS_MAX {
             return Err(wrong("too many tokens; the limit is 1024"));
         }
+
         if token.len() < TOKEN_BYTES_GOOD {
             weak = weak.or(Some(number));
         }
@@ -181,6 +183,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
             scopes,
         });
     }
+
     if entries.is_empty() && certificates.is_empty() {
         return Err(CredentialError::new(path, EMPTY));
     }
@@ -230,14 +233,16 @@ fn certificate(text: &[u8]) -> Result<(Pattern, Scopes), &'static str> {
 fn entry(line: &[u8]) -> Result<(&str, &str, Option<Scopes>), &'static str> {
     let colon = line.iter().position(|&byte| byte == b':');
     let colon = colon.ok_or("missing colon; expected NAME:TOKEN")?;
-    let (name, (token, scopes)) = (&line[..colon], first_word(&line[colon + 1..]));
+    let name = &line[..colon];
+    let (token, scopes) = first_word(&line[colon + 1..]);
     if NodeName::from_bytes(name).is_err() {
         return Err(
             "invalid name; expected NAME:TOKEN, where NAME is 1-63 characters from A-Z a-z 0-9 . \
              _ -",
         );
     }
-    let (token, scopes) = (check(token)?, utf8(scopes)?);
+    let token = check(token)?;
+    let scopes = utf8(scopes)?;
     let scopes = (!scopes.is_empty()).then(|| Scopes::parse(scopes));
     Ok((utf8(name)?, token, scopes.transpose()?))
 }

@@ -84,19 +84,17 @@ async fn attempt(
 ) -> Result<(), Failure> {
     let timeout = target.timeout;
     match &target.action {
+        Action::Program { command } if !target.is_serf() => {
+            let input = native::input(&call.body);
+            let result = program::run(command, input, Capture::Nothing, timeout).await;
+            result.map(drop).map_err(Failure::retryable)
+        }
         Action::Program { command } => {
-            let input = if target.is_serf() {
-                serf::input(&call.body, node).ok_or_else(|| Failure {
-                    error: "the event was queued for a handler in another format".into(),
-                    retry: Retry::Never,
-                })?
-            } else {
-                native::input(&call.body)
-            };
-            if !target.is_serf() {
-                let result = program::run(command, input, Capture::Nothing, timeout).await;
-                return result.map(drop).map_err(Failure::retryable);
-            }
+            let input = serf::input(&call.body, node).ok_or_else(|| Failure {
+                error: "the event was queued for a handler in another format".into(),
+                retry: Retry::Never,
+            })?;
+
             let name = target.label();
             match program::run(command, input, Capture::Tail, timeout).await {
                 Ok(output) if output.is_empty() => {}
@@ -124,8 +122,11 @@ async fn attempt(
 /// Decides whether to retry or park a failed delivery, and logs the decision.
 fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
     // The log field is `name` because tracing already uses `target`.
-    let (name, event) = (target.label(), call.event);
-    let (attempts, error) = (call.attempts + 1, failure.error.clone());
+    let name = target.label();
+    let event = call.event;
+    let attempts = call.attempts + 1;
+    let error = failure.error.clone();
+
     match target.pause_after(attempts) {
         Some(backoff) if failure.retry != Retry::Never => {
             let retry_in = backoff.max(failure.retry_after().unwrap_or_default());

@@ -66,6 +66,7 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
             input.export("SERF_EVENT", event);
             input.export(name_variable, &name);
             input.export(time_variable, &id.to_string());
+
             input.stdin = match payload {
                 Some(text) => text.into(),
                 None => BASE64.decode(payload_base64?).ok()?,
@@ -75,6 +76,7 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
             }
         }
     }
+
     if let Some(local) = node.and_then(local_member) {
         input.export("SERF_SELF_NAME", &local.name);
         input.export("SERF_SELF_ROLE", role(&local));
@@ -129,7 +131,8 @@ fn line(member: &Member) -> String {
         .iter()
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
-    let (role, tags) = (escape(role(member)), escape(&tags.join(",")));
+    let role = escape(role(member));
+    let tags = escape(&tags.join(","));
     format!("{}\t{}\t{role}\t{tags}\n", member.name, member.ip)
 }
 

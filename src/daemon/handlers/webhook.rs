@@ -62,7 +62,8 @@ impl Request {
     async fn header_map(&self, id: &str) -> Result<HeaderMap, Failure> {
         let mut headers = self.headers.clone();
         if let Some(keys) = self.keys.clone() {
-            let (id, body) = (id.to_owned(), self.call.body.clone());
+            let id = id.to_owned();
+            let body = self.call.body.clone();
             // Signing may read a file.
             let sign = move || keys.sign(&id, SystemTime::now(), &body);
             let signed = tokio::task::spawn_blocking(sign).await;
@@ -71,12 +72,11 @@ impl Request {
                 .map_err(Failure::retryable)?;
             headers.extend(SIGNATURE_HEADERS.map(str::to_owned).into_iter().zip(values));
         }
+
         let parse = |(name, value)| {
             let name = HeaderName::try_from(name).map_err(Failure::retryable)?;
-            Ok((
-                name,
-                HeaderValue::try_from(value).map_err(Failure::retryable)?,
-            ))
+            let value = HeaderValue::try_from(value).map_err(Failure::retryable)?;
+            Ok((name, value))
         };
         headers.into_iter().map(parse).collect()
     }
@@ -91,10 +91,9 @@ async fn describe(request: &request::Request, response: Response, timeout: Durat
         Some(_) => format!("HTTP {status}"),
         None => format!("HTTP {}", status.as_u16()),
     };
-    if let Some(location) = response
-        .headers
-        .get(LOCATION)
-        .filter(|_| status.is_redirection())
+
+    if status.is_redirection()
+        && let Some(location) = response.headers.get(LOCATION)
     {
         let origin = |url: &Url| origin_of(&url.to_string());
         let place = match request.url.join(location.as_bytes()).as_ref().map(origin) {
@@ -106,10 +105,12 @@ async fn describe(request: &request::Request, response: Response, timeout: Durat
             "{summary} to {place} (redirects are not followed; update the webhook's url)"
         );
     }
+
     let mut body = Vec::new();
     let read = within(timeout, response.read(&mut body, EXCERPT_BYTES_MAX + 1)).await;
     let is_cut = read.is_err() || body.len() > EXCERPT_BYTES_MAX;
     body.truncate(EXCERPT_BYTES_MAX);
+
     let mut echoes = Echoes::of(request);
     echoes.add(request.url.path());
     echoes.mask(&mut body);

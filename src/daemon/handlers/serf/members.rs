@@ -58,7 +58,9 @@ pub(super) async fn watch(
 ) {
     let mut reported = resume(outbox.as_ref()).await;
     let mut targets = current.borrow_and_update().clone();
-    let (mut changes, mut returned) = (node.changes(), Instant::now());
+    let mut changes = node.changes();
+    let mut returned = Instant::now();
+
     loop {
         changes.mark_unchanged();
         let snapshot = node.snapshot();
@@ -69,21 +71,26 @@ pub(super) async fn watch(
         if snapshot.view() == crate::protocol::ClusterView::Searching {
             returned = Instant::now();
         }
+
         let mut batch = MemberCalls::default();
         let known = std::mem::replace(&mut targets, current.borrow_and_update().clone());
         for target in targets.iter().filter(|target| !is_among(target, &known)) {
             batch.add(target, Event::Join, &reported.running());
         }
-        for (event, members) in reported.advance(&snapshot.members, returned.elapsed() >= FILLING) {
+
+        let is_complete = returned.elapsed() >= FILLING;
+        for (event, members) in reported.advance(&snapshot.members, is_complete) {
             batch.record(event, &members);
             for target in &targets {
                 batch.add(target, event, &members);
             }
         }
         drop(snapshot);
+
         while !batch.is_empty() && outbox.enqueue(batch.clone()).await.is_err() {
             sleep(INTERVAL).await;
         }
+
         sleep(INTERVAL).await;
         tokio::select! {
             Ok(()) = changes.changed() => {}
@@ -106,8 +113,9 @@ async fn resume(outbox: &dyn Outbox) -> Reported {
 
 /// Whether the same program has been getting the same events. Timeout and attempts do not matter.
 fn is_among(target: &Target, known: &[Target]) -> bool {
-    known.iter().any(|it| {
-        (&it.name, &it.action, &it.filter) == (&target.name, &target.action, &target.filter)
+    known.iter().any(|other| {
+        (&other.name, &other.action, &other.filter)
+            == (&target.name, &target.action, &target.filter)
     })
 }
 

@@ -78,6 +78,7 @@ impl Reported {
         let mut emit =
             |event, member: &Member| events.entry(event).or_default().push(member.clone());
         let mut previous = std::mem::take(&mut self.0);
+
         // A stored row is shown as dead only because nothing is known yet.
         for view in table.iter().filter(|view| is_complete || !view.stored) {
             let state = match view.status {
@@ -91,6 +92,7 @@ impl Reported {
                 (_, Some((_, member))) => Some((state, member.clone())),
                 (_, None) => None,
             };
+
             if let Some(after) = &after {
                 compare(before.as_ref(), after, &mut emit);
             }
@@ -98,6 +100,7 @@ impl Reported {
                 self.0.insert(view.name.hash(), entry);
             }
         }
+
         for (name, (state, member)) in previous {
             match state {
                 State::Awaited if !is_complete => {

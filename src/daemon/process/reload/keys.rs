@@ -35,7 +35,8 @@ impl KeyFile {
 
     /// Replaces the keyring of a node that is alone. Returns whether it did.
     async fn correct(&mut self, node: &Node, settings: &AgentConfig, given: &Keyring) -> bool {
-        let (snapshot, first) = (node.snapshot(), given.primary().0);
+        let snapshot = node.snapshot();
+        let first = given.primary().0;
         // A former member that keeps its old key is rotating, which needs its peers.
         let keeps_old = self.first.is_some_and(|old| given.key(old).is_some());
         if [self.first, snapshot.node.sealing.primary].contains(&Some(first))
@@ -44,11 +45,13 @@ impl KeyFile {
         {
             return false;
         }
+
         let settings = settings.clone();
         let loaded = read_files("the keys", move || startup::load_keys(&settings)).await;
         let Ok(Ok(Some(ring))) = loaded else {
             return false;
         };
+
         let is_replaced = node.replace_unshared_keyring(ring).await;
         if is_replaced {
             tracing::warn!(primary = %first, "replaced the gossip keys, with which no member was reached");
@@ -70,7 +73,7 @@ impl KeyFile {
         if let Err(error) = self.apply(node, path, given, report).await {
             let primary = node.snapshot().node.sealing.primary;
             let advice = primary.and_then(|primary| outdated(path, given, primary));
-            let advice = advice.map_or_else(String::new, |it| format!(". Meanwhile, {it}"));
+            let advice = advice.map_or_else(String::new, |advice| format!(". Meanwhile, {advice}"));
             report.fail(format!(
                 "cannot apply {file} to the keyring: {error}{advice}"
             ));
@@ -124,15 +127,18 @@ impl KeyFile {
                     .await?;
             }
         }
+
         let first = given.primary().0;
         if self.first != Some(first) {
             ring = node.change_keys(KeyringChange::Use(first)).await?.ring;
             self.first = Some(first);
         }
+
         let primary = ring.primary().0;
         if let Some(advice) = outdated(path, given, primary) {
             report.warn(advice);
         }
+
         let is_spare = |id: &KeyId| *id != primary && given.key(*id).is_none();
         for id in ring.keys().map(|key| key.id()).filter(is_spare) {
             report.warn(format!(
@@ -149,7 +155,7 @@ impl KeyFile {
 fn would_spread_wrong_key(node: &Node, given: &Keyring) -> bool {
     let sealing = &node.snapshot().node.sealing;
     let mut rejected = sealing.strangers.iter();
-    sealing.primary.is_some_and(|it| given.key(it).is_none())
+    sealing.primary.is_some_and(|id| given.key(id).is_none())
         && rejected.any(|(_, member, it)| {
             it.expected && member.is_none() && it.strangeness == Strangeness::Key
         })
