@@ -113,9 +113,8 @@ impl Builder {
     /// instead of listing it for [`Config::dead_retention`]. The time is rounded up to whole seconds,
     /// and is at least one. A member that was only cut off comes back by itself.
     pub fn ephemeral(self, retention: Duration) -> Self {
-        let seconds = retention
-            .as_secs()
-            .saturating_add((retention.subsec_nanos() > 0).into());
+        let has_fraction = retention.subsec_nanos() > 0;
+        let seconds = retention.as_secs().saturating_add(u64::from(has_fraction));
         self.tag(Attribute::Ephemeral.key(), seconds.max(1).to_string())
     }
 
@@ -126,6 +125,8 @@ impl Builder {
 
     /// Registers a service with its own tags, such as `Tags::from([("version".into(),
     /// "2".into())])`.
+    ///
+    /// Prefer [`instance`](Self::instance), which also sets an ID, an address and health.
     pub fn labelled_service(mut self, name: impl Into<String>, port: u16, tags: Tags) -> Self {
         self.services.push((name.into(), port, tags));
         self
@@ -151,7 +152,9 @@ impl Builder {
         self
     }
 
-    /// Sets the encryption mode. By default a node with keys rejects unencrypted messages.
+    /// Sets the encryption mode; [`key`](Self::key) turns encryption on.
+    ///
+    /// By default a node with keys rejects unencrypted messages.
     pub fn sealing(mut self, mode: SealingMode) -> Self {
         self.options.sealing = mode;
         self
@@ -221,6 +224,7 @@ impl Builder {
         self.prepare()?.start().await
     }
 
+    /// Validates the names, instances and keys, and fills in the default name and identity.
     pub(crate) fn prepare(mut self) -> Result<NodeConfig, StartError> {
         let (whose, full_name) = match self.name {
             Some(name) => ("member", name),
@@ -236,25 +240,30 @@ impl Builder {
                 .tags
                 .insert(Attribute::FullName.key().into(), full_name);
         }
-        let services = self.services.into_iter();
-        let services: Result<Vec<Service>, StartError> = services
+
+        let plain_services = self
+            .services
+            .into_iter()
             .map(|(name, port, tags)| {
                 let name = service_name(name)?;
                 Ok(Service { name, port, tags })
             })
-            .collect();
-        let services = encode_instances(&mut self.options.tags, services?, self.instances)?;
+            .collect::<Result<Vec<Service>, StartError>>()?;
+        let services = encode_instances(&mut self.options.tags, plain_services, self.instances)?;
+
         let keyring = match self.keys.is_empty() {
             true => self.options.keyring.take(),
-            false => Some(ring(&self.keys)?),
+            false => Some(keyring_of(&self.keys)?),
         };
+
         let (generation, node_id) = match self.identity.or_else(|| self.options.store.life()) {
-            Some(life) => life,
+            Some(identity) => identity,
             None => {
                 let second = self.options.time().since_epoch().as_secs();
                 (Generation(second), NodeId(self.options.random()?))
             }
         };
+
         Ok(NodeConfig {
             name,
             services,
@@ -272,10 +281,11 @@ fn encode_instances(
     services: Vec<Service>,
     mut instances: Vec<ServiceInstance>,
 ) -> Result<Vec<Service>, StartError> {
-    let mut keys = services.iter().flat_map(|service| service.tags.keys());
-    if instances.is_empty() && !keys.any(|key| needs_escaping(key)) {
+    let mut tag_keys = services.iter().flat_map(|service| service.tags.keys());
+    if instances.is_empty() && !tag_keys.any(|key| needs_escaping(key)) {
         return Ok(services);
     }
+
     instances.extend(services.iter().map(ServiceInstance::from));
     let given = instances.len();
     let set = ServiceSet::new(instances, Vec::new());
@@ -283,6 +293,7 @@ fn encode_instances(
         let message = "two service instances have the same ID; give each its own with `with_id`";
         return Err(StartError::Instances(message.into()));
     }
+
     let metadata =
         initial_metadata(tags, &set).map_err(|error| StartError::Instances(error.to_string()))?;
     *tags = metadata.tags;
@@ -298,7 +309,7 @@ fn service_name(name: String) -> Result<NodeName, StartError> {
     })
 }
 
-fn ring(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
+fn keyring_of(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
     let ring = Keyring::of_file(keys).map(Arc::new);
     ring.ok_or(StartError::Keys { given: keys.len() })
 }

@@ -6,6 +6,7 @@ use crate::node::snapshot::MemberView;
 use crate::node::snapshot::selection::Selection;
 use crate::protocol::Coordinates;
 
+/// # Network distance
 impl Node {
     /// The members' network coordinates, which predict the round-trip time between any two.
     ///

@@ -1,27 +1,16 @@
-//! Convenience methods of [`Node`] for embedding programs.
+//! Methods of [`Node`] that list the members and wait for changes.
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::builder::Builder;
-use super::handle::{Node, PublishError};
+use super::handle::Node;
 use super::subscription::Subscription;
-use crate::member::ring::Ring;
-use crate::member::{Delivery, EventName, NodeName, Service, Status, Tags};
-use crate::node::driver::results::{DescribeError, Described, Expected};
+use crate::member::Status;
 use crate::node::error::Stopped;
-use crate::node::events::store::{Accepted, Draft};
 use crate::node::snapshot::selection::Selection;
-use crate::node::snapshot::{Explained, MemberView, Snapshot};
-use crate::protocol::{AgreementState, MetadataChange};
-
-/// Duration of one request for faster convergence reports.
-const AGREEMENT_ROUND: Duration = Duration::from_secs(60);
-/// Interval between a member's convergence reports during that time.
-const AGREEMENT_PAUSE: Duration = Duration::from_millis(200);
+use crate::node::snapshot::{MemberView, Snapshot};
 
 /// The members of one snapshot, sorted by name. Cheap to keep and to clone.
 #[derive(Clone, Debug)]
@@ -35,12 +24,8 @@ impl Deref for Members {
     }
 }
 
+/// # Listing members
 impl Node {
-    /// Returns a [`Builder`] with default settings.
-    pub fn builder() -> Builder {
-        Builder::new()
-    }
-
     /// All members, including this node and those that are dead or have left. Never blocks.
     #[must_use]
     pub fn members(&self) -> Members {
@@ -53,27 +38,27 @@ impl Node {
         self.snapshot().member(name).cloned()
     }
 
-    /// The alive members whose tag `key` has this `value`, sorted by name.
-    #[must_use]
-    pub fn alive_with_tag(&self, key: &str, value: &str) -> Vec<MemberView> {
-        self.alive(&Selection::all().with_tag(key, value))
-    }
-
     /// The alive members that match `selection`, sorted by name.
     #[must_use]
     pub fn alive(&self, selection: &Selection) -> Vec<MemberView> {
         self.snapshot().alive(selection).cloned().collect()
     }
 
-    /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`].
-    /// [`follow_ring`](Node::follow_ring) reports its changes. The rings of the last 16 selections are
-    /// reused while they are unchanged, so this is cheap enough to call for every request. After a change,
-    /// concurrent callers wait for the one that builds the new ring.
+    /// The alive members whose tag `key` has this `value`, sorted by name.
     #[must_use]
-    pub fn ring(&self, selection: &Selection) -> Ring {
-        self.rings.ring(selection, &self.snapshot, &self.history)
+    pub fn alive_with_tag(&self, key: &str, value: &str) -> Vec<MemberView> {
+        self.alive(&Selection::all().with_tag(key, value))
     }
 
+    /// The latest snapshot. Never blocks.
+    #[must_use]
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshot.load_full()
+    }
+}
+
+/// # Watching and waiting
+impl Node {
     /// Subscribes to new events, starting with the current member table.
     #[must_use]
     pub fn subscribe(&self) -> Subscription {
@@ -88,19 +73,6 @@ impl Node {
         Subscription::new(events, Arc::clone(&self.snapshot), self.changes(), cursor)
     }
 
-    /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
-    /// name is taken or whose seeds are down keeps trying, so limit the wait with
-    /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
-    ///
-    /// A restarted node also waits for a former peer. To carry on without one, wait for
-    /// [`Snapshot::is_serving`] instead.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped, or stops.
-    pub async fn wait_ready(&self) -> Result<Arc<Snapshot>, Stopped> {
-        self.wait_until(Snapshot::is_complete).await
-    }
-
     /// Returns the first snapshot with at least `count` alive members, including this node. Others
     /// count once this node has joined and has their metadata. Use `tokio::time::timeout` to limit
     /// the wait.
@@ -110,8 +82,10 @@ impl Node {
     pub async fn wait_for(&self, count: usize) -> Result<Arc<Snapshot>, Stopped> {
         self.wait_until(|snapshot| {
             let has_joined = snapshot.knows_owners();
-            let counts = |it: &&MemberView| {
-                it.status == Status::Alive && it.metadata.is_some() && (it.local || has_joined)
+            let counts = |member: &&MemberView| {
+                member.status == Status::Alive
+                    && member.metadata.is_some()
+                    && (member.local || has_joined)
             };
             snapshot.members.iter().filter(counts).count() >= count
         })
@@ -139,133 +113,12 @@ impl Node {
         }
     }
 
-    /// Waits until every alive member has all that this node has now, or something newer. Unless the
-    /// cluster keeps changing, the returned snapshot shows that all members have the same table.
-    /// Meanwhile members report their progress five times a second. Use `tokio::time::timeout` to limit
-    /// the wait.
+    /// Watches the snapshot index. `changed` also returns for a change of readiness, and returns
+    /// `Err` once the node has stopped.
     ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped, or stops.
-    pub async fn wait_converged(&self) -> Result<Arc<Snapshot>, Stopped> {
-        let index = self.snapshot().index;
-        loop {
-            let length = AGREEMENT_ROUND;
-            let mut converged = self.await_agreement(length, AGREEMENT_PAUSE).await?;
-            tokio::select! {
-                biased;
-                agreed = agreed(&mut converged) => agreed?,
-                outcome = self.await_checkpoint(index, length) => match outcome? {
-                    Ok(()) => return Ok(self.snapshot()),
-                    Err(_) => continue,
-                }
-            }
-            let snapshot = self.snapshot();
-            if snapshot.agreement.converged {
-                return Ok(snapshot);
-            }
-            // The table has changed again since.
-            converged.changed().await.map_err(|_| Stopped)?;
-        }
-    }
-
-    /// Waits up to `length` until the members of a changing cluster have all that the snapshot with
-    /// `index` had. Otherwise names those that have not confirmed it.
-    pub(crate) async fn await_checkpoint(
-        &self,
-        index: u64,
-        length: Duration,
-    ) -> Result<Result<(), Vec<NodeName>>, Stopped> {
-        let (reply, mut reached) = tokio::sync::oneshot::channel();
-        self.submit(move |driver| driver.await_checkpoint(index, length, reply))
-            .await?;
-        if let Ok(reached) = tokio::time::timeout(length, &mut reached).await {
-            return reached.map(Ok).map_err(|_| Stopped);
-        }
-        let laggards = self
-            .call(|driver| driver.core().checkpoint_laggards())
-            .await?;
-        Ok(reached.try_recv().map_err(|_| laggards))
-    }
-
-    /// The progress of convergence, including the members that lag.
+    /// To learn what has changed, use [`subscribe`](Self::subscribe).
     #[must_use]
-    pub fn agreement(&self) -> AgreementState {
-        self.snapshot().agreement.clone()
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.clone()
     }
-
-    /// The evidence for a member's status: probes, confirmations, suspect messages and rules.
-    /// `None` if no evidence is retained.
-    #[must_use]
-    pub fn explain(&self, name: &NodeName) -> Option<Arc<Explained>> {
-        self.snapshot().explanation(name).cloned()
-    }
-
-    /// Replaces this member's tags. The change appears in the next snapshot and is gossiped.
-    ///
-    /// # Errors
-    /// The node has stopped or a tag is invalid. Nothing is changed.
-    pub async fn set_tags(&self, tags: Tags) -> Result<Described, DescribeError> {
-        self.describe(MetadataChange::Tags(tags), Expected::Any)
-            .await
-    }
-
-    /// Registers a service, replacing any with the same name.
-    ///
-    /// # Errors
-    /// The node has stopped or the service is invalid. Nothing is changed.
-    pub async fn register_service(&self, service: Service) -> Result<Described, DescribeError> {
-        self.describe(MetadataChange::PutService(service), Expected::Any)
-            .await
-    }
-
-    /// Deregisters a service. Succeeds if it was not registered.
-    /// [`deregister_instance`](Node::deregister_instance) takes the name as text.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn remove_service(&self, name: NodeName) -> Result<Described, DescribeError> {
-        self.describe(MetadataChange::RemoveService(name), Expected::Any)
-            .await
-    }
-
-    /// Sends an event to all members, including this one, with at-least-once delivery. Absent
-    /// members receive it if they return while it is retained. [`publish`](Node::publish) has more
-    /// options, such as an idempotency key.
-    ///
-    /// # Errors
-    /// The event was neither sent nor stored.
-    pub async fn send_event(
-        &self,
-        name: &str,
-        payload: impl Into<Vec<u8>>,
-    ) -> Result<Accepted, PublishError> {
-        self.publish(Draft {
-            delivery: Delivery::AtLeastOnce,
-            key: None,
-            name: EventName::new(name)?,
-            payload: payload.into(),
-        })
-        .await
-    }
-
-    /// Reports a successful application request to a member. It appears in
-    /// [`explain`](Node::explain) but does not clear a suspicion, because another process may have
-    /// responded at that address. Cheap enough to call for every request.
-    pub fn report_ok(&self, peer: &NodeName) {
-        self.traffic.answered(peer.hash());
-    }
-
-    /// Reports a failed application request to a member. This brings the member's next probe forward,
-    /// and reduces its [allowance](crate::protocol::Allowance) to the minimum; the probe's result decides.
-    /// Each period allows one such probe per member and four in total. Cheap enough to call for every
-    /// failure.
-    pub fn report_failed(&self, peer: &NodeName) {
-        self.traffic.failed(peer.hash());
-    }
-}
-
-/// Waits until the cluster has converged.
-async fn agreed(converged: &mut watch::Receiver<bool>) -> Result<(), Stopped> {
-    let outcome = converged.wait_for(|converged| *converged).await;
-    outcome.map(drop).map_err(|_| Stopped)
 }

@@ -61,6 +61,7 @@ enum Difference {
     Remove(NodeName),
 }
 
+/// # Load balancing with tower
 impl Node {
     /// Tracks the instances of the service that `selection` must name. `make` builds a balancer's
     /// client for each endpoint. Needs the feature `tower`.
@@ -184,6 +185,7 @@ impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
                 None if this.stopped => return Poll::Ready(None),
                 None => {}
             }
+
             let changes = &this.changes;
             let changed = this.changed.get_or_insert_with(|| {
                 let mut changes = changes.clone();

@@ -7,6 +7,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use super::handle::Node;
+use crate::member::NodeName;
 use crate::node::error::Stopped;
 use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
@@ -208,6 +209,7 @@ fn cumulative_weights(instances: &[DiscoveredInstance]) -> Vec<u64> {
     sums.collect()
 }
 
+/// # Calling services
 impl Node {
     /// Follows the instances of the service that `selection` must name. Route requests by this, because
     /// [`instances`](Self::instances) loses all remote instances while this node is isolated.
@@ -238,6 +240,32 @@ impl Node {
             }
         });
         handle
+    }
+
+    /// The instances of the selected service that should receive traffic; see
+    /// [`Snapshot::instances`](crate::node::Snapshot::instances). This method is cheaper, because it
+    /// decodes only the selected instances.
+    ///
+    /// To route requests, use [`follow_service`](Self::follow_service), which keeps the remote
+    /// instances while this node is isolated.
+    #[must_use]
+    pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        self.snapshot().cached_instances(selection, &self.services)
+    }
+
+    /// Reports a successful application request to a member. It appears in
+    /// [`explain`](Node::explain) but does not clear a suspicion, because another process may have
+    /// responded at that address. Cheap enough to call for every request.
+    pub fn report_ok(&self, peer: &NodeName) {
+        self.traffic.answered(peer.hash());
+    }
+
+    /// Reports a failed application request to a member. This brings the member's next probe forward,
+    /// and reduces its [allowance](crate::protocol::Allowance) to the minimum; the probe's result decides.
+    /// Each period allows one such probe per member and four in total. Cheap enough to call for every
+    /// failure.
+    pub fn report_failed(&self, peer: &NodeName) {
+        self.traffic.failed(peer.hash());
     }
 
     /// Reads the latest snapshot, without keeping the node running.

@@ -1,37 +1,32 @@
 //! The handle to a running node.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
-use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
-use crate::node::discovery::attempt::JoinAttempt;
-use crate::node::discovery::joins::JoinResult;
+use super::builder::Builder;
+use crate::member::EventError;
 use crate::node::driver::Driver;
 use crate::node::driver::inbox::{Requests, Turn, with_reply};
 use crate::node::driver::publisher::sampling::Sampling;
-use crate::node::driver::results::{DescribeError, Described, Expected, LeaveReport};
+use crate::node::driver::results::LeaveReport;
 use crate::node::driver::traffic::Traffic;
 use crate::node::error::{StopCause, Stopped};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
-use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
+use crate::node::events::store::{AcceptError, Store};
 use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
+use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::authority::Authority;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::row_history::RowHistory;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::node::snapshot::{Readiness, Snapshot};
-use crate::protocol::{
-    Coordinates, Decision, DeliveryState, EventStall, Forgetting, Input, MetadataChange,
-    PathsReport, SharedSettings,
-};
+use crate::protocol::Coordinates;
 
 /// The reason an event was not published. The event was not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -54,6 +49,31 @@ pub enum PublishError {
 }
 
 /// A handle to a running node. Cheap to clone.
+///
+/// | Task | Methods |
+/// |---|---|
+/// | Start a node, and wait until it has joined | [`builder`](Self::builder), [`wait_ready`](Self::wait_ready) |
+/// | Shut down | [`leave`](Self::leave), [`announce_restart`](Self::announce_restart) |
+/// | List members | [`members`](Self::members), [`member`](Self::member), [`alive`](Self::alive) |
+/// | React to joins, failures and events | [`subscribe`](Self::subscribe) |
+/// | Wait for members, or for any condition | [`wait_for`](Self::wait_for), [`wait_until`](Self::wait_until) |
+/// | Offer a service | [`register_instance`](Self::register_instance), [`set_health`](Self::set_health) |
+/// | Withdraw a service | [`deregister_instance`](Self::deregister_instance) |
+/// | Call a service | [`follow_service`](Self::follow_service); `endpoints` with the feature `tower` |
+/// | Change this member's tags | [`set_tag`](Self::set_tag), [`update_tags`](Self::update_tags) |
+/// | Announce planned downtime | [`begin_maintenance`](Self::begin_maintenance) |
+/// | Follow all members' tags | [`follow_tags`](Self::follow_tags) |
+/// | Shard work | [`ring`](Self::ring), [`follow_ring`](Self::follow_ring) |
+/// | Send an event to all members | [`send_event`](Self::send_event) |
+/// | Send and answer queries | [`query`](Self::query), [`responder`](Self::responder) |
+/// | Find the closest members | [`nearest`](Self::nearest) |
+/// | Join after startup, or remove a member | [`join`](Self::join), [`forget`](Self::forget) |
+/// | Wait until all members have a change | [`wait_converged`](Self::wait_converged) |
+/// | Rotate the gossip key | [`keys`](Self::keys), [`change_keys`](Self::change_keys) |
+/// | Find out why a member is suspect or dead | [`explain`](Self::explain), [`examine`](Self::examine) |
+/// | Check that this node responds | [`turn`](Self::turn) |
+///
+/// The [tutorial](crate) has examples.
 ///
 /// No method panics, or blocks on IO or on the node. Every future may be cancelled: a command is
 /// either executed in full or not at all. The handle can be used from any task, because readers use
@@ -94,7 +114,7 @@ pub struct Node {
     pub(super) traffic: Traffic,
     pub(super) channels: Arc<Channels>,
     #[cfg(feature = "locks")]
-    pub(crate) ack_timeout: Duration,
+    pub(crate) ack_timeout: std::time::Duration,
 }
 
 impl std::fmt::Debug for Node {
@@ -107,189 +127,24 @@ impl std::fmt::Debug for Node {
     }
 }
 
+/// # Starting and stopping
 impl Node {
-    /// The latest snapshot. Never blocks.
-    #[must_use]
-    pub fn snapshot(&self) -> Arc<Snapshot> {
-        self.snapshot.load_full()
+    /// Returns a [`Builder`] with default settings.
+    pub fn builder() -> Builder {
+        Builder::new()
     }
 
-    /// Watches the snapshot index. `changed` also returns for a change of readiness, and returns
-    /// `Err` once the node has stopped.
-    #[must_use]
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.clone()
-    }
-
-    /// The event log. It stays readable after the node stops.
-    #[must_use]
-    pub fn events(&self) -> &EventLog {
-        &self.events
-    }
-
-    /// The events awaiting delivery.
-    #[must_use]
-    pub fn backlog(&self) -> &Backlog {
-        &self.backlog
-    }
-
-    /// Sends an event to all members. It is stored and logged when this returns. Without a
-    /// persistent store, the first event may wait until one second after startup.
+    /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
+    /// name is taken or whose seeds are down keeps trying, so limit the wait with
+    /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
+    ///
+    /// A restarted node also waits for a former peer. To carry on without one, wait for
+    /// [`Snapshot::is_serving`] instead.
     ///
     /// # Errors
-    /// The event was neither sent nor stored.
-    pub async fn publish(&self, draft: Draft) -> Result<Accepted, PublishError> {
-        if draft.payload.len() > EVENT_PAYLOAD_BYTES_MAX {
-            return Err(EventError::LargePayload(draft.payload.len()).into());
-        }
-        self.first_second.over().await;
-        if self.requests.is_closed() {
-            return Err(Stopped.into());
-        }
-        if self.snapshot().node.readiness != Readiness::Ready {
-            return Err(PublishError::NotReady);
-        }
-        let place = match self.backlog.enter(draft.payload.len()) {
-            Some(place) => place,
-            None if self.backlog.is_closed() => return Err(PublishError::NotReady),
-            None => return Err(PublishError::Full),
-        };
-        let (reply, answer) = oneshot::channel();
-        self.store.accept(Offer {
-            draft,
-            place,
-            reply,
-        });
-        Ok(answer.await.map_err(|_| Stopped)??)
-    }
-
-    /// The delivery state of an at-least-once event from this node. `None` for other events.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn delivery(&self, event: EventRef) -> Result<Option<DeliveryState>, Stopped> {
-        self.call(move |driver| driver.core().delivery(&event))
-            .await
-    }
-
-    /// The ranges of this node's events that members have reported as lost, oldest first.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn reported_gaps(&self) -> Result<Vec<(NodeName, EventRange)>, Stopped> {
-        self.call(|driver| driver.core().reported_gaps()).await
-    }
-
-    /// The transfers of events that make no progress.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn event_stalls(&self) -> Result<Vec<EventStall>, Stopped> {
-        self.call(|driver| driver.core().event_stalls().to_vec())
-            .await
-    }
-
-    /// The members with which small TCP messages passed in the last [diagnosis](Self::examine), but
-    /// full segments did not.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn lost_segments(&self) -> Result<Vec<NodeName>, Stopped> {
-        self.call(|driver| driver.core().lost_segments().to_vec())
-            .await
-    }
-
-    /// The longest round trip that is not taken for congestion.
-    #[cfg(feature = "status")]
-    pub(crate) async fn round_trip_max(&self) -> Result<Duration, Stopped> {
-        self.call(|driver| driver.core().round_trip_max()).await
-    }
-
-    /// The cluster-wide settings of this node, and of the members that stated theirs in the last
-    /// [`examine`](Self::examine). Releases before 0.4 do not.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn shared_settings(&self) -> Result<Vec<(NodeName, SharedSettings)>, Stopped> {
-        self.call(|driver| driver.core().shared_settings().to_vec())
-            .await
-    }
-
-    /// Which node declared `name` suspect or dead, and on what evidence; see
-    /// [`protocol::Node::decision`](crate::protocol::Node::decision).
-    ///
-    /// # Errors
-    /// The node has stopped.
-    pub async fn decision(&self, name: NodeName) -> Result<Option<Decision>, Stopped> {
-        self.call(move |driver| driver.core().decision(&name)).await
-    }
-
-    #[cfg(feature = "status")]
-    pub(crate) async fn allowance(
-        &self,
-        name: NodeName,
-    ) -> Result<Option<crate::protocol::Allowance>, Stopped> {
-        self.call(move |driver| driver.core().allowance(&name))
-            .await
-    }
-
-    #[cfg(feature = "status")]
-    pub(crate) async fn host_loss(&self) -> Result<Option<f64>, Stopped> {
-        self.call(|driver| driver.core().host_loss()).await
-    }
-
-    #[cfg(feature = "status")]
-    pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
-        self.call(|driver| driver.core().exited_members().collect())
-            .await
-    }
-
-    /// Joins through `addresses` and waits until each has responded or failed. Each is
-    /// `host[:port]` or an SRV name, which starts with `_`. Failed addresses are retried in the
-    /// background. All stay join addresses until the next [`set_join`](Self::set_join).
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn join(&self, addresses: Vec<String>) -> Result<Vec<JoinResult>, Stopped> {
-        self.request(|driver, reply| driver.join(addresses, reply))
-            .await
-    }
-
-    /// The last outcome of each address in the join list. Read it if [`wait_ready`](Self::wait_ready) takes
-    /// too long. A node needs only one address to succeed.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn join_attempts(&self) -> Result<Vec<JoinAttempt>, Stopped> {
-        self.call(|driver| driver.join_attempts()).await
-    }
-
-    /// Removes the member `name` from the whole cluster and returns the progress. Repeat the call,
-    /// on any node, to poll. A member listed as alive is probed first.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.call(move |driver| driver.forget(&name, false)).await
-    }
-
-    /// Like [`forget`](Self::forget), but without probing the member first, so it also works on an
-    /// isolated node. A member that is still running returns with a new generation.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn force_forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.call(move |driver| driver.forget(&name, true)).await
-    }
-
-    /// Tests the paths to the active members: small and maximum-size UDP, TCP, and the reverse
-    /// direction. In a large cluster each call covers a different subset. Takes one round trip, or
-    /// up to five seconds if a member does not respond.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn examine(&self) -> Result<PathsReport, Stopped> {
-        self.request(Driver::examine).await
+    /// [`Stopped`] when the node has stopped, or stops.
+    pub async fn wait_ready(&self) -> Result<Arc<Snapshot>, Stopped> {
+        self.wait_until(Snapshot::is_complete).await
     }
 
     /// Stops accepting events, waits until all active members have stored the accepted ones, announces
@@ -312,87 +167,13 @@ impl Node {
         self.depart(Driver::announce_restart).await
     }
 
-    /// Like [`leave`](Self::leave), without the announcement. Members list this one as dead.
-    #[cfg(feature = "daemon")]
-    pub(crate) async fn hand_over_and_stop(&self) -> Result<LeaveReport, Stopped> {
-        self.depart(Driver::hand_over).await
-    }
-
-    async fn depart(
-        &self,
-        begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
-    ) -> Result<LeaveReport, Stopped> {
-        let (reply, report) = oneshot::channel();
-        // A departing node would refuse the tags that are still queued.
-        let request = Box::new(move |driver: &mut Driver| begin(driver, reply));
-        self.requests.send_in_turn(request, None).await?;
-        let report = report.await.map_err(|_| Stopped)?;
-        self.stopped().await;
-        Ok(report)
-    }
-
     /// Stops the node without notifying other members, and waits until its sockets are closed.
+    ///
+    /// For a graceful shutdown, use [`leave`](Self::leave).
     pub async fn stop(&self) {
         // An error means that it has stopped.
         let _ = self.submit(Driver::stop).await;
         self.stopped().await;
-    }
-
-    /// Updates and gossips this node's metadata if `expected` holds. The change appears in the next
-    /// snapshot and is not persisted.
-    ///
-    /// # Errors
-    /// The node has stopped, the precondition failed or the change is invalid. Nothing is changed.
-    pub async fn describe(
-        &self,
-        change: MetadataChange,
-        expected: Expected,
-    ) -> Result<Described, DescribeError> {
-        let is_for_tags = matches!(change, MetadataChange::Tags(_));
-        let action = move |driver: &mut Driver| driver.describe(&change, &expected);
-        match is_for_tags {
-            true => self.call_for_tags(action, None).await?,
-            false => self.call(action).await?,
-        }
-    }
-
-    /// Like [`converged`](Node::converged), but speeds up detection for `length`: every member that
-    /// has not yet seen convergence reports to a random peer every `pause`.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn await_agreement(
-        &self,
-        length: Duration,
-        pause: Duration,
-    ) -> Result<watch::Receiver<bool>, Stopped> {
-        self.submit(move |driver| driver.execute(Input::AwaitAgreement { length, pause }))
-            .await?;
-        Ok(self.converged.clone())
-    }
-
-    /// Watches whether all members are known to have the same table. `changed` returns `Err` once
-    /// the node has stopped.
-    #[must_use]
-    pub fn converged(&self) -> watch::Receiver<bool> {
-        self.converged.clone()
-    }
-
-    /// Replaces the join addresses, written as for [`Node::join`]. The former ones are no longer
-    /// dialled. Current members are unaffected.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn set_join(&self, addresses: Vec<String>) -> Result<(), Stopped> {
-        self.submit(|driver| driver.set_join(addresses)).await
-    }
-
-    /// Waits for one iteration of the node's event loop. Use it with a timeout as a liveness check.
-    ///
-    /// # Errors
-    /// [`Stopped`] when the node has stopped.
-    pub async fn turn(&self) -> Result<(), Stopped> {
-        self.call(|_| ()).await
     }
 
     /// Waits until the node has stopped, its tasks have ended and its sockets are closed.
@@ -410,6 +191,29 @@ impl Node {
         self.published.borrow().clone()
     }
 
+    /// Like [`leave`](Self::leave), without the announcement. Members list this one as dead.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn hand_over_and_stop(&self) -> Result<LeaveReport, Stopped> {
+        self.depart(Driver::hand_over).await
+    }
+
+    async fn depart(
+        &self,
+        begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
+    ) -> Result<LeaveReport, Stopped> {
+        let (reply, report) = oneshot::channel();
+        // A departing node would refuse the tags that are still queued.
+        let request = Box::new(move |driver: &mut Driver| begin(driver, reply));
+        self.requests.send_in_turn(request, None).await?;
+
+        let report = report.await.map_err(|_| Stopped)?;
+        self.stopped().await;
+        Ok(report)
+    }
+}
+
+// Requests to the driver, on which the other methods are built.
+impl Node {
     /// Queues `action` for the driver, without waiting for it to run.
     pub(super) async fn submit(
         &self,

@@ -71,6 +71,7 @@ fn silence(members: &[NodeName]) -> String {
     )
 }
 
+/// # Encryption
 impl Node {
     /// Lists the keys of all alive members. Takes one round trip, or up to five seconds if a member
     /// does not respond. Members known only from an earlier run count as silent if this node has
@@ -95,6 +96,7 @@ impl Node {
         let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
         check(&change, &before, has_joined)?;
+
         let changed = self.call(move |driver| driver.change_keyring(&change));
         if changed.await?? {
             self.keys().await
@@ -126,13 +128,15 @@ fn check(
     report: &KeyringReport,
     has_joined: bool,
 ) -> Result<(), KeysError> {
-    let who = |fits: &dyn Fn(&crate::protocol::KeysHeld) -> bool| -> Vec<NodeName> {
+    let members_where = |fits: &dyn Fn(&crate::protocol::KeysHeld) -> bool| -> Vec<NodeName> {
         let fitting = report.held.iter().filter(|(_, held)| fits(held));
         fitting.map(|(name, _)| name.clone()).collect()
     };
-    let (key, ring) = match *change {
+
+    let ring = &report.ring;
+    let key = match *change {
         KeyringChange::Install(_) => return Ok(()),
-        KeyringChange::Use(key) | KeyringChange::Remove(key) => (key, &report.ring),
+        KeyringChange::Use(key) | KeyringChange::Remove(key) => key,
     };
     let is_use = matches!(change, KeyringChange::Use(_));
     match ring.key(key) {
@@ -141,18 +145,20 @@ fn check(
         Some(_) if is_use && ring.primary().0 == key => return Ok(()),
         Some(_) => {}
     }
+
     if !has_joined || !report.silent.is_empty() {
         let members = report.silent.clone();
         return Err(KeysError::Silent { members });
     }
+
     if is_use {
-        let members = who(&|held| !held.keys.contains(&key));
+        let members = members_where(&|held| !held.keys.contains(&key));
         match members.is_empty() {
             true => Ok(()),
             false => Err(KeysError::Lacking { key, members }),
         }
     } else {
-        let members = who(&|held| held.primary == key);
+        let members = members_where(&|held| held.primary == key);
         match members.is_empty() {
             true => Ok(()),
             false => Err(KeysError::InUse { key, members }),

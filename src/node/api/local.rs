@@ -14,6 +14,7 @@ use crate::protocol::MetadataChange;
 /// The time for which other writers wait for the first attempt of an update.
 const FIRST_TURN: Duration = Duration::from_millis(250);
 
+/// # Tags and maintenance
 impl Node {
     /// Sets one tag and keeps the others. Concurrent changes of tags take effect in order, but changes
     /// of services do not wait for them.
@@ -57,8 +58,10 @@ impl Node {
             let own = self
                 .call_for_tags(read, Some(Turn { length, write }))
                 .await?;
-            let mut tags = own.map(|it| it.user_tags()).unwrap_or_default();
+
+            let mut tags = own.map(|metadata| metadata.user_tags()).unwrap_or_default();
             update(&mut tags);
+
             let (request, result) =
                 with_reply(|driver| driver.describe(&MetadataChange::Tags(tags), &Expected::Any));
             if sender.send(request).is_ok()
@@ -66,8 +69,20 @@ impl Node {
             {
                 return result;
             }
+
             length *= 2;
         }
+    }
+
+    /// Replaces this member's tags. The change appears in the next snapshot and is gossiped.
+    ///
+    /// To keep the other tags, use [`set_tag`](Self::set_tag) or [`update_tags`](Self::update_tags).
+    ///
+    /// # Errors
+    /// The node has stopped or a tag is invalid. Nothing is changed.
+    pub async fn set_tags(&self, tags: Tags) -> Result<Described, DescribeError> {
+        self.describe(MetadataChange::Tags(tags), Expected::Any)
+            .await
     }
 
     /// Starts or replaces a maintenance window of up to 24 hours. Until it ends, this member is
@@ -95,5 +110,27 @@ impl Node {
     pub async fn end_maintenance(&self) -> Result<Described, DescribeError> {
         self.describe(MetadataChange::EndMaintenance, Expected::Any)
             .await
+    }
+
+    /// Updates and gossips this node's metadata if `expected` holds. The change appears in the next
+    /// snapshot and is not persisted.
+    ///
+    /// Use this for a change with a precondition. Otherwise use [`set_tags`](Self::set_tags),
+    /// [`register_instance`](Self::register_instance) or
+    /// [`begin_maintenance`](Self::begin_maintenance). To read metadata, use [`member`](Self::member).
+    ///
+    /// # Errors
+    /// The node has stopped, the precondition failed or the change is invalid. Nothing is changed.
+    pub async fn describe(
+        &self,
+        change: MetadataChange,
+        expected: Expected,
+    ) -> Result<Described, DescribeError> {
+        let is_for_tags = matches!(change, MetadataChange::Tags(_));
+        let action = move |driver: &mut Driver| driver.describe(&change, &expected);
+        match is_for_tags {
+            true => self.call_for_tags(action, None).await?,
+            false => self.call(action).await?,
+        }
     }
 }

@@ -7,6 +7,7 @@ use crate::node::queries::query::Query;
 use crate::node::queries::replies::QueryReplies;
 use crate::node::queries::responder::Responder;
 
+/// # Queries
 impl Node {
     /// Sends `query` to the members that it selects. Lost messages are retried, and each member
     /// handles the query at most once. The replies end as soon as all members are accounted for.

@@ -61,7 +61,17 @@ pub struct RingChanges {
     wakeup: Wakeup,
 }
 
+/// # Sharding
 impl Node {
+    /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`].
+    /// [`follow_ring`](Node::follow_ring) reports its changes. The rings of the last 16 selections are
+    /// reused while they are unchanged, so this is cheap enough to call for every request. After a change,
+    /// concurrent callers wait for the one that builds the new ring.
+    #[must_use]
+    pub fn ring(&self, selection: &Selection) -> Ring {
+        self.rings.ring(selection, &self.snapshot, &self.history)
+    }
+
     /// Follows the hash ring of the members that match `selection`.
     #[must_use]
     pub fn follow_ring(&self, selection: &Selection) -> RingChanges {
@@ -97,7 +107,12 @@ impl Stream for RingChanges {
     type Item = RingChange;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<RingChange>> {
-        Wakeup::poll(self.get_mut(), |it| &mut it.wakeup, Self::try_next, context)
+        Wakeup::poll(
+            self.get_mut(),
+            |stream| &mut stream.wakeup,
+            Self::try_next,
+            context,
+        )
     }
 }
 

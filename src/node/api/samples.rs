@@ -9,6 +9,7 @@ use crate::node::driver::publisher::sampling::SampleGuard;
 /// Maximum wait for samples. A reader of a stalled node gets the old ones.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// # Sampling in large clusters
 impl Node {
     /// Saves CPU time in large clusters by refreshing phi, round trips, heartbeats, laggards and
     /// explanations only while a guard from [`samples`](Self::samples) exists. By default they are

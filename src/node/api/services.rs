@@ -1,11 +1,11 @@
 //! Methods of [`Node`] that register service instances and report their health.
 
 use super::handle::Node;
-use crate::member::{Health, ServiceChange, ServiceInstance};
-use crate::node::driver::results::{Described, Expected, RegisterError};
-use crate::node::snapshot::instances::DiscoveredInstance;
-use crate::node::snapshot::selection::Selection;
+use crate::member::{Health, NodeName, Service, ServiceChange, ServiceInstance};
+use crate::node::driver::results::{DescribeError, Described, Expected, RegisterError};
+use crate::protocol::MetadataChange;
 
+/// # Offering services
 impl Node {
     /// Registers an instance, replacing any with the same ID.
     ///
@@ -76,11 +76,26 @@ impl Node {
             .await?
     }
 
-    /// The instances of the selected service that should receive traffic; see
-    /// [`Snapshot::instances`](crate::node::Snapshot::instances). This method is cheaper, because it
-    /// decodes only the selected instances.
-    #[must_use]
-    pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        self.snapshot().cached_instances(selection, &self.services)
+    /// Registers a service, replacing any with the same name.
+    ///
+    /// Prefer [`register_instance`](Self::register_instance), which also supports health and several
+    /// instances of one service.
+    ///
+    /// # Errors
+    /// The node has stopped or the service is invalid. Nothing is changed.
+    pub async fn register_service(&self, service: Service) -> Result<Described, DescribeError> {
+        self.describe(MetadataChange::PutService(service), Expected::Any)
+            .await
+    }
+
+    /// Deregisters a service. Succeeds if it was not registered.
+    ///
+    /// Prefer [`deregister_instance`](Self::deregister_instance), which takes the name as text.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn remove_service(&self, name: NodeName) -> Result<Described, DescribeError> {
+        self.describe(MetadataChange::RemoveService(name), Expected::Any)
+            .await
     }
 }

@@ -34,9 +34,11 @@ impl NodeConfig {
     pub(crate) async fn start(self) -> Result<Node, StartError> {
         // Sockets, tasks and the handle's timeouts would panic without a runtime.
         tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
+
         if self.dedicated_thread && self.host.is_none() {
             return thread::start(assemble(self)).await;
         }
+
         let (node, event_loop) = assemble(self).await?;
         tokio::spawn(event_loop);
         Ok(node)
@@ -51,12 +53,14 @@ async fn assemble(
     let (sockets, advertised) = listen(&options).await?;
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
+
     let clock = Clock::start(options.time())?;
     let identity = identity(&options, address);
     let restored = options.store.load();
     let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
     let core = core(identity, &options, &restored, rng_seed, &clock)?;
+
     let encryption = encryption(&options, bound);
     let services = ServiceCache::default();
     let publisher = Publisher::new(
@@ -72,6 +76,7 @@ async fn assemble(
         Some(_) => FirstSecond::passed(),
         None => FirstSecond::timed_by(options.time(), options.generation),
     };
+
     let (requests, inbox) = Inbox::new();
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
@@ -100,6 +105,7 @@ async fn assemble(
         #[cfg(feature = "locks")]
         ack_timeout: options.config.ack_timeout,
     };
+
     let parts = Parts {
         core,
         clock,
@@ -136,6 +142,7 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
         let advertised = Advertised::in_memory(sockets.listening)?;
         return Ok((sockets, advertised));
     }
+
     let may_block = advertise
         .iter()
         .chain([&bind])
@@ -146,6 +153,7 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
         let advertised = Advertised::choose(advertise, sockets.listening, targets)?;
         Ok((sockets, advertised))
     };
+
     if may_block {
         tokio::task::spawn_blocking(work)
             .await
@@ -211,8 +219,10 @@ fn core(
         serves_queries: true,
         expects_scale_downs: options.expects_scale_downs,
     };
-    let (config, mut effects) = (options.config.clone(), Effects::new());
+    let config = options.config.clone();
+    let mut effects = Effects::new();
     let core = protocol::Node::start(identity, config, startup, clock.now(), &mut effects);
+
     // The events are not logged, because the first snapshot already shows their result.
     for notification in effects.notifications {
         options.observer.notification(&notification);
@@ -220,6 +230,7 @@ fn core(
             last_run::warn_of_move(former);
         }
     }
+
     core.map_err(|error| match error {
         NodeError::Config(error) => StartError::Config(error),
         NodeError::Metadata(error) => StartError::Metadata(error),

@@ -98,7 +98,9 @@ impl Subscription {
             if self.ended {
                 return Poll::Ready(None);
             }
-            let (head, running, cursor) = (self.events.changes(), &self.running, self.cursor);
+            let head = self.events.changes();
+            let running = &self.running;
+            let cursor = self.cursor;
             let grown = self
                 .grown
                 .get_or_insert_with(|| Box::pin(grown(head, running.clone(), cursor)));
@@ -120,7 +122,7 @@ impl Subscription {
             if table.members.iter().any(MemberView::lacks_metadata) {
                 Arc::make_mut(&mut table)
                     .members
-                    .retain(|it| !it.lacks_metadata());
+                    .retain(|member| !member.lacks_metadata());
             }
             return Some(Notice::Table(table));
         }

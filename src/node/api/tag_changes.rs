@@ -35,7 +35,20 @@ pub struct TagChanges {
     wakeup: Wakeup,
 }
 
+/// # Following tags
 impl Node {
+    /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.
+    #[must_use]
+    pub fn follow_tags(&self, prefix: impl Into<String>) -> TagChanges {
+        TagChanges {
+            snapshot: Arc::clone(&self.snapshot),
+            cursor: self.history.cursor(),
+            tracker: TagTracker::new(prefix.into()),
+            indexes: self.services.clone(),
+            wakeup: Wakeup::new(self.changes()),
+        }
+    }
+
     /// From now on, logs changes of tags and services as [`Logged::Update`](crate::node::Logged::Update),
     /// which names their keys.
     pub async fn log_changed_keys(&self) {
@@ -50,18 +63,6 @@ impl Node {
         queue: tokio::sync::mpsc::Sender<crate::node::Unlogged>,
     ) {
         let _ = self.call(|driver| driver.report_unlogged(queue)).await;
-    }
-
-    /// Follows the tags whose key starts with `prefix`. An empty prefix selects all.
-    #[must_use]
-    pub fn follow_tags(&self, prefix: impl Into<String>) -> TagChanges {
-        TagChanges {
-            snapshot: Arc::clone(&self.snapshot),
-            cursor: self.history.cursor(),
-            tracker: TagTracker::new(prefix.into()),
-            indexes: self.services.clone(),
-            wakeup: Wakeup::new(self.changes()),
-        }
     }
 }
 
@@ -80,12 +81,14 @@ impl TagChanges {
             self.tracker.retain(|name| position(members, name).is_ok());
             (0..members.len()).collect()
         });
+
         for member in replaced.into_iter().map(|at| &members[at]) {
             let new = member.metadata.as_ref().filter(|_| member.is_present());
             self.tracker.replace_with(&member.name, new, |old| {
                 self.indexes.get(&member.name, new?)?.known_changes(old)
             });
         }
+
         self.tracker.pop()
     }
 }
@@ -94,7 +97,12 @@ impl Stream for TagChanges {
     type Item = TagChange;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<TagChange>> {
-        Wakeup::poll(self.get_mut(), |it| &mut it.wakeup, Self::try_next, context)
+        Wakeup::poll(
+            self.get_mut(),
+            |stream| &mut stream.wakeup,
+            Self::try_next,
+            context,
+        )
     }
 }
 

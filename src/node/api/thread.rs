@@ -30,10 +30,12 @@ pub(super) async fn start<F: Future<Output = ()>>(
             Err(error) => drop(report.send(Err(error))),
         }
     };
+
     thread::Builder::new()
         .name("rumord-protocol".into())
         .spawn(run)
         .map_err(StartError::Thread)?;
+
     let panicked = |_| StartError::Thread(std::io::Error::other("the thread panicked"));
     started.await.map_err(panicked)?
 }
