@@ -62,6 +62,7 @@ impl Backend {
             .service(SERVICE, listener.local_addr()?.port())
             .spawn()
             .await?;
+
         let router = Router::new().route("/", get(move || async move { name }));
         let server = tokio::spawn(async move {
             if let Err(error) = axum::serve(listener, router).await {
@@ -74,7 +75,7 @@ impl Backend {
     /// Stops the backend without leaving, as in a crash.
     pub async fn kill(self) {
         self.server.abort();
-        // It was cancelled.
+        // The error only says that the task was cancelled.
         let _ = self.server.await;
         self.node.stop().await;
     }
@@ -97,10 +98,14 @@ impl Service<()> for Peer {
     }
 
     fn call(&mut self, _request: ()) -> Self::Future {
-        let (node, member, address) = (self.node.clone(), self.member.clone(), self.address);
+        let node = self.node.clone();
+        let member = self.member.clone();
+        let address = self.address;
+
         Box::pin(async move {
-            let answer = timeout(ATTEMPT_TIMEOUT, fetch(address)).await;
-            let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
+            let answer = timeout(ATTEMPT_TIMEOUT, fetch(address))
+                .await
+                .unwrap_or_else(|_| Err("the request timed out".into()));
             match &answer {
                 Ok(_) => node.report_ok(&member),
                 Err(_) => node.report_failed(&member),
@@ -115,10 +120,12 @@ async fn fetch(address: SocketAddr) -> Result<String, AnyError> {
     let stream = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     let connection = tokio::spawn(connection);
+
     let request = Request::get("/").header("Host", address.to_string());
     let answer = sender
         .send_request(request.body(Empty::<Bytes>::new())?)
         .await?;
+
     let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
     let bytes = body.collect().await?.to_bytes();
     connection.abort();
@@ -138,13 +145,14 @@ pub struct Client {
 impl Client {
     /// Creates a client that discovers backends through `node`.
     pub fn new(node: &Node) -> Self {
-        let own = node.clone();
+        let reporter = node.clone();
         let make: Make = Box::new(move |endpoint| Peer {
-            node: own.clone(),
+            node: reporter.clone(),
             member: endpoint.member.clone(),
             address: endpoint.address,
         });
         let endpoints = node.endpoints(Selection::all().with_service(SERVICE), make);
+
         let loaded = PendingRequestsDiscover::new(endpoints, CompleteOnResponse::default());
         Client {
             balance: Balance::new(loaded),
@@ -176,6 +184,7 @@ async fn main() -> Result<(), AnyError> {
     let first = Backend::start("b1", None).await?;
     let second = Backend::start("b2", Some(&first.node)).await?;
     let _third = Backend::start("b3", Some(&first.node)).await?;
+
     let node = Node::builder()
         .name("client")
         .config(Config::local())
@@ -183,21 +192,24 @@ async fn main() -> Result<(), AnyError> {
         .spawn()
         .await?;
     node.wait_for(4).await?;
+
     let mut client = Client::new(&node);
-    let mut killed = Some(second);
+    let mut victim = Some(second);
     for request in 0..200 {
         if request == 100
-            && let Some(backend) = killed.take()
+            && let Some(backend) = victim.take()
         {
             println!("b2 is killed");
             backend.kill().await;
         }
-        let failed = client.failed_attempts;
+
+        let failed_before = client.failed_attempts;
         let answer = client.get().await?;
-        let failed = client.failed_attempts - failed;
+        let failed = client.failed_attempts - failed_before;
         println!("{request}: {answer}, after {failed} failed attempts");
         sleep(Duration::from_millis(10)).await;
     }
+
     node.leave().await?;
     Ok(())
 }

@@ -4,7 +4,8 @@
 //! cargo run --example core --no-default-features
 //! ```
 //!
-//! It uses only the standard library and the core. A driver must follow four rules:
+//! It uses only the standard library and the core. Every input goes to `Node::handle_command`, which
+//! appends its consequences to an `Effects` buffer; see `Host::feed`. A driver must follow four rules:
 //!
 //! 1. Pass in received packets before firing a deadline, so that a waiting ack beats its timeout.
 //! 2. Pass in `Input::Deadline` when the clock reaches `next_deadline`.
@@ -23,7 +24,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumord::member::{Generation, NodeId, NodeName, Status};
 use rumord::protocol::{
-    Config, Effects, Event, ExchangeId, Identity, Input, Node, Outbox, SavedState, Startup,
+    Command, Config, Effects, Event, ExchangeId, Identity, Input, Node, SavedState, Startup,
     StreamId, Transmit,
 };
 use rumord::time::Instant;
@@ -135,11 +136,13 @@ pub fn start(
         tags: Default::default(),
         services: Vec::new(),
     };
+
     let mut startup = Startup::new(number.into(), since_epoch);
     startup.join.extend(join.map(Into::into));
     startup.saved = disk.saved;
     let effects = &mut Effects::new();
     let node = Node::start(identity, Config::local(), startup, Instant::ORIGIN, effects)?;
+
     let mut host = Host {
         node,
         name,
@@ -151,6 +154,7 @@ pub fn start(
         next_stream: 0,
         changes,
     };
+
     let (stop, stopped) = mpsc::channel();
     let thread = thread::spawn(move || {
         let join: Vec<SocketAddr> = join.into_iter().collect();
@@ -163,6 +167,7 @@ pub fn start(
             saved: host.node.saved_state(host.now()),
         }
     });
+
     Ok(Running {
         address,
         stop,
@@ -181,18 +186,20 @@ impl Host {
         let wait = self.node.next_deadline().since(self.now());
         // Wake regularly to check for a stop request.
         match self.inbox.recv_timeout(wait.min(Duration::from_millis(20))) {
-            Ok(packet) => self.take(packet),
+            Ok(packet) => self.receive(packet),
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {}
         }
         while let Ok(packet) = self.inbox.try_recv() {
-            self.take(packet);
+            self.receive(packet);
         }
+
+        // The deadline comes last, so that a waiting ack beats its timeout.
         if self.now() >= self.node.next_deadline() {
             self.feed(Input::Deadline);
         }
     }
 
-    fn take(&mut self, packet: Packet) {
+    fn receive(&mut self, packet: Packet) {
         match packet {
             Packet::Datagram(from, payload) => self.feed(Input::Datagram {
                 from,
@@ -202,6 +209,7 @@ impl Host {
                 let stream = StreamId(self.next_stream);
                 self.next_stream += 1;
                 self.streams.insert(stream, (from, exchange));
+
                 for frame in &frames {
                     self.feed(Input::Request {
                         stream,
@@ -221,9 +229,13 @@ impl Host {
 
     /// Passes one input to the core and carries out its effects.
     fn feed(&mut self, input: Input<'_>) {
-        let mut outbox = Outbox::new();
-        self.node.handle(self.now(), input, &mut outbox);
-        for event in outbox.events.drain(..) {
+        let mut effects = Effects::new();
+        self.node
+            .handle_command(self.now(), Command::Input(input), &mut effects);
+
+        // Membership needs only the outbox. A driver that enables queries, stored events or exit
+        // detection in `Startup` also acts on `effects.notifications`.
+        for event in effects.outbox.events.drain(..) {
             if let Event::Member(event) = event {
                 let change = Change {
                     by: self.name.clone(),
@@ -234,7 +246,8 @@ impl Host {
                 let _ = self.changes.send(change);
             }
         }
-        for transmit in outbox.transmits.drain(..) {
+
+        for transmit in effects.outbox.transmits.drain(..) {
             self.send(transmit);
         }
     }
@@ -271,12 +284,13 @@ impl Host {
 pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let network = Network::default();
     let (changes, received) = mpsc::channel();
-    let start = |number, join, disk| start(&network, number, join, disk, changes.clone());
-    let first = start(1, None, Disk::default())?;
-    let second = start(2, Some(first.address), Disk::default())?;
-    let mut third = start(3, Some(second.address), Disk::default())?;
+    let start_host = |number, join, disk| start(&network, number, join, disk, changes.clone());
+    let first = start_host(1, None, Disk::default())?;
+    let second = start_host(2, Some(first.address), Disk::default())?;
+    let mut third = start_host(3, Some(second.address), Disk::default())?;
+
     let mut lines = Vec::new();
-    let mut until = |matches: fn(&Change) -> bool, wanted: usize| {
+    let mut wait_for = |matches: fn(&Change) -> bool, wanted: usize| {
         let mut seen = std::collections::BTreeSet::new();
         while seen.len() < wanted {
             let change: Change = received.recv_timeout(limit)?;
@@ -287,19 +301,23 @@ pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Erro
         }
         Ok::<(), RecvTimeoutError>(())
     };
+
     // Each of three hears of two others.
-    until(|change| change.status == Status::Alive, 6)?;
+    wait_for(|change| change.status == Status::Alive, 6)?;
+
     let disk = third.crash().ok_or("the host has panicked")?;
-    until(
+    wait_for(
         |change| change.status == Status::Dead && change.of.as_str() == "n3",
         2,
     )?;
+
     // The saved members lead back to the cluster without a join address.
-    let third = start(3, None, disk)?;
-    until(
+    let third = start_host(3, None, disk)?;
+    wait_for(
         |change| change.status == Status::Alive && change.of.as_str() == "n3",
         2,
     )?;
+
     drop((first, second, third));
     Ok(lines)
 }

@@ -70,6 +70,7 @@ impl Account {
                 debit(&transaction, uid, amount)?;
             }
         }
+
         let next = next.cast_signed();
         transaction.execute("update account set cursor = ?1", [next])?;
         transaction.commit()
@@ -77,11 +78,13 @@ impl Account {
 }
 
 fn debit(transaction: &Transaction<'_>, uid: &str, amount: i64) -> rusqlite::Result<()> {
-    let charged = transaction.execute(
+    let inserted = transaction.execute(
         "insert into charge (uid, amount) values (?1, ?2) on conflict do nothing",
         params![uid, amount],
     )?;
-    if charged == 1 {
+
+    let is_new_charge = inserted == 1;
+    if is_new_charge {
         transaction.execute("update account set balance = balance - ?1", [amount])?;
     }
     Ok(())
@@ -116,11 +119,13 @@ fn page(agent: &str, cursor: u64) -> Result<(Vec<Value>, u64), Box<dyn Error>> {
     // A proxy from the environment could not reach the local agent.
     let request = ureq::get(url).config().proxy(None).build();
     let text = request.call()?.body_mut().read_to_string()?;
+
     let mut page: Value = serde_json::from_str(&text)?;
     if let Some(reason) = page.get("reset").and_then(Value::as_str) {
         // Nothing is charged twice, but an operator should check for missed events.
         eprintln!("debit: the log of the agent was reset ({reason})");
     }
+
     let next = page.get("next").and_then(Value::as_u64);
     let events = match page.get_mut("events").map(Value::take) {
         Some(Value::Array(events)) => events,
@@ -145,5 +150,6 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
+
     follow(&agent, &database)
 }

@@ -38,6 +38,7 @@ pub async fn schedule(
             won = election.campaign(address) => won?,
             () = &mut stop => return Ok(()),
         };
+
         let jobs = async {
             while leadership.is_held() {
                 run_job(leadership.token()).await;
@@ -50,6 +51,7 @@ pub async fn schedule(
             () = leadership.lost() => false,
             () = &mut stop => true,
         };
+
         if is_stopping {
             return leadership.resign().await;
         }
@@ -61,6 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let stop = shutdown::requested()?;
     let mut words = std::env::args().skip(1);
     let name = words.next().ok_or("usage: leader NAME JOIN_ADDRESS...")?;
+
     let node = Node::builder().name(&name).join(words).spawn().await?;
     let election = Election::new(&node, ELECTION)?;
 

@@ -56,6 +56,7 @@ pub async fn serve(
 ) -> Result<(Node, SocketAddr), Box<dyn Error>> {
     let listener = TcpListener::bind((gossip.ip(), 0)).await?;
     let address = listener.local_addr()?;
+
     let node = Node::builder()
         .name(name)
         .bind(gossip)
@@ -63,14 +64,17 @@ pub async fn serve(
         .service(SERVICE, address.port())
         .spawn()
         .await?;
-    let (serving, ended) = (node.clone(), node.clone());
+
+    let router_node = node.clone();
+    let watched_node = node.clone();
     tokio::spawn(async move {
-        let server = axum::serve(listener, router(serving));
-        let served = server.with_graceful_shutdown(async move { ended.stopped().await });
+        let server = axum::serve(listener, router(router_node));
+        let served = server.with_graceful_shutdown(async move { watched_node.stopped().await });
         if let Err(error) = served.await {
             eprintln!("members: {error}");
         }
     });
+
     Ok((node, address))
 }
 
@@ -80,10 +84,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut words = std::env::args().skip(1);
     let name = words.next().unwrap_or_else(|| "n1".to_owned());
     let gossip = words.next().unwrap_or_else(|| "127.0.0.1:0".to_owned());
+
     let (node, address) = serve(&name, gossip.parse()?, words.collect()).await?;
     println!("http://{address}/peers");
     stop.await;
 
+    // The server keeps running until clients have heard of the withdrawal.
     node.deregister_instance(SERVICE).await?;
     tokio::time::sleep(NOTICE_TIME).await;
     node.leave().await?;

@@ -59,6 +59,7 @@ impl Service {
     ) -> Result<Self, Box<dyn Error>> {
         let listener = TcpListener::bind((gossip.ip(), 0)).await?;
         let http = listener.local_addr()?;
+
         let key = key.parse().map_err(|error| format!("the key {error}"))?;
         let builder = Node::builder()
             .name(name)
@@ -73,6 +74,7 @@ impl Service {
             visits: Arc::default(),
         };
         tokio::spawn(answer(agent.responder(QUERY), Arc::clone(&app.visits)));
+
         let router = Router::new()
             .route("/", get(visit))
             .route("/total", get(total))
@@ -81,6 +83,7 @@ impl Service {
         let node = agent.node().clone();
         let server = axum::serve(listener, router)
             .with_graceful_shutdown(async move { node.stopped().await });
+
         Ok(Service {
             agent,
             http,
@@ -110,8 +113,12 @@ async fn visit(State(app): State<App>) -> Json<u64> {
 }
 
 async fn total(State(app): State<App>) -> Result<Json<u64>, (StatusCode, String)> {
-    let replies = app.node.query(Query::new(QUERY)).await;
-    let replies = replies.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    let replies = app
+        .node
+        .query(Query::new(QUERY))
+        .await
+        .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+
     let counts = replies
         .all()
         .await
@@ -131,6 +138,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: service NAME DATA_DIR GOSSIP_ADDRESS [JOIN_ADDRESS...]".into());
     };
     let key = std::env::var("GOSSIP_KEY").map_err(|_| "set GOSSIP_KEY from `rumord keygen`")?;
+
     let service = Service::start(name, data_dir, gossip.parse()?, &key, join).await?;
     println!("http://{}/cluster/", service.http);
     stop.await;

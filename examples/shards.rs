@@ -42,6 +42,7 @@ pub async fn work(node: &Node) -> Result<(), DescribeError> {
     let mut progress = node.follow_tags(PREFIX);
     let mut timer = tokio::time::interval(STEP_INTERVAL);
     let mut worker = Worker::default();
+
     loop {
         let outcome = tokio::select! {
             biased;
@@ -58,6 +59,7 @@ pub async fn work(node: &Node) -> Result<(), DescribeError> {
             },
             _ = timer.tick() => worker.step(node).await,
         };
+
         match outcome {
             Err(DescribeError::Stopped(_)) => return Ok(()),
             other => other?,
@@ -78,9 +80,11 @@ impl Worker {
         let before = self.held.len();
         self.held.retain(|shard| !change.lost(shard.to_be_bytes()));
         let kept = self.held.len();
+
         self.held
             .extend((0..SHARDS).filter(|shard| change.gained(shard.to_be_bytes())));
         let held = self.held.len();
+
         println!(
             "{held} shards: {} acquired, {} released",
             held - kept,
@@ -90,9 +94,13 @@ impl Worker {
 
     /// Publishes the progress of the held shards, because their former owners' tags go with them.
     async fn adopt(&self, node: &Node) -> Result<(), DescribeError> {
-        let held = self.steps.iter().filter(|it| self.held.contains(it.0));
-        let progress = held.map(|(shard, steps)| (format!("{PREFIX}{shard}"), steps.to_string()));
-        let progress = Vec::from_iter(progress);
+        let progress: Vec<_> = self
+            .steps
+            .iter()
+            .filter(|&(shard, _)| self.held.contains(shard))
+            .map(|(shard, steps)| (format!("{PREFIX}{shard}"), steps.to_string()))
+            .collect();
+
         node.update_tags(|tags| tags.extend(progress.clone()))
             .await
             .map(drop)
@@ -100,7 +108,7 @@ impl Worker {
 
     /// Advances the shard that is furthest behind.
     async fn step(&mut self, node: &Node) -> Result<(), DescribeError> {
-        if let Some(&shard) = self.held.iter().min_by_key(|&&it| self.steps_in(it)) {
+        if let Some(&shard) = self.held.iter().min_by_key(|&&shard| self.steps_in(shard)) {
             let steps = self.steps_in(shard) + 1;
             self.steps.insert(shard, steps);
             node.set_tag(format!("{PREFIX}{shard}"), steps.to_string())
@@ -120,13 +128,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut words = std::env::args().skip(1);
     let name = words.next().unwrap_or_else(|| "n1".to_owned());
     let gossip: SocketAddr = words.next().as_deref().unwrap_or("127.0.0.1:0").parse()?;
+
     let builder = Node::builder().name(name).bind(gossip).join(words);
     let node = builder.service(SERVICE, 1).spawn().await?;
     println!("gossiping on {}", node.snapshot().node.bound);
+
     let outcome = tokio::select! {
         outcome = work(&node) => outcome,
         () = stop => Ok(()),
     };
+
     // The other instances take over the shards at once.
     node.leave().await?;
     Ok(outcome?)

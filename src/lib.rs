@@ -39,7 +39,7 @@
 //!
 //! 1. Nothing under `time`, `member`, `wire` and `protocol` reads a clock, a socket, a file, an
 //!    environment variable or global randomness, or iterates in hash order.
-//! 2. `protocol::Node::handle` cannot fail: invalid packets are counted and otherwise ignored.
+//! 2. `protocol::Node::handle_command` cannot fail: invalid packets are counted and otherwise ignored.
 //! 3. Only `wire` uses the codec, and only `daemon::telemetry` uses the metrics library.
 //! 4. Every queue, list and loop is bounded. [`protocol::limits`] lists the limits and what happens
 //!    when they are reached.
@@ -50,9 +50,16 @@
 //! # Writing your own driver
 //!
 //! With no features enabled, the crate contains only the core: no runtime, sockets or clock. A
-//! driver passes each input and the current time to [`protocol::Node::handle`], sends the resulting
-//! messages, and calls again at [`protocol::Node::next_deadline`]. `examples/core.rs` is a minimal
-//! driver for membership on threads and channels. It has no sockets, encryption or storage.
+//! driver creates a node with [`protocol::Node::start`], and then repeats three steps:
+//!
+//! 1. Wait for a packet, a request from the program, or [`protocol::Node::next_deadline`].
+//! 2. Pass it to [`protocol::Node::handle_command`] as a [`protocol::Command`], with the current time.
+//!    Packets and deadlines are [`protocol::Input`]s, which convert into commands.
+//! 3. Drain the [`protocol::Effects`]: act on the notifications and events, and send the messages.
+//!
+//! Prefer `handle_command` to [`protocol::Node::handle`], which takes only inputs and discards the
+//! notifications. `examples/core.rs` is a minimal driver for membership on threads and channels. It
+//! has no sockets, encryption or storage.
 //!
 //! # Features
 //!
