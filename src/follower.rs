@@ -141,16 +141,17 @@ impl Follower {
         agents: impl IntoIterator<Item = impl AsRef<str>>,
         credentials: &Credentials,
     ) -> Result<Self, FollowError> {
-        let agents = agents.into_iter().map(|text| Agent::parse(text.as_ref()));
-        let agents: Vec<Agent> = agents.collect::<Result<_, _>>()?;
+        let parsed = agents.into_iter().map(|text| Agent::parse(text.as_ref()));
+        let agents: Vec<Agent> = parsed.collect::<Result<_, _>>()?;
         match agents.len() {
             0 => return Err(FollowError::NoAgent),
             1..=AGENTS_MAX => {}
             more => return Err(FollowError::TooManyAgents(more)),
         }
+
         let access = credentials.validate(&agents)?;
-        let runtime = tokio::runtime::Handle::try_current();
-        let runtime = runtime.map_err(|_| FollowError::NoRuntime)?;
+        let runtime = tokio::runtime::Handle::try_current().map_err(|_| FollowError::NoRuntime)?;
+
         let shared = Arc::new(Shared {
             view: ArcSwap::from_pointee(View::default()),
             current: AtomicBool::new(false),
@@ -243,29 +244,35 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
     let mut backoff = BACKOFF;
     // Consecutive agent failures.
     let mut failed = 0;
+
     for agent in agents.iter().cycle() {
         let mut received = false;
-        let believed = failed >= agents.len() || agents.len() == 1;
+        // An isolated agent reports all other members as dead, so its table is the last resort.
+        let is_last_resort = failed >= agents.len() || agents.len() == 1;
         let publish = |view: View| {
             let isolated = view.is_of_an_isolated_agent();
-            if !isolated || believed {
+            if !isolated || is_last_resort {
                 shared.view.store(Arc::new(view));
                 changed.send_modify(|count| *count += 1);
             }
             if isolated {
                 return Err(AgentError::Isolated);
             }
+
             received = true;
             shared.error.store(None);
             shared.current.store(true, Ordering::Release);
             Ok(())
         };
+
         let error = agent.follow(&access, publish).await;
         shared.current.store(false, Ordering::Release);
         tracing::debug!(agent = agent.address(), %error, "trying the next agent");
         shared.error.store(Some(Arc::new(error)));
+
         if received {
-            (failed, backoff) = (0, BACKOFF);
+            failed = 0;
+            backoff = BACKOFF;
         }
         failed += 1;
         if failed >= agents.len() {

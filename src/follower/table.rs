@@ -67,7 +67,7 @@ impl View {
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&FollowedMember> {
         let mut members = self.members.iter();
-        members.find(|it| it.name.as_str().eq_ignore_ascii_case(name))
+        members.find(|member| member.name.as_str().eq_ignore_ascii_case(name))
     }
 
     /// The alive members that match `selection`, sorted by name.
@@ -76,25 +76,30 @@ impl View {
         selection: &'a Selection,
     ) -> impl Iterator<Item = &'a FollowedMember> {
         let members = self.members.iter();
-        members.filter(|it| it.status == Status::Alive && selection.fits(&it.tags, &it.services))
+        members.filter(|member| {
+            member.status == Status::Alive && selection.fits(&member.tags, &member.services)
+        })
     }
 
     /// The hash ring of the selected members. All nodes with the same fingerprint compute the same
     /// owners. See [`Snapshot::ring`](crate::node::Snapshot::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
-        let present = |it: &&FollowedMember| it.status.is_active() || it.isolated_verdict;
+        let present =
+            |member: &&FollowedMember| member.status.is_active() || member.isolated_verdict;
         // The address arrives with the tags.
         let selected = self
             .members
             .iter()
-            .filter(|it| present(it) && it.address.is_some());
-        let selected = selected.filter(|it| selection.fits(&it.tags, &it.services));
-        Ring::new(selected.map(|it| selection.place(&it.name, &it.tags, &it.services)))
+            .filter(|member| present(member) && member.address.is_some());
+        let selected = selected.filter(|member| selection.fits(&member.tags, &member.services));
+        Ring::new(
+            selected.map(|member| selection.place(&member.name, &member.tags, &member.services)),
+        )
     }
 
     pub(super) fn is_of_an_isolated_agent(&self) -> bool {
-        self.members.iter().any(|it| it.isolated_verdict)
+        self.members.iter().any(|member| member.isolated_verdict)
     }
 
     /// The instances of the selected service that should receive traffic. See
@@ -130,8 +135,11 @@ impl View {
         selection: &Selection,
         status_of: fn(&FollowedMember) -> Status,
     ) -> Vec<Candidate> {
-        let agent = self.agent.as_ref().and_then(|it| self.member(it.as_str()));
-        let origin = agent.map(|it| Site::of(&it.tags)).unwrap_or_default();
+        let agent = self
+            .agent
+            .as_ref()
+            .and_then(|name| self.member(name.as_str()));
+        let origin = agent.map(|agent| Site::of(&agent.tags)).unwrap_or_default();
         let providers = self.members.iter().filter_map(|member| {
             Some(Provider {
                 name: &member.name,

@@ -173,6 +173,7 @@ impl Driver {
     async fn serve(&mut self, requests: &mut Inbox) -> StopCause {
         self.record_run();
         self.events.index_local();
+
         let mut is_flooded = false;
         loop {
             self.run_due();
@@ -181,17 +182,20 @@ impl Driver {
                 self.save_run();
                 return cause;
             }
+
             // A loop that never waits would keep its thread from polling the sockets and from
             // running the connections' tasks.
             if is_flooded || !requests.is_empty() {
                 yield_now().await;
             }
             let wake = self.wait(requests).await;
+
             // Input that was queued during a long suspend may predate expired tombstones.
             if self.core.node().has_overslept(self.clock.now()) {
                 self.transport.discard_queued();
             }
             self.on_wake(wake);
+
             // Handle input before timers, whatever woke the loop.
             is_flooded = self.receive_datagrams();
             is_flooded |= self.receive_stream_inputs();
@@ -214,9 +218,11 @@ impl Driver {
                 self.observer.send_failures(&failures);
             }
         }
+
         if self.advertised.is_review_due(now) {
             self.review_address(now);
         }
+
         if self.joins.next_renewal().is_some_and(|at| now >= at) {
             let joined = if self.publisher.slot().load().has_peers() {
                 Joined::Yes
@@ -229,12 +235,13 @@ impl Driver {
             let notifications = self.core.call(now, Command::RetainSeeds(&seeds));
             self.route(notifications);
         }
+
         if now >= self.core.node().next_deadline() {
-            let queued = self.core.transmits().len();
+            let earlier_transmits = self.core.transmits().len();
             let notifications = self.core.call(now, Input::Deadline);
             self.route(notifications);
             self.transport
-                .note_probes(&self.core.transmits()[queued..], now);
+                .note_probes(&self.core.transmits()[earlier_transmits..], now);
             self.publish_coordinates();
         }
     }
@@ -246,6 +253,7 @@ impl Driver {
             let notifications = self.core.call(now, Input::WallClock { since_epoch });
             self.route(notifications);
         }
+
         self.events.maintain(self.clock.now());
         self.save_run();
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
@@ -270,6 +278,7 @@ impl Driver {
         else {
             return;
         };
+
         let mut notifications = self.core.call(now, Command::SetAddress(address));
         match notifications.pop() {
             Some(Notification::AddressSet(Err(error))) => {
@@ -330,6 +339,7 @@ impl Driver {
                 // A delayed error from an earlier send. The socket is still usable.
                 Err(error) => tracing::debug!(%error, "UDP receive failed"),
             }
+
             if now.since(flushed_at) >= REPLY_DELAY_MAX {
                 self.flush();
                 flushed_at = self.clock.now();
@@ -358,6 +368,7 @@ impl Driver {
         if let Some(lookup) = self.joins.queued_lookup() {
             self.on_lookup(lookup);
         }
+
         for _ in 0..DURABLE_BATCH_MAX {
             let Some(durable) = self.events.queued_durable() else {
                 break;
@@ -371,9 +382,11 @@ impl Driver {
         if self.events.backlog().is_closed() {
             self.expect_last_events();
         }
+
         while let Some(answer) = self.queries.queued_answer() {
             self.on_query_answer(answer);
         }
+
         for (member, tally) in self.traffic.take() {
             self.execute(Input::Traffic { member, tally });
         }

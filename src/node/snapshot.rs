@@ -106,7 +106,7 @@ impl Snapshot {
     pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
         let members = self.members.iter().take_while(move |_| is_fetching);
-        members.filter(|it| it.lacks_metadata() && it.address.is_some())
+        members.filter(|member| member.lacks_metadata() && member.address.is_some())
     }
 
     /// Whether the node is in a cluster with other running members.
@@ -117,7 +117,9 @@ impl Snapshot {
     /// Whether the table lists another member that this run has learned of.
     #[cfg(feature = "daemon")]
     pub(crate) fn has_met_members(&self) -> bool {
-        self.members.iter().any(|it| !it.local && !it.stored)
+        self.members
+            .iter()
+            .any(|member| !member.local && !member.stored)
     }
 
     /// Number of pairs for which UDP fails, entirely or for large datagrams.
@@ -153,8 +155,9 @@ impl Snapshot {
         let name = NodeName::shorten(name).ok()?;
         let exact = position(&self.members, &name)
             .ok()
-            .map(|it| &self.members[it]);
-        let is_named = |it: &&MemberView| it.name.as_str().eq_ignore_ascii_case(name.as_str());
+            .map(|at| &self.members[at]);
+        let is_named =
+            |member: &&MemberView| member.name.as_str().eq_ignore_ascii_case(name.as_str());
         exact.or_else(|| self.members.iter().find(is_named))
     }
 }
@@ -205,7 +208,10 @@ pub struct MemberView {
 impl MemberView {
     /// Whether the member is running, but the metadata of its current process is still on the way.
     pub(super) fn awaits_metadata(&self) -> bool {
-        let shown = self.metadata.as_ref().map(|it| (it.generation, it.node_id));
+        let shown = self
+            .metadata
+            .as_ref()
+            .map(|metadata| (metadata.generation, metadata.node_id));
         self.status.is_active() && shown != Some((self.generation, self.node_id))
     }
 
@@ -219,7 +225,7 @@ impl MemberView {
     pub(crate) fn described_generation(&self) -> Generation {
         self.metadata
             .as_ref()
-            .map_or(self.generation, |it| it.generation)
+            .map_or(self.generation, |metadata| metadata.generation)
     }
 
     #[cfg(feature = "status")]

@@ -85,7 +85,8 @@ impl ServerCertVerifier for TrustStore {
             verify_trusted(&certificate, der, name, now)?;
             return Ok(ServerCertVerified::assertion());
         }
-        let (roots, all) = (&self.roots, self.algorithms.all);
+        let roots = &self.roots;
+        let all = self.algorithms.all;
         let chained = ParsedCertificate::try_from(der).and_then(|leaf| {
             verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, all)?;
             Ok(leaf)
@@ -110,8 +111,8 @@ impl ServerCertVerifier for TrustStore {
         let mut candidates = mapping
             .filter(|(scheme, _)| *scheme == signed.scheme)
             .flat_map(|(_, algorithms)| algorithms.iter());
-        if candidates.any(|&it| {
-            key.verify_signature(it, message, signed.signature())
+        if candidates.any(|&algorithm| {
+            key.verify_signature(algorithm, message, signed.signature())
                 .is_ok()
         }) {
             return Ok(HandshakeSignatureValid::assertion());
@@ -159,15 +160,20 @@ fn verify_trusted(
             "the certificate is valid only from {not_before} to {not_after}; renew it"
         )));
     }
+
     let mut extensions = fields.extensions().into_iter().flatten();
     if extensions.any(|extension| extension.extn_id == rfc5280::ID_CE_SUBJECT_ALT_NAME) {
         return verify_server_name(&ParsedCertificate::try_from(der)?, name);
     }
-    let common_name = fields.subject().common_name().ok().flatten();
-    let (common_name, name) = (
-        common_name.map(String::from).unwrap_or_default(),
-        name.to_str(),
-    );
+
+    let common_name = fields
+        .subject()
+        .common_name()
+        .ok()
+        .flatten()
+        .map(String::from)
+        .unwrap_or_default();
+    let name = name.to_str();
     let wildcard = name
         .split_once('.')
         .map(|(_, parent)| format!("*.{parent}"));
@@ -175,6 +181,7 @@ fn verify_trusted(
     if patterns.any(|pattern| pattern.eq_ignore_ascii_case(&common_name)) {
         return Ok(());
     }
+
     Err(Error::General(format!(
         "the certificate is for {common_name:?}, not {name:?}; reissue it or use its name"
     )))
@@ -186,7 +193,7 @@ fn public_key(der: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'stati
     parsed.or_else(|error| {
         let certificate = Certificate::from_der(der);
         let key =
-            certificate.and_then(|it| it.tbs_certificate().subject_public_key_info().to_der());
+            certificate.and_then(|leaf| leaf.tbs_certificate().subject_public_key_info().to_der());
         key.map(Into::into).map_err(|_| error)
     })
 }

@@ -218,7 +218,9 @@ impl Joins {
     /// Uses one task per name, so that a slow one does not delay the others.
     fn spawn_lookup(&mut self, address: String, requester: Requester) {
         while self.tasks.try_join_next().is_some() {}
-        let (lookups, family, host) = (self.lookups.clone(), self.family, self.host.clone());
+        let lookups = self.lookups.clone();
+        let family = self.family;
+        let host = self.host.clone();
         self.tasks.spawn(async move {
             let found = match host {
                 Some(host) => resolve_in_memory(&address, &host),
@@ -286,13 +288,17 @@ impl Joins {
         if !self.list.contains(&address) {
             return Vec::new();
         }
+
         let known = |found: &SocketAddr| {
             self.submitted
                 .values()
                 .any(|submitted| submitted.contains(found))
         };
-        let fresh = found.iter().filter(|found| !known(found));
-        let fresh = fresh.copied().collect();
+        let fresh = found
+            .iter()
+            .filter(|found| !known(found))
+            .copied()
+            .collect();
         self.submitted.insert(address, found.into_iter().collect());
         fresh
     }
@@ -308,6 +314,7 @@ impl Joins {
             return Vec::new();
         };
         pending.looked_up = pending.looked_up.saturating_sub(1);
+
         let asked = match found {
             Ok(found) => {
                 pending.open.push(Open {
@@ -315,6 +322,7 @@ impl Joins {
                     waiting: found.iter().copied().collect(),
                     best: None,
                 });
+
                 self.requested.retain(|held| !found.contains(held));
                 self.requested.extend(&found);
                 let surplus = self.requested.len().saturating_sub(REQUESTED_MAX);
@@ -329,6 +337,7 @@ impl Joins {
                 Vec::new()
             }
         };
+
         self.answer_complete();
         asked
     }

@@ -188,7 +188,8 @@ async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
             found.map_err(|error| format!("{host}: {error}"))
         });
     }
-    let (mut addresses, mut reason) = (Vec::new(), String::new());
+    let mut addresses = Vec::new();
+    let mut reason = String::new();
     while let Some(done) = lookups.join_next().await {
         match done {
             Ok(Ok(found)) => addresses.extend(found),

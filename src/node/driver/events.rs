@@ -94,6 +94,7 @@ impl EventPipeline {
             restored.events,
             Some(next_id),
         );
+
         let (durable_sender, durable) = mpsc::unbounded_channel();
         options.store.follow(Kept {
             events: log.clone(),
@@ -105,6 +106,7 @@ impl EventPipeline {
         if is_new {
             options.store.record_first_start();
         }
+
         EventPipeline {
             local: options.name.clone(),
             snapshot: Arc::clone(publisher.slot()),
@@ -188,14 +190,16 @@ impl EventPipeline {
     /// Expires old log entries and services, and has the marks reviewed. Call it periodically.
     pub(super) fn maintain(&mut self, now: Instant) {
         if let Some(last) = self.expiry.advance(now, self.log.head()) {
-            self.log.evict_while(|it| it.id <= last);
+            self.log.evict_while(|entry| entry.id <= last);
         }
+
         // No event announces the end of a dead member's retention.
         let snapshot = self.snapshot.load();
         if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {
             let listed = snapshot.members.iter().map(|member| &member.name);
             self.services.retain(listed);
         }
+
         self.marks_due = true;
     }
 
@@ -245,20 +249,27 @@ impl EventPipeline {
         if let Some(first) = first {
             self.log.append_now(Logged::Member(first));
         }
-        let (services, keys) = self.reindex(&event.member).unwrap_or_default();
-        let services = services.each_ref().map(|it| &**it);
+
+        let (indexes, keys) = self.reindex(&event.member).unwrap_or_default();
+        let services = indexes.each_ref().map(|index| &**index);
         let health = health_events(&event.member, services, &keys);
-        health.iter().for_each(|it| observer.service_health(it));
-        let entry =
-            match self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty() {
-                true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),
-                false => Logged::Member(event),
-            };
+        for change in &health {
+            observer.service_health(change);
+        }
+
+        let names_keys =
+            self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty();
+        let entry = match names_keys {
+            true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),
+            false => Logged::Member(event),
+        };
+
         #[cfg(feature = "daemon")]
         let unlogged = Unlogged::of(&entry, services, &keys);
         for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
             self.log.append_now(entry);
         }
+
         #[cfg(feature = "daemon")]
         if let Some((queue, change)) = self.unlogged.as_ref().zip(unlogged) {
             // The queue holds as many changes as the history keeps.
@@ -274,10 +285,15 @@ impl EventPipeline {
             self.services.remove(name);
             return None;
         };
+
         let new = self.services.read(name, member.metadata.as_ref()?, None);
         let old = self.services.replace(name, Arc::clone(&new));
-        let keys = old.as_ref().map(|old| new.changes_since(old));
-        let (old, keys) = (old.unwrap_or_default(), keys.unwrap_or_default());
+        let keys = old
+            .as_ref()
+            .map(|old| new.changes_since(old))
+            .unwrap_or_default();
+        let old = old.unwrap_or_default();
+
         #[cfg(feature = "status")]
         self.services
             .outages()
@@ -300,6 +316,7 @@ impl EventPipeline {
             "lost events that have expired or cannot be obtained in order; consider raising \
              event_retention or event_retention_size"
         );
+
         // The gap must follow the events that precede it.
         self.hand_over_arrivals();
         if let Some(origin) = origin {
@@ -328,11 +345,10 @@ impl EventPipeline {
     /// Persists the positions at which this node joined, so that its next run does not fetch
     /// earlier events.
     fn note_marks(&mut self, core: &Node) {
-        let publishing = (self.local.hash(), core.state().generation);
+        let this_run = (self.local.hash(), core.state().generation);
         for mark in core.event_marks() {
-            if (mark.upto.origin, mark.upto.generation) != publishing
-                && !self.marks.know(&mark.upto)
-            {
+            let is_from_this_run = (mark.upto.origin, mark.upto.generation) == this_run;
+            if !is_from_this_run && !self.marks.know(&mark.upto) {
                 self.marks.advance(&mark.upto);
                 self.arrivals.push(Arrival::Missed(mark.upto));
             }
@@ -352,6 +368,7 @@ pub(super) fn log_stalls(stalls: &[EventStall]) {
     if stalls.is_empty() {
         return tracing::info!("no transfer of events is stalled any more");
     }
+
     let named: Vec<_> = stalls
         .iter()
         .take(NAMED_MAX)

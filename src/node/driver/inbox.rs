@@ -127,6 +127,7 @@ impl Inbox {
                 }
                 arrival = self.arrivals.recv() => arrival?,
             };
+
             match arrival {
                 Arrival::InTurn(waiting) => self.turns.waiting.push_back(waiting),
                 Arrival::Prompt(request) => {
@@ -152,6 +153,7 @@ impl Turns {
                 return request;
             }
         }
+
         let Some(Waiting { request, turn, .. }) = self.waiting.pop_front() else {
             return pending().await;
         };

@@ -20,14 +20,16 @@ impl Introductions {
         event: MemberEvent,
         snapshot: &Snapshot,
     ) -> [Option<MemberEvent>; 2] {
-        let (name, member) = (event.member.hash(), snapshot.member(&event.member));
+        let name = event.member.hash();
+        let member = snapshot.member(&event.member);
         if event.to.is_active() && member.is_some_and(MemberView::awaits_metadata) {
             self.0.entry(name).or_insert(event);
             return [None, None];
         }
-        let address = member.and_then(|it| Some(it.metadata.as_ref()?.address));
-        let first = self.0.remove(&name).filter(|_| address.is_some());
-        match first.map(|it| MemberEvent { address, ..it }) {
+
+        let address = member.and_then(|member| Some(member.metadata.as_ref()?.address));
+        let withheld = self.0.remove(&name).filter(|_| address.is_some());
+        match withheld.map(|first| MemberEvent { address, ..first }) {
             // A restart is one event, whatever the size of the metadata.
             Some(first)
                 if first.kind == EventKind::MemberRestarted

@@ -29,6 +29,7 @@ impl ConditionLog {
                 return;
             }
         }
+
         if is_about_own_condition(event) {
             log_member(event);
         }
@@ -89,7 +90,7 @@ pub(crate) fn log_member(event: &MemberEvent) {
                 from = event.from.map(tracing::field::display),
                 to = %event.to,
                 rule = evidence.map(|evidence| &*evidence.rule),
-                decided_by = evidence.and_then(|it| Some(it.decided_by()?.as_str())),
+                decided_by = evidence.and_then(|evidence| Some(evidence.decided_by()?.as_str())),
                 phi = evidence.map(|evidence| evidence.phi),
                 witnesses = evidence.map(|evidence| evidence.witnesses),
                 silence = evidence.map(|evidence| tracing::field::debug(evidence.silence)),
@@ -97,6 +98,7 @@ pub(crate) fn log_member(event: &MemberEvent) {
             )
         }};
     }
+
     match event.kind {
         EventKind::Isolated if regained_contact(event) => line!(info),
         EventKind::MemberSuspect
@@ -116,12 +118,17 @@ fn regained_contact(event: &MemberEvent) -> bool {
         .is_some_and(|evidence| evidence.rule == "contact-regained")
 }
 
+fn has_exited(event: &MemberEvent) -> bool {
+    event
+        .evidence
+        .as_ref()
+        .is_some_and(|evidence| evidence.is_exit())
+}
+
 fn phrase(event: &MemberEvent) -> &'static str {
     match event.kind {
         EventKind::MemberUp => "is alive",
-        EventKind::MemberSuspect if event.evidence.as_ref().is_some_and(|it| it.is_exit()) => {
-            "is suspected: its process exited"
-        }
+        EventKind::MemberSuspect if has_exited(event) => "is suspected: its process exited",
         EventKind::MemberSuspect => "is suspected",
         EventKind::MemberDead => "is dead",
         EventKind::MemberLeft => "has left",

@@ -75,6 +75,7 @@ impl Driver {
             .exempt_members(self.publisher.address_revision(), now, || {
                 self.publisher.addresses()
             });
+
         let mut outbox = self.core.take_output();
         for event in &outbox.events {
             self.observer.event(event);
@@ -85,19 +86,22 @@ impl Driver {
             self.on_event(event);
         }
         self.joins.forget_faults();
-        let addresses = self.publisher.take_changed_addresses();
+
+        let changed_addresses = self.publisher.take_changed_addresses();
         if published.is_some() {
             self.conditions
-                .review(&self.publisher.slot().load(), &addresses);
+                .review(&self.publisher.slot().load(), &changed_addresses);
         }
-        if !addresses.is_empty() {
+        if !changed_addresses.is_empty() {
             self.transport
-                .update_peers(&self.publisher.slot().load(), &addresses);
+                .update_peers(&self.publisher.slot().load(), &changed_addresses);
             self.record_run();
         }
+
         self.events.flush(self.core.node());
         self.transport.flush(outbox.transmits.drain(..), now);
         self.core.recycle(outbox);
+
         if let Some(published) = published {
             self.publisher.announce(published);
         }

@@ -34,21 +34,22 @@ impl AddressConflicts {
                 );
             }
         }
-        self.0.retain(|it| !changed.contains(it));
+
+        self.0.retain(|address| !changed.contains(address));
         self.0.extend(shared.into_keys());
     }
 }
 
 /// The addresses that more than one active member advertises, with the names of those members.
 fn shared_addresses(members: Vec<&MemberView>) -> BTreeMap<SocketAddr, Vec<&str>> {
-    let active = members
+    let mut advertised: Vec<_> = members
         .into_iter()
-        .filter(|member| member.status.is_active());
-    let mut members: Vec<_> = active
+        .filter(|member| member.status.is_active())
         .filter_map(|member| Some((member.address?, member.name.as_str())))
         .collect();
-    members.sort_unstable();
-    members
+    advertised.sort_unstable();
+
+    advertised
         .chunk_by(|one, other| one.0 == other.0)
         .filter(|group| group.len() > 1)
         .map(|group| (group[0].0, group.iter().map(|(_, name)| *name).collect()))

@@ -141,6 +141,7 @@ impl Publisher {
                 stats: core.stats().clone(),
             },
         };
+
         let sampling = Sampling::default();
         let mut publisher = Publisher {
             slot: Arc::new(ArcSwap::from_pointee(first)),
@@ -175,6 +176,7 @@ impl Publisher {
             encryption_revision: encryption.revision(),
             refused: 0,
         };
+
         publisher.publish(core, now, clock, encryption);
         publisher
     }
@@ -232,7 +234,11 @@ impl Publisher {
             let mut last = Snapshot::clone(&self.slot.load());
             last.node.readiness = Readiness::Leaving;
             // Unless the node has left, its table wrongly lists it as running.
-            last.node.returning |= last.members.iter().any(|it| it.local && it.is_present());
+            last.node.returning |= last
+                .members
+                .iter()
+                .any(|member| member.local && member.is_present());
+
             self.authority.close(&cause);
             self.slot.store(Arc::new(last));
             self.published.send_replace(Some(cause));
@@ -274,13 +280,15 @@ impl Publisher {
         let state = core.state();
         let changed =
             core.revision() != self.revision || readiness(&state) != readiness(&self.shown);
-        let turned = state.rival != self.shown.rival;
-        let turned = turned || core.has_converged() != *self.converged.borrow();
-        let turned = turned || encryption.revision() != self.encryption_revision;
-        let due = now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
-        if !changed && !turned && !due {
+        let condition_changed = state.rival != self.shown.rival
+            || core.has_converged() != *self.converged.borrow()
+            || encryption.revision() != self.encryption_revision;
+        let samples_due =
+            now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
+        if !changed && !condition_changed && !samples_due {
             return None;
         }
+
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
@@ -321,6 +329,7 @@ impl Publisher {
         if revision == self.explained {
             return;
         }
+
         let at = clock.wall_time(now);
         let mut all = (*self.explanations).clone();
         let mut since = self.explained;
@@ -328,6 +337,7 @@ impl Publisher {
             all.clear();
             since = 0;
         }
+
         let changed = core.explained_since(since, now);
         all.extend(changed.map(|(member, what)| (member, Explained { at, what }.into())));
         self.explained = revision;
@@ -350,6 +360,7 @@ impl Publisher {
             self.sampled_at = Some(now);
             return None;
         }
+
         let rows = spare.unwrap_or_else(|| Rows {
             members: self.slot.load().members.clone(),
             cursor: self.cursor,
@@ -364,6 +375,7 @@ impl Publisher {
         if sampled {
             self.explain(core, now, clock);
         }
+
         let reused = self.reuse_rows(core, now, clock, sampled);
         // After a full read, the previous rows have outdated samples and must not come back.
         let keep_previous = reused.is_some();
@@ -373,15 +385,18 @@ impl Publisher {
         if sampled {
             snapshot.agreement = core.agreement(now);
         }
+
         let is_tracked = keep_previous && !self.has_stored_rows;
         let replaced =
             is_tracked.then(|| rows::replaced(core, cursor, &self.slot.load().members, now));
         self.record_changes(&snapshot, replaced.flatten());
         self.authority.update(core, snapshot.index);
+
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
             .map(|Snapshot { members, .. }| Rows { members, cursor });
+
         // Notify last, so that watchers see the new snapshot. A busy cluster rarely converges,
         // and its changes must not wake them.
         let converged = core.has_converged();
@@ -403,6 +418,7 @@ impl Publisher {
         };
         self.address_revision += u64::from(!addresses.is_empty());
         self.changed_addresses.extend(addresses);
+
         self.catalog.compare(&latest, next, replaced.as_deref());
         self.history.record(next, replaced);
     }
@@ -418,8 +434,10 @@ impl Publisher {
         let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {
-            let last_seen = clock.wall_time(now).checked_sub(member.silence);
-            let last_seen = last_seen.unwrap_or(SystemTime::UNIX_EPOCH);
+            let last_seen = clock
+                .wall_time(now)
+                .checked_sub(member.silence)
+                .unwrap_or(SystemTime::UNIX_EPOCH);
             if member.stored {
                 members.push(rows::stored(&member, last_seen));
             }
@@ -431,13 +449,16 @@ impl Publisher {
                 last_seen,
             });
         }
+
         self.has_stored_rows = members.len() > listed;
         if self.has_stored_rows {
             members.sort_by(|one, other| one.name.cmp(&other.name));
         }
         remembered.sort_by(|one, other| one.name.cmp(&other.name));
+
         let sealing = encryption.view(|address| name_at(address, &members, &remembered));
         self.encryption_revision = encryption.revision();
+
         Snapshot {
             cluster: self.cluster.clone(),
             local: self.local.clone(),
@@ -489,8 +510,10 @@ fn name_at(
     members: &[MemberView],
     remembered: &[Remembered],
 ) -> Option<NodeName> {
-    let listed = members.iter().map(|it| (it.address, &it.name));
-    let others = remembered.iter().map(|it| (Some(it.address), &it.name));
+    let listed = members.iter().map(|member| (member.address, &member.name));
+    let others = remembered
+        .iter()
+        .map(|peer| (Some(peer.address), &peer.name));
     let mut known = listed.chain(others);
     let (_, name) = known.find(|&(at, _)| at == Some(address))?;
     Some(name.clone())

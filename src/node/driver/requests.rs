@@ -51,6 +51,7 @@ impl Driver {
     pub(in crate::node) fn announce_restart(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
         self.expect_last_events();
+
         let timeout = self.leave_timeout;
         self.execute(Command::AnnounceRestart { timeout });
     }
@@ -59,6 +60,7 @@ impl Driver {
     pub(in crate::node) fn hand_over(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
         self.expect_last_events();
+
         let timeout = self.leave_timeout;
         self.execute(Command::HandOver { timeout });
     }
@@ -145,12 +147,12 @@ impl Driver {
         change: &KeyringChange,
     ) -> Result<bool, KeyringError> {
         self.execute(Input::ChangeKeyring { change });
-        let set = self.core.latest(|event| match event {
+        let reported = self.core.latest(|event| match event {
             Event::KeyringSet(outcome) => Some(*outcome),
             _ => None,
         });
         // A core with a keyring always reports a result.
-        set.unwrap_or(Ok(false))
+        reported.unwrap_or(Ok(false))
     }
 
     #[cfg(feature = "daemon")]
@@ -181,12 +183,14 @@ impl Driver {
         if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());
         }
+
         let id = match change {
             MetadataChange::PutService(Service { name, .. })
             | MetadataChange::RemoveService(name) => Some(name.as_str()),
             _ => None,
         };
         metadata::check(self.core(), id, expected)?;
+
         self.set_metadata(Input::Describe { change }.into())
     }
 
@@ -213,13 +217,13 @@ impl Driver {
         command: Command<'_>,
     ) -> Result<Described, DescribeError> {
         self.execute(command);
-        let set = self.core.latest(|event| match event {
+        let reported = self.core.latest(|event| match event {
             Event::MetadataSet(outcome) => Some(outcome.clone()),
             _ => None,
         });
         Ok(Described {
             // The core always reports a result.
-            outcome: set.unwrap_or(Ok(MetadataOutcome::Unchanged))?,
+            outcome: reported.unwrap_or(Ok(MetadataOutcome::Unchanged))?,
             version: metadata::version(self.core()),
         })
     }
@@ -233,20 +237,23 @@ impl Driver {
         if self.is_metadata_final {
             return Err(Stopped.into());
         }
+
         let id = changes.first().and_then(ServiceChange::id);
         metadata::check(self.core(), id, expected)?;
+
+        let notifications = self
+            .core
+            .call(self.clock.now(), Command::ChangeServices(changes));
         let mut outcome = Ok(MetadataOutcome::Unchanged);
         let mut others = Vec::new();
-        for notification in self
-            .core
-            .call(self.clock.now(), Command::ChangeServices(changes))
-        {
+        for notification in notifications {
             match notification {
                 Notification::ServicesChanged(result) => outcome = result,
                 other => others.push(other),
             }
         }
         self.route(others);
+
         Ok(Described {
             outcome: outcome?,
             version: metadata::version(self.core()),

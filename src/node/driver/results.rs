@@ -28,7 +28,7 @@ pub enum Expected {
     Absent,
 }
 
-/// The result of a metadata change.
+/// The result of a change of this node's metadata: its tags, services or maintenance window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Described {
     /// The effect of the change.

@@ -82,22 +82,21 @@ impl Streams {
     /// Sends `frames` on `stream` and keeps it open as a watch until the last reply.
     pub(super) fn accept_watch(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) {
         let (last, next) = oneshot::channel();
-        let next = Some(next);
-        if self.reply(
-            stream,
-            Reply {
-                next,
-                ..frames.into()
-            },
-        ) {
+        let reply = Reply {
+            next: Some(next),
+            ..frames.into()
+        };
+        if self.reply(stream, reply) {
             self.insert(stream, last);
         }
     }
 
     /// Sends `request` on a new connection.
     pub(super) fn open(&mut self, request: outbound::Request) {
-        let (dialer, inputs) = (self.dialer.clone(), self.input_sender.clone());
+        let dialer = self.dialer.clone();
+        let inputs = self.input_sender.clone();
         let permits = Arc::clone(&self.outbound_permits);
+
         self.spawn(async move {
             match permits.try_acquire_owned() {
                 Ok(_permit) => outbound::run(dialer, request, inputs).await,
@@ -112,7 +111,8 @@ impl Streams {
 
     pub(super) fn connect_watch(&mut self, exchange: ExchangeId, to: SocketAddr) {
         let (frames, queue) = mpsc::unbounded_channel();
-        let (dialer, inputs) = (self.dialer.clone(), self.input_sender.clone());
+        let dialer = self.dialer.clone();
+        let inputs = self.input_sender.clone();
         let task = self.spawn(watch::run_outgoing(dialer, exchange, to, queue, inputs));
         self.watches
             .insert(exchange, OutgoingWatch { frames, task });
@@ -143,12 +143,14 @@ impl Streams {
         // Closing the channel stops the acceptor.
         self.inputs.close();
         self.replies.clear();
+
         // A runtime that shuts down cancels the task, which is not a failure.
         if let Err(error) = (&mut self.acceptor).await
             && error.is_panic()
         {
             tracing::error!(%error, "the TCP accept task failed");
         }
+
         self.outbound_tasks.shutdown().await;
     }
 }

@@ -106,6 +106,7 @@ impl Transport {
         let mut members: Vec<_> = snapshot.members.iter().filter(is_affected).collect();
         // A recycled address belongs to its active, or else its latest, member.
         members.sort_by_key(|member| (member.status.is_active(), member.generation));
+
         let known = members
             .iter()
             .filter_map(|member| Some((member.name.hash(), member.metadata.as_deref()?)));
@@ -147,14 +148,16 @@ impl Transport {
         if !self.rate_limiter.admit(from, now) || !self.checksums.admit(from, payload, now) {
             return Ok(None);
         }
-        let expected = self.rate_limiter.has_member(from);
-        let Some(payload) = self.encryption.decrypt_datagram((from, expected), payload) else {
+
+        let is_member = self.rate_limiter.has_member(from);
+        let Some(payload) = self.encryption.decrypt_datagram((from, is_member), payload) else {
             return Ok(None);
         };
+
         if let Some(to) = to
             && wire::peek_kind(self.cluster, payload).is_some()
         {
-            advertised.observe(from.ip(), to, expected, now);
+            advertised.observe(from.ip(), to, is_member, now);
         }
         Ok(Some(Input::Datagram { from, payload }))
     }
@@ -221,6 +224,7 @@ impl Transport {
             self.streams.reply(stream, vec![self.encryption.mark()]);
             return None;
         };
+
         match self.channels.claim(frame) {
             Some(handover) => (!self.streams.reply(stream, handover)).then_some(frame),
             None => Some(frame),
@@ -238,6 +242,7 @@ impl Transport {
         if let Some(plaintext) = self.encryption.decrypt_reply(from, frame) {
             return &frame[plaintext];
         }
+
         if let Some(notice) = self.encryption.mismatch_notice(from) {
             self.udp.send(&notice, from, now);
         }
@@ -305,6 +310,7 @@ impl Transport {
                 let Some(mut payload) = self.encryption.encrypt_datagram(to, payload) else {
                     return;
                 };
+
                 let copy = self.checksums.protect_datagram(to, &mut payload, now);
                 self.udp.send(&payload, to, now);
                 if let Some(copy) = copy {

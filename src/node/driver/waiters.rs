@@ -40,7 +40,10 @@ impl Waiters {
     }
 
     pub(super) fn on_checkpoint_reached(&mut self, mark: u64) {
-        for (_, reply) in self.checkpoints.extract_if(.., |it| it.0 <= mark) {
+        let reached = self
+            .checkpoints
+            .extract_if(.., |(awaited, _)| *awaited <= mark);
+        for (_, reply) in reached {
             let _ = reply.send(());
         }
     }

@@ -16,11 +16,17 @@ pub(in crate::node) struct Expiry(VecDeque<(Instant, u64)>);
 impl Expiry {
     /// Records the current `head`. Returns the last id that has expired, if that is new.
     pub(in crate::node) fn advance(&mut self, now: Instant, head: u64) -> Option<u64> {
-        if self.0.back().is_none_or(|it| now.since(it.0) >= INTERVAL) {
+        if self
+            .0
+            .back()
+            .is_none_or(|&(at, _)| now.since(at) >= INTERVAL)
+        {
             self.0.push_back((now, head));
         }
-        let expired = self.0.partition_point(|it| now.since(it.0) > EVENT_AGE_MAX);
-        self.0.drain(..expired).next_back().map(|it| it.1)
+        let expired = self
+            .0
+            .partition_point(|&(at, _)| now.since(at) > EVENT_AGE_MAX);
+        self.0.drain(..expired).next_back().map(|(_, id)| id)
     }
 }
 

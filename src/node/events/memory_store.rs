@@ -112,16 +112,19 @@ impl Memory {
         let sequence = self
             .sequences
             .get_or_insert_with(draft.delivery, Default::default);
-        let (local, generation) = (self.kept.local.clone(), self.generation);
+        let local = self.kept.local.clone();
+        let generation = self.generation;
         let unix_ms = self.kept.events.time().since_epoch().as_millis();
         let unix_ms = u64::try_from(unix_ms).unwrap_or(u64::MAX);
         let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
+
         if let Some(held) = event.key.and_then(|key| self.keyed.get(&key)) {
             return match held.event.says_the_same(&event) {
                 true => Ok(Accepted::new(held.log_id, &held.event)),
                 false => Err(AcceptError::KeyReused),
             };
         }
+
         *sequence += 1;
         let event = Arc::new(event);
         let id = self.log(Logged::User(Arc::clone(&event)));
@@ -137,21 +140,22 @@ impl Memory {
             return;
         }
         self.marks.advance(&event.event_ref());
+
         let now = self.kept.events.time().wall();
         let winner = event
             .key
             .and_then(|key| self.keyed.get_mut(&key))
-            .filter(|it| {
-                !event.reuses_expired_key(
-                    &it.earliest,
-                    now.duration_since(it.logged_at).unwrap_or_default(),
-                )
+            .filter(|winner| {
+                let age = now.duration_since(winner.logged_at).unwrap_or_default();
+                !event.reuses_expired_key(&winner.earliest, age)
             });
         let Some(winner) = winner else {
             let id = self.log(Logged::User(Arc::clone(&event)));
             return self.remember_key(&event, id);
         };
-        let (held, id) = (Arc::clone(&winner.event), winner.log_id);
+
+        let held = Arc::clone(&winner.event);
+        let id = winner.log_id;
         match KeyContest::judge(&mut winner.earliest, &event, held.says_the_same(&event)) {
             KeyContest::Duplicate => {}
             KeyContest::Wins => {
@@ -181,6 +185,7 @@ impl Memory {
         let Some(key) = event.key else {
             return;
         };
+
         let winner = Winner {
             event: Arc::clone(event),
             log_id: id,
@@ -190,6 +195,7 @@ impl Memory {
         if self.keyed.insert(key, winner).is_some() {
             return;
         }
+
         self.ages.push_back(key);
         if self.ages.len() > EVENTS_MAX
             && let Some(oldest) = self.ages.pop_front()

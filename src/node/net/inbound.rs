@@ -91,6 +91,7 @@ async fn accept(
     let incomplete = Arc::new(IncompleteRequests::default());
     let mut refusals = Refusals::new("a gossip connection");
     let mut next = 0;
+
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
@@ -102,8 +103,10 @@ async fn accept(
                     return;
                 };
                 while streams.try_join_next().is_some() {}
+
                 next += 1;
-                let (inputs, incomplete) = (inputs.clone(), Arc::clone(&incomplete));
+                let inputs = inputs.clone();
+                let incomplete = Arc::clone(&incomplete);
                 streams.spawn(async move {
                     serve_stream(StreamId(next), stream, from, &inputs, &incomplete, permit).await;
                 });
@@ -122,7 +125,7 @@ async fn serve_stream(
     permit: OwnedSemaphorePermit,
 ) {
     let evicted = incomplete.enter(stream);
-    let served = transfer(stream, socket, from, (inputs, incomplete), evicted);
+    let served = transfer(stream, socket, from, inputs, incomplete, evicted);
     match timeout(TRANSFER_TIME_MAX, served).await {
         Ok(Ok(None)) => {}
         Ok(Ok(Some(watch))) => {
@@ -135,6 +138,7 @@ async fn serve_stream(
         Ok(Err(error)) => tracing::debug!(%from, %error, "inbound TCP connection failed"),
         Err(_) => tracing::debug!(%from, "inbound TCP connection timed out"),
     }
+
     incomplete.leave(stream);
     // An error means that the driver has stopped.
     let _ = inputs.send(StreamInput::Closed { stream }).await;
@@ -145,24 +149,24 @@ async fn transfer(
     stream: StreamId,
     mut socket: Box<dyn Connection>,
     from: SocketAddr,
-    (inputs, incomplete): (&mpsc::Sender<StreamInput>, &IncompleteRequests),
+    inputs: &mpsc::Sender<StreamInput>,
+    incomplete: &IncompleteRequests,
     evicted: oneshot::Receiver<()>,
 ) -> io::Result<Option<watch::Incoming>> {
     socket.set_nodelay()?;
     socket.limit_unsent();
+
     let (reply, mut answer) = oneshot::channel();
-    if inputs
-        .send(StreamInput::Opened { stream, reply })
-        .await
-        .is_err()
-    {
+    let opened = StreamInput::Opened { stream, reply };
+    if inputs.send(opened).await.is_err() {
         return Ok(None);
     }
+
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     let reply = tokio::select! {
         biased;
         answer = &mut answer => answer,
-        read = timeout_at(deadline, read_requests((stream, from), &mut socket, inputs, incomplete)) => {
+        read = timeout_at(deadline, read_requests(stream, from, &mut socket, inputs, incomplete)) => {
             match read?? {
                 // An empty request is a health check or a port scan.
                 0 => return Ok(None),
@@ -175,6 +179,7 @@ async fn transfer(
         _ = evicted => return Err(io::ErrorKind::TimedOut.into()),
     };
     incomplete.leave(stream);
+
     let Ok(Reply {
         frames,
         next,
@@ -184,6 +189,7 @@ async fn transfer(
         // The core sent no reply.
         return Ok(None);
     };
+
     if let Some(Handover(take)) = handover {
         if let Some(socket) = socket.into_tcp() {
             take(socket);
@@ -202,7 +208,8 @@ async fn transfer(
 
 /// Forwards all request frames to the driver and returns their number.
 async fn read_requests(
-    (stream, from): (StreamId, SocketAddr),
+    stream: StreamId,
+    from: SocketAddr,
     reader: &mut Box<dyn Connection>,
     inputs: &mpsc::Sender<StreamInput>,
     incomplete: &IncompleteRequests,
@@ -216,18 +223,17 @@ async fn read_requests(
             return Ok(count);
         };
         incomplete.note_frame(stream);
-        if inputs
-            .send(StreamInput::Request {
-                stream,
-                from,
-                frame,
-            })
-            .await
-            .is_err()
-        {
+
+        let request = StreamInput::Request {
+            stream,
+            from,
+            frame,
+        };
+        if inputs.send(request).await.is_err() {
             return Ok(count);
         }
     }
+
     Err(io::Error::new(
         io::ErrorKind::InvalidData,
         "a request has too many frames",

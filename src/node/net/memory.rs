@@ -68,10 +68,11 @@ pub(crate) struct VirtualHost {
 impl VirtualHost {
     /// Binds `port` for UDP and TCP. A host that has crashed is up again.
     pub(super) fn bind(&self, port: u16) -> io::Result<(Socket, Listener)> {
-        let (address, mut ports) = (SocketAddr::new(self.ip, port), self.switch.ports());
+        let address = SocketAddr::new(self.ip, port);
+        let mut ports = self.switch.ports();
         if ports
             .get(&address)
-            .is_some_and(|it| !it.datagrams.is_closed())
+            .is_some_and(|port| !port.datagrams.is_closed())
         {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -103,7 +104,7 @@ impl VirtualHost {
         let ports = self.switch.ports();
         let slot = ports
             .get(&to)
-            .and_then(|it| it.connections.try_reserve().ok());
+            .and_then(|port| port.connections.try_reserve().ok());
         let slot = slot.ok_or(io::ErrorKind::ConnectionRefused)?;
         let [client, server] = pipe::pair(Arc::clone(fabric), (self.ip, to.ip()));
         slot.send((server, self.ip));
@@ -138,7 +139,8 @@ impl Socket {
         let Some(delay) = self.switch.fabric().draw((self.address.ip(), to.ip())) else {
             return;
         };
-        let (switch, datagram) = (Arc::clone(&self.switch), (payload.to_vec(), self.address));
+        let switch = Arc::clone(&self.switch);
+        let datagram = (payload.to_vec(), self.address);
         tokio::spawn(async move {
             sleep(delay).await;
             if let Some(port) = switch.ports().get(&to) {

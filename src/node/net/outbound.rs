@@ -65,7 +65,8 @@ async fn while_progressing<T>(
     received: &AtomicUsize,
     work: impl Future<Output = T>,
 ) -> Result<T, Elapsed> {
-    let (mut work, started) = (pin!(work), Instant::now());
+    let mut work = pin!(work);
+    let started = Instant::now();
     loop {
         let outcome = timeout(limit, &mut work).await;
         let is_stalled = received.swap(0, Relaxed) < PROGRESS_BYTES_MIN;

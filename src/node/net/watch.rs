@@ -32,6 +32,7 @@ pub(in crate::node) async fn run_outgoing(
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => WatchEnd::Refused,
         Err(_) => WatchEnd::Failed,
     };
+
     tracing::debug!(%to, ?end, "watch ended");
     // An error means that the driver has stopped.
     let _ = inputs.send(StreamInput::WatchEnded { exchange, end }).await;
@@ -47,12 +48,14 @@ async fn transfer(
 ) -> io::Result<()> {
     configure(&*socket)?;
     let (mut reader, mut writer) = tokio::io::split(socket);
+
     let send = async {
         while let Some(frame) = frames.recv().await {
             write_frame(&mut writer, &frame).await?;
         }
         Err(io::ErrorKind::ConnectionAborted.into())
     };
+
     let receive = async {
         for _ in 0..=REPLIES_MAX {
             let Some(frame) = read_frame(&mut reader).await? else {
@@ -67,6 +70,7 @@ async fn transfer(
         }
         Err(io::ErrorKind::InvalidData.into())
     };
+
     tokio::select! {
         biased;
         result = send => result,
@@ -100,6 +104,7 @@ impl Incoming {
         for frame in &frames {
             write_frame(&mut socket, frame).await?;
         }
+
         let receive = async {
             while let Some(frame) = read_frame(&mut socket).await? {
                 let request = StreamInput::Request {
@@ -116,6 +121,7 @@ impl Incoming {
             last = last => last,
             result = receive => return result,
         };
+
         match last {
             // A reset tells the watcher that this is not an exit.
             Ok(Reply { frames, .. }) if frames.is_empty() => socket.reset(),

@@ -95,30 +95,34 @@ impl Outages {
         keys: &[ChangedKey],
         now: SystemTime,
     ) {
-        let (name, is_planned) = (&member.name, member.maintenance_until.is_some());
+        let name = &member.name;
+        let is_planned = member.maintenance_until.is_some();
         let standing = |end: Option<End>| match end {
             None | Some(End::Failed) if is_planned => Some(End::Planned),
             end => end,
         };
+
         if member.status == Status::Left {
             // A member that leaves was running, even if this node could not reach it.
             let end = self
                 .ended
                 .insert(name.clone(), End::Left)
-                .filter(|&it| it != End::Failed);
+                .filter(|&end| end != End::Failed);
             return self.remove(name, standing(end), old, old.instances());
         }
+
         let is_same_process = old.generation() == new.generation();
         // A process that changes its services has not ended.
         let end = self.ended.get(name).filter(|_| !is_same_process).copied();
-        let is_gone = |it: &IndexedInstance<'_>| {
-            let successor = new.instance(it.id());
-            successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(it.name()))
+        let is_gone = |instance: &IndexedInstance<'_>| {
+            let successor = new.instance(instance.id());
+            successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(instance.name()))
         };
         self.remove(name, standing(end), old, old.select(keys).filter(is_gone));
+
         let window = member
             .maintenance_until
-            .map(|it| it.duration_since(now).unwrap_or_default());
+            .map(|until| until.duration_since(now).unwrap_or_default());
         // A new member has no keys.
         let affects_all =
             keys.is_empty() || keys.contains(&ChangedKey::NodeChecks) || old.lease() != new.lease();
@@ -126,19 +130,21 @@ impl Outages {
             true => new.instances().collect(),
             false => new.select(keys).collect(),
         };
+
         for instance in affected {
             let before = old.instance(instance.id()).map(IndexedInstance::health);
             let key = || (name.clone(), instance.id().to_owned());
             if instance.health() == Health::Critical && !new.is_drained(instance) {
                 self.note_onset(key(), before.is_none(), window);
-                if is_same_process && !is_planned && before.is_some_and(|it| it != Health::Critical)
-                {
+                let has_just_failed = before.is_some_and(|health| health != Health::Critical);
+                if is_same_process && !is_planned && has_just_failed {
                     self.count_failure(key(), instance.name());
                 }
             } else if before == Some(Health::Critical) {
                 self.onsets.remove(&key());
             }
         }
+
         // A crashed agent may restart before it is dead. One that announces a restart stays alive.
         if member.status != Status::Alive && !member.isolated_verdict {
             let end = if is_planned {
@@ -171,9 +177,10 @@ impl Outages {
         instances: impl Iterator<Item = IndexedInstance<'a>>,
     ) {
         let instances = instances.filter(|_| end != Some(End::Left));
-        let judge = |it| (self.judge(member, end, services, it), it);
+        let judge = |instance| (self.judge(member, end, services, instance), instance);
         let mut outcomes = Vec::from_iter(instances.map(judge));
         outcomes.sort_by_key(|&(outcome, _)| outcome);
+
         for (outcome, instance) in outcomes {
             match outcome {
                 Outcome::NeverStarted => {}
@@ -191,12 +198,11 @@ impl Outages {
         services: &ServiceIndex,
         instance: IndexedInstance<'_>,
     ) -> Outcome {
-        let (key, service) = (
-            (member.clone(), instance.id().to_owned()),
-            instance.name().to_ascii_lowercase(),
-        );
+        let key = (member.clone(), instance.id().to_owned());
+        let service = instance.name().to_ascii_lowercase();
         self.failures.remove(&key);
         let earlier = self.interrupted.remove(&service);
+
         let onset = match (end, self.onsets.remove(&key)) {
             _ if services.is_drained(instance) => return Outcome::Drained,
             (Some(End::Failed), _) => return Outcome::Lost,
@@ -204,10 +210,13 @@ impl Outages {
             (None, Some(onset)) => onset,
             _ => return Outcome::Stopped,
         };
-        let continued = earlier.filter(|it| onset.is_initial && onset.at < it.end + OUTAGE_MIN);
-        let start = continued.map_or(onset.at, |it| it.start.min(onset.at));
+
+        let continued =
+            earlier.filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
+        let start = continued.map_or(onset.at, |failure| failure.start.min(onset.at));
         self.interrupted.insert(service, start..Instant::now());
-        trim(&mut self.interrupted, |it| Some(it.end));
+        trim(&mut self.interrupted, |failure| Some(failure.end));
+
         if start.elapsed() >= OUTAGE_MIN {
             Outcome::Lost
         } else if onset.is_initial {
@@ -230,7 +239,7 @@ impl Outages {
             at: Instant::now(),
         };
         self.losses.insert(loss.service.to_ascii_lowercase(), loss);
-        trim(&mut self.losses, |it| Some(it.at));
+        trim(&mut self.losses, |loss| Some(loss.at));
     }
 
     /// `window` is the remaining time of the member's maintenance, whose expiry has no event.
@@ -246,7 +255,7 @@ impl Outages {
             .entry(instance)
             .or_insert(Onset { at, is_initial });
         onset.at = window.map_or(onset.at.min(at), |remaining| at + remaining);
-        trim(&mut self.onsets, |it| Some(it.at));
+        trim(&mut self.onsets, |onset| Some(onset.at));
     }
 
     fn count_failure(&mut self, instance: (NodeName, String), service: &str) {
@@ -254,17 +263,19 @@ impl Outages {
             service: service.into(),
             times: VecDeque::new(),
         });
-        times.retain(|it| it.elapsed() < FAILURE_WINDOW);
+        times.retain(|at| at.elapsed() < FAILURE_WINDOW);
         times.drain(..times.len().saturating_sub(FAILURES_MIN - 1));
         times.push_back(Instant::now());
         self.flaps += u64::from(times.len() == FAILURES_MIN);
-        trim(&mut self.failures, |it| it.times.back().copied());
+        trim(&mut self.failures, |failures| {
+            failures.times.back().copied()
+        });
     }
 
     /// Forgets the loss of `service`, and returns whether there was one.
     pub(crate) fn retire(&mut self, service: &str) -> bool {
         let loss = self.losses.remove(&service.to_ascii_lowercase());
-        loss.is_some_and(|it| it.at.elapsed() < LOSS_RETENTION)
+        loss.is_some_and(|loss| loss.at.elapsed() < LOSS_RETENTION)
     }
 
     /// The services that are down unless the table lists them.
@@ -272,7 +283,7 @@ impl Outages {
         let recent = self
             .losses
             .values()
-            .filter(|it| it.at.elapsed() < LOSS_RETENTION);
+            .filter(|loss| loss.at.elapsed() < LOSS_RETENTION);
         recent.cloned().collect()
     }
 
@@ -282,7 +293,7 @@ impl Outages {
         for (instance, Failures { service, times }) in &self.failures {
             if times
                 .get(FAILURES_MIN - 1)
-                .is_some_and(|it| it.elapsed() < FLAP_RETENTION)
+                .is_some_and(|at| at.elapsed() < FLAP_RETENTION)
             {
                 found
                     .entry(service.clone())

@@ -43,9 +43,16 @@ impl CatalogWaker {
             let (old, new) = (&old.members[at], &new.members[at]);
             self.services_of(old)
                 .filter(|_| host(old) == host(new))
-                .map(|it| (at, it))
+                .map(|services| (at, services))
         };
-        let authority = |it: &Snapshot| (it.view(), it.node.readiness, it.node.returning);
+
+        let authority = |snapshot: &Snapshot| {
+            (
+                snapshot.view(),
+                snapshot.node.readiness,
+                snapshot.node.returning,
+            )
+        };
         let replaced = replaced.filter(|_| authority(old) == authority(new));
         self.edited = replaced.and_then(|rows| rows.iter().map(edit).collect());
     }
@@ -59,6 +66,7 @@ impl CatalogWaker {
                     .iter()
                     .any(|(at, old)| self.is_awaited(old, &snapshot.members[*at]))
         });
+
         self.lag += usize::from(has_changed || self.lag > 0);
         if (has_changed && is_awaited) || self.lag >= LAG_MAX {
             self.lag = 0;
@@ -70,10 +78,11 @@ impl CatalogWaker {
         let Some(new) = self.services_of(member) else {
             return true;
         };
+
         let keys = new.changes_since(old);
         let mut instances = old.select(&keys).chain(new.select(&keys));
         keys.iter().any(|key| key.instance().is_none())
-            || instances.any(|it| self.interests.include(it.name()))
+            || instances.any(|instance| self.interests.include(instance.name()))
     }
 
     fn services_of(&self, member: &MemberView) -> Option<Arc<ServiceIndex>> {
@@ -86,7 +95,7 @@ fn host(row: &MemberView) -> impl PartialEq {
     let metadata = row
         .metadata
         .as_ref()
-        .map(|it| (it.generation, &it.maintenance));
+        .map(|metadata| (metadata.generation, &metadata.maintenance));
     let process = (row.node_id, row.generation, row.address);
     (
         process,

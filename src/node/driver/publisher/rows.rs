@@ -20,7 +20,10 @@ pub(super) struct Rows {
 impl Rows {
     /// Reads every member, with fresh samples.
     pub(super) fn read(core: &Node, now: Instant, clock: &Clock) -> Self {
-        let mut members: Vec<_> = core.members(now).map(|it| view(it, core, clock)).collect();
+        let mut members: Vec<_> = core
+            .members(now)
+            .map(|member| view(member, core, clock))
+            .collect();
         members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Rows {
             members,
@@ -33,8 +36,9 @@ impl Rows {
         let mut moved: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
         let listed: Vec<_> = moved
             .iter()
-            .filter_map(|&it| core.member(it, now))
+            .filter_map(|&hash| core.member(hash, now))
             .collect();
+
         for member in &listed {
             if position(&self.members, &member.name).is_ok() {
                 moved.remove(&member.name.hash());
@@ -44,12 +48,14 @@ impl Rows {
         if !moved.is_empty() {
             self.members.retain(|row| !moved.contains(&row.name.hash()));
         }
+
         for member in listed {
             match position(&self.members, &member.name) {
                 Ok(at) => self.members[at] = view(member, core, clock),
                 Err(at) => self.members.insert(at, view(member, core, clock)),
             }
         }
+
         self.cursor = core.table_cursor();
         Some(self)
     }
@@ -71,7 +77,7 @@ pub(super) fn replaced(
 /// their tags and services. Both lists are sorted by name.
 pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTreeSet<SocketAddr> {
     let process = |row: &MemberView| {
-        let wire = row.metadata.as_ref().map(|it| it.wire);
+        let wire = row.metadata.as_ref().map(|metadata| metadata.wire);
         (row.address, row.status.is_active(), row.generation, wire)
     };
     let pairs = outer_join(old, new, |one, other| one.name.cmp(&other.name));
@@ -80,11 +86,11 @@ pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTree
 }
 
 fn view(member: MemberState, core: &Node, clock: &Clock) -> MemberView {
-    let current = member.heartbeat.generation == member.generation;
+    let is_heartbeat_current = member.heartbeat.generation == member.generation;
     let address = member.metadata.as_ref().map(|metadata| metadata.address);
     MemberView {
         address: address.or_else(|| core.address_without_metadata(member.name.hash())),
-        version: if current {
+        version: if is_heartbeat_current {
             member.heartbeat.version
         } else {
             Default::default()

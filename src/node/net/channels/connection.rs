@@ -100,7 +100,8 @@ impl Channel {
     pub(crate) async fn send(&mut self, mut message: &[u8]) -> io::Result<()> {
         loop {
             let (chunk, rest) = message.split_at(message.len().min(CHUNK_BYTES));
-            let (position, more) = (self.advance(), [u8::from(!rest.is_empty())]);
+            let position = self.advance();
+            let more = [u8::from(!rest.is_empty())];
             self.write(&[&position[..], &more, chunk].concat()).await?;
             if rest.is_empty() {
                 return Ok(());
