@@ -155,6 +155,7 @@ impl Node {
             false => Bootstrap::Join,
         };
         let mut node = Node::new(identity, config, bootstrap, startup.rng_seed, now)?;
+
         node.cx.swap_effects(effects);
         node.subsystems.start(&mut node.cx, startup);
         node.cx.swap_effects(effects);
@@ -238,6 +239,7 @@ impl Node {
         self.cx.table.preload(self.cx.now, roster, no_arrivals);
         self.cx.loss = LossEstimate::of(misses);
         self.subsystems.prober.preload_schedule(&mut self.cx, start);
+
         lifecycle::become_ready(&mut self.cx, &mut self.subsystems.piggyback.events);
         self.subsystems.review(&mut self.cx);
         self.subsystems.piggyback.gossip.track_table(&self.cx);

@@ -73,6 +73,7 @@ impl Subsystems {
     /// Executes one command at `now`.
     pub fn execute(&mut self, cx: &mut Context, now: Instant, command: Command<'_>) {
         self.advance(cx, now);
+
         let is_deadline = matches!(command, Command::Input(Input::Deadline));
         match command {
             Command::Input(input) => self.on_input(cx, input),
@@ -123,7 +124,8 @@ impl Subsystems {
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
-                let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
+                let piggyback = &mut self.piggyback;
+                let prober = &mut self.prober;
                 self.lifecycle
                     .force_forget(cx, piggyback, prober, &mut self.membership, name);
             }
@@ -145,6 +147,7 @@ impl Subsystems {
                 cx.notify(Notification::AddressSet(outcome));
             }
         }
+
         self.finish_command(cx);
         debug_assert!(
             !is_deadline || cx.next_deadline() > now,
@@ -186,6 +189,7 @@ impl Subsystems {
             lifecycle,
             ..
         } = self;
+
         match input {
             Input::Datagram { .. } | Input::Request { .. }
                 if lifecycle.input_rejection(cx).is_some() =>
@@ -234,6 +238,7 @@ impl Subsystems {
     fn leave(&mut self, cx: &mut Context, timeout: Duration) {
         self.piggyback.gossip.flush_local(cx);
         self.lifecycle.begin_handover(cx, Departure::Leave, timeout);
+
         self.depart_after_handover(cx);
         if self.lifecycle.is_handing_over() {
             metadata::withdraw_services(cx, &mut self.piggyback.gossip);
@@ -247,10 +252,15 @@ impl Subsystems {
         else {
             return;
         };
-        let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
-        piggyback.gossip.flush_local(cx);
-        self.lifecycle
-            .depart(cx, piggyback, prober, departure, timeout);
+
+        self.piggyback.gossip.flush_local(cx);
+        self.lifecycle.depart(
+            cx,
+            &mut self.piggyback,
+            &mut self.prober,
+            departure,
+            timeout,
+        );
 
         // The watchers must not take an announced departure for a crash.
         if departure != Departure::Unannounced {
@@ -262,9 +272,11 @@ impl Subsystems {
         let before = cx.now;
         assert!(now >= before, "time went back from {before:?} to {now:?}");
         let overslept = cx.has_overslept(now).then(|| now.since(before));
+
         cx.now = now;
         cx.current_sender = None;
         cx.measure_stall();
+
         if let Some(slept) = overslept {
             self.wake_up(cx, slept);
         }
@@ -276,6 +288,7 @@ impl Subsystems {
         if let Some(reason) = self.lifecycle.input_rejection(cx) {
             cx.reject(reason);
         }
+
         if let Input::Request { stream, .. } = *input {
             cx.answer(stream, &[]);
         }
@@ -287,6 +300,7 @@ impl Subsystems {
         if cx.life == Life::Leaving {
             return;
         }
+
         let peers = lifecycle::active_peers(cx, slept);
         self.reset(cx);
         self.lifecycle.rejoin(cx, &peers);

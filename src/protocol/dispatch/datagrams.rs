@@ -35,6 +35,7 @@ impl Subsystems {
                 cx.count_received(message, Transport::Datagram, payload.len());
                 self.prober.record_datagram(cx, message);
                 self.on_message(cx, from, payload.len(), message);
+
                 if let Some(sender) = cx.current_sender {
                     self.membership.note_udp_from(cx, sender);
                 }
@@ -43,6 +44,7 @@ impl Subsystems {
     }
 
     fn on_message(&mut self, cx: &mut Context, from: SocketAddr, bytes: usize, message: &Message) {
+        let source = RequestSource::Datagram { from, bytes };
         match message {
             Message::Ping(ping) => {
                 let budget = cx.reply_budget(&ping.sender, from, bytes);
@@ -53,31 +55,20 @@ impl Subsystems {
                 self.lifecycle.join_through(cx, from, ping);
             }
             Message::Ack(ack) => self.on_ack(cx, ack),
-            Message::PingReq(request) => self.on_ping_req(cx, (from, bytes), request),
+            Message::PingReq(request) => self.on_ping_req(cx, from, bytes, request),
             Message::Nack(nack) => self.on_nack(cx, nack),
             Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
             Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
             Message::News(news) => self.on_news(cx, news),
             Message::Digest(_) if cx.is_downloading() => {}
-            Message::Digest(digest) => {
-                self.sync
-                    .on_digest(cx, RequestSource::Datagram { from, bytes }, digest)
-            }
-            Message::Delta(delta) => {
-                self.on_delta(cx, RequestSource::Datagram { from, bytes }, delta)
-            }
+            Message::Digest(digest) => self.sync.on_digest(cx, source, digest),
+            Message::Delta(delta) => self.on_delta(cx, source, delta),
             Message::Difference(answer) => {
                 self.on_difference(cx, ReplySource::Datagram(from), answer);
             }
             Message::Events(events) => self.piggyback.events.on_events(cx, events, None),
             Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks, &[]),
-            Message::EventHeads(heads) => {
-                self.piggyback.events.on_event_heads(
-                    cx,
-                    RequestSource::Datagram { from, bytes },
-                    heads,
-                );
-            }
+            Message::EventHeads(heads) => self.piggyback.events.on_event_heads(cx, source, heads),
             Message::KeyringTold(told) => self.piggyback.keys.on_keyring(cx, told),
             Message::KeyringHeld(held) => self.piggyback.keys.on_key_ids(cx, held),
             Message::Join(_)
@@ -96,12 +87,15 @@ impl Subsystems {
         cx.observe_sender(&news.sender);
         self.merge_gossip(cx, &news.gossip);
         membership::answer_accuser(cx, news);
+
         self.piggyback
             .gossip
             .on_fingerprint(cx, &news.sender, &news.gossip);
         self.piggyback.gossip.answer_holders(cx, news);
+
         self.piggyback.events.on_gap_report(cx, news);
         self.piggyback.events.on_ahead(cx, news);
+
         if Fragments::is_request(cx, news) {
             let member = news.sender.member;
             if cx.answered_recently(member) {
@@ -117,6 +111,7 @@ impl Subsystems {
                 );
             }
         }
+
         if let Some(record) = self.fragments.receive(cx, news) {
             self.merge_whole(cx, record, Source::Peer);
         }

@@ -23,6 +23,7 @@ impl Subsystems {
         if lifecycle::is_for_own_name(cx, ping) {
             self.lifecycle.expect_cluster(cx);
         }
+
         let own = (cx.local.hash, cx.local.generation);
         if (ping.target.member, ping.target.generation) != own {
             // A ping for a former owner of this address gets no ack, and its gossip is ignored
@@ -30,28 +31,32 @@ impl Subsystems {
             cx.reject(Rejection::WrongTarget);
             return probe::build_wrong_target(cx, ping, budget);
         }
+
         self.lifecycle.note_ping(cx);
         let quiet = cx.is_quiet();
-        if self
-            .lifecycle
-            .on_rival_ping(cx, &mut self.prober, &mut self.membership, ping)
-        {
+        let is_rival =
+            self.lifecycle
+                .on_rival_ping(cx, &mut self.prober, &mut self.membership, ping);
+        if is_rival {
             return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Updates);
         }
+
         self.piggyback.events.check_heartbeat(cx, &ping.sender);
         cx.observe_sender(&ping.sender);
         self.prober
             .record_phase(cx, ping.sender.member, ping.period, Duration::ZERO);
         self.merge_gossip(cx, &ping.gossip);
         self.membership.note_restart(cx, ping);
+
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ping.sender, &ping.gossip);
         self.prober.sample_clock(cx, ping);
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);
-        let differs = ping.gossip.fingerprint.0 != cx.table.fingerprint();
-        let fill = if differs && cx.config.spreading == Spreading::Prompt {
+
+        let tables_differ = ping.gossip.fingerprint.0 != cx.table.fingerprint();
+        let fill = if tables_differ && cx.config.spreading == Spreading::Prompt {
             Fill::Recent
         } else {
             Fill::Updates
@@ -63,20 +68,23 @@ impl Subsystems {
     pub(super) fn on_ping_req(
         &mut self,
         cx: &mut Context,
-        (from, bytes): (SocketAddr, usize),
+        from: SocketAddr,
+        bytes: usize,
         request: &PingReq,
     ) {
         if !probe::may_relay(cx, request) {
             cx.reject(Rejection::WrongTarget);
             return;
         }
+
         cx.observe_sender(&request.sender);
         self.merge_gossip(cx, &request.gossip);
         self.piggyback
             .gossip
             .on_fingerprint(cx, &request.sender, &request.gossip);
+
         self.prober
-            .serve_ping_req(cx, &mut self.piggyback, (from, bytes), request);
+            .serve_ping_req(cx, &mut self.piggyback, from, bytes, request);
     }
 
     /// Handles a request to probe another member that arrived over TCP.
@@ -90,6 +98,7 @@ impl Subsystems {
             cx.observe_sender(&request.sender);
             self.merge_gossip(cx, &request.gossip);
         }
+
         self.prober
             .serve_tcp_ping_req(cx, &mut self.piggyback, stream, request);
     }
@@ -106,35 +115,43 @@ impl Subsystems {
             cx.reject(Rejection::Unsolicited);
             return;
         }
+
+        let member = ack.sender.member;
+        let round_trip = cx.now.since(probe.sent_at);
         let quiet = cx.is_quiet();
         cx.observe_sender(&ack.sender);
+
         // Other probes come in bursts while a member is slow, which would defeat the median filter.
         if probe.purpose == Purpose::Scheduled {
-            self.locator.on_ack(cx, ack, cx.now.since(probe.sent_at));
+            self.locator.on_ack(cx, ack, round_trip);
         }
+
         // After a pause of the member, the ping has waited but the ack itself is fresh.
-        let under_way = match cx.now.since(probe.sent_at) {
-            waited if probe.timed_out && waited > cx.config.probe_period => Duration::ZERO,
-            round_trip => round_trip / 2,
+        let was_paused = probe.timed_out && round_trip > cx.config.probe_period;
+        let under_way = if was_paused {
+            Duration::ZERO
+        } else {
+            round_trip / 2
         };
-        self.prober
-            .record_phase(cx, ack.sender.member, ack.period, under_way);
+        self.prober.record_phase(cx, member, ack.period, under_way);
+
         self.on_probe_acked(cx, ack, &probe);
         if let Purpose::Remembered { address } = probe.purpose {
             // Its gossip would let this node take part without having been admitted.
-            let member = ack.sender.member;
             return self.lifecycle.on_cached_peer_reply(cx, member, address);
         }
+
         let learnt = self.merge_gossip(cx, &ack.gossip);
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ack.sender, &ack.gossip);
         self.route_ack(cx, &probe);
+
         self.sync.on_ack(
             cx,
             &mut self.piggyback,
             &mut self.prober,
-            ack.sender.member,
+            member,
             &ack.gossip,
             (quiet, learnt),
         );
@@ -143,10 +160,8 @@ impl Subsystems {
         self.piggyback.events.note_answer(&ack.sender);
         self.piggyback
             .events
-            .compare_events(cx, ack.sender.member, &ack.gossip);
-        self.piggyback
-            .keys
-            .on_ack(cx, ack.sender.member, &ack.gossip);
+            .compare_events(cx, member, &ack.gossip);
+        self.piggyback.keys.on_ack(cx, member, &ack.gossip);
     }
 
     /// Handles an ack received over TCP.
@@ -156,9 +171,11 @@ impl Subsystems {
             cx.reject(Rejection::Unsolicited);
             return;
         };
+
         cx.observe_sender(&ack.sender);
         self.prober.record_settings(ack);
         self.on_probe_acked(cx, ack, &probe);
+
         self.merge_gossip(cx, &ack.gossip);
         self.piggyback
             .gossip
@@ -172,6 +189,7 @@ impl Subsystems {
         let outcome = self.prober.record_ack(cx, ack.seq, probe);
         self.membership.count_probe(cx, probe, outcome);
         self.membership.sample_direct_probe(cx, probe, outcome);
+
         self.on_alive(cx, member, probe.sent_at);
         self.membership
             .on_contact(cx, &mut self.piggyback, &mut self.prober, member);
@@ -196,6 +214,7 @@ impl Subsystems {
             lifecycle,
             ..
         } = self;
+
         match probe.purpose {
             Purpose::Relay { requester, seq, .. } => {
                 probe::forward_ack(cx, requester, seq);
@@ -230,21 +249,22 @@ impl Subsystems {
 
     /// Handles a relay's report that the target answered.
     pub(super) fn on_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) {
-        let Some((probe, denied)) = self.prober.accept_relayed_ack(cx, ack) else {
+        let Some((probe, was_nacked)) = self.prober.accept_relayed_ack(cx, ack) else {
             return;
         };
-        let outcome = if denied {
+        let outcome = if was_nacked {
             ProbeOutcome::Late
         } else {
             ProbeOutcome::Acked
         };
         self.on_relay_reply(cx, &ack.sender, &probe, outcome);
+
+        let member = probe.target.member;
         self.membership
-            .sample_indirect_ack(cx, probe.target.member, ack, denied);
-        self.membership.note_udp_from(cx, probe.target.member);
-        self.prober
-            .record_indirect_ack(cx, probe.target.member, probe.sent_at);
-        self.on_alive(cx, probe.target.member, probe.sent_at);
+            .sample_indirect_ack(cx, member, ack, was_nacked);
+        self.membership.note_udp_from(cx, member);
+        self.prober.record_indirect_ack(cx, member, probe.sent_at);
+        self.on_alive(cx, member, probe.sent_at);
     }
 
     /// Like [`Self::on_nack`], for a reply over TCP, which says nothing about packet loss.
@@ -280,6 +300,12 @@ impl Subsystems {
             .on_contact(cx, &mut self.piggyback, &mut self.prober, relay.member);
     }
 
+    /// Treats a reply other than an ack as proof of contact with `member`.
+    pub(super) fn note_reply_from(&mut self, cx: &mut Context, member: NameHash) {
+        self.membership
+            .on_reply(cx, &mut self.piggyback, &mut self.prober, member);
+    }
+
     /// Handles the reply of another member or generation at a probed address.
     pub(super) fn on_wrong_target(&mut self, cx: &mut Context, answer: &WrongTarget) {
         if self
@@ -288,6 +314,7 @@ impl Subsystems {
         {
             return;
         }
+
         let probe = self.prober.pending_probe(answer.seq);
         let Some(probe) = probe.filter(|probe| !probe.is_for(&answer.sender)) else {
             return cx.reject(Rejection::Unsolicited);
@@ -295,6 +322,7 @@ impl Subsystems {
         self.prober.close_probe(cx, answer.seq);
         self.membership
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
+
         // The responder has not been admitted at this address, so it must neither displace an active
         // member elsewhere nor bring in a foreign cluster.
         let responder = answer.sender.member;
@@ -306,6 +334,7 @@ impl Subsystems {
         if is_trusted {
             self.merge_updates(cx, &answer.updates, &[]);
         }
+
         match probe.purpose {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => self
                 .membership
@@ -332,6 +361,7 @@ impl Subsystems {
             }
             _ => {}
         }
+
         if is_trusted {
             self.sync
                 .on_wrong_target(cx, &mut self.prober, &probe, &answer.sender);

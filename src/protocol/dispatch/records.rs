@@ -19,9 +19,11 @@ impl Subsystems {
     pub(super) fn merge_gossip(&mut self, cx: &mut Context, gossip: &Gossip) -> usize {
         self.piggyback.gossip.on_reports(cx, &gossip.extensions);
         self.membership.begin_message();
+
         membership::receive_origins(cx, &mut self.piggyback.gossip, gossip);
         let attachments = metadata::attachments(cx, gossip);
         let changed = self.merge_updates(cx, &gossip.updates, &attachments);
+
         self.membership.correct_ages(cx);
         cx.record_forwarded_heartbeats(&gossip.heartbeats);
         changed
@@ -34,21 +36,25 @@ impl Subsystems {
         updates: &[Update],
         attachments: &[(u8, Attachment)],
     ) -> usize {
-        let attachment = |index| {
+        let attachment_at = |index| {
             let found = attachments.iter().find(|(at, _)| usize::from(*at) == index);
-            found.map(|(_, it)| it.clone()).unwrap_or_default()
+            found
+                .map(|(_, attachment)| attachment.clone())
+                .unwrap_or_default()
         };
-        updates
-            .iter()
-            .enumerate()
-            .filter(|&(index, update)| match update {
+
+        let mut changes = 0;
+        for (index, update) in updates.iter().enumerate() {
+            let changed = match update {
                 Update::Record(incoming) => self.merge_record(cx, incoming, Source::Peer),
                 Update::Status(incoming) => self.merge_status(cx, incoming),
                 Update::Announced(incoming) => {
-                    self.merge_announcement(cx, incoming, attachment(index))
+                    self.merge_announcement(cx, incoming, attachment_at(index))
                 }
-            })
-            .count()
+            };
+            changes += usize::from(changed);
+        }
+        changes
     }
 
     /// Merges records in order. Returns the number that changed the table.
@@ -58,8 +64,8 @@ impl Subsystems {
         records: &[RecordUpdate],
         source: Source,
     ) -> usize {
-        let records = records.iter();
         records
+            .iter()
             .filter(|record| self.merge_record(cx, record, source))
             .count()
     }
@@ -81,12 +87,15 @@ impl Subsystems {
         self.piggyback
             .gossip
             .on_attachment(cx, incoming, attachment);
+
         if let Some(record) = patched {
-            let checked = cx
-                .check_claim(&record.record)
-                .map_err(|reason| cx.reject(reason));
-            return checked.is_ok() && self.merge_received(cx, &record, Source::Peer);
+            if let Err(reason) = cx.check_claim(&record.record) {
+                cx.reject(reason);
+                return false;
+            }
+            return self.merge_received(cx, &record, Source::Peer);
         }
+
         metadata::correct_announcement(cx, &mut self.piggyback.gossip, incoming);
         let Some((update, wanted)) = metadata::accept_announcement(cx, incoming) else {
             return false;
@@ -109,6 +118,7 @@ impl Subsystems {
         } else {
             cx.observe_generation(generation);
         }
+
         match metadata::announce_excerpt(incoming) {
             Some(announcement) => self.merge_excerpt(cx, announcement),
             None => self.merge_whole(cx, incoming.clone(), source),
@@ -133,10 +143,14 @@ impl Subsystems {
     ) -> bool {
         let incoming = cx.unpack(incoming);
         metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
-        let checked = cx
-            .check_record(&incoming.record)
-            .map_err(|reason| cx.reject(reason));
-        let changed = checked.is_ok() && self.merge_received(cx, &incoming, source);
+
+        let changed = match cx.check_record(&incoming.record) {
+            Ok(()) => self.merge_received(cx, &incoming, source),
+            Err(reason) => {
+                cx.reject(reason);
+                false
+            }
+        };
         cx.discard_unlisted(incoming.record.name.hash());
         changed
     }
@@ -151,11 +165,12 @@ impl Subsystems {
         if cx.has_plausible_heartbeat(incoming) {
             return self.merge_validated(cx, incoming, source);
         }
-        let incoming = RecordUpdate {
+
+        let without_heartbeat = RecordUpdate {
             version: Version::default(),
             ..incoming.clone()
         };
-        self.merge_validated(cx, &incoming, source)
+        self.merge_validated(cx, &without_heartbeat, source)
     }
 
     fn merge_validated(
@@ -166,16 +181,16 @@ impl Subsystems {
     ) -> bool {
         let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
             self.membership.record_accuser(cx, incoming.record.standing);
             return self.lifecycle.on_claim(
                 cx,
-                piggyback,
-                prober,
+                &mut self.piggyback,
+                &mut self.prober,
                 &mut self.membership,
                 &incoming.record,
             );
         }
+
         let changed = self.membership.merge_peer(
             cx,
             &mut self.piggyback.gossip,
@@ -200,12 +215,8 @@ impl Subsystems {
     ) {
         cx.close_exchange(exchange);
         cx.observe_sender(&values.sender);
-        self.membership.on_reply(
-            cx,
-            &mut self.piggyback,
-            &mut self.prober,
-            values.sender.member,
-        );
+        self.note_reply_from(cx, values.sender.member);
+
         for record in values.records.iter() {
             if !metadata::is_as_announced(cx, member, &record.record) {
                 cx.reject(Rejection::Metadata);
@@ -217,6 +228,7 @@ impl Subsystems {
                 self.merge_excerpt(cx, announcement);
             }
         }
+
         metadata::on_fetch_ended(cx, exchange, member);
     }
 
@@ -225,6 +237,7 @@ impl Subsystems {
         if !self.sync.accept_delta(cx, asked, delta) {
             return;
         }
+
         cx.observe_sender(&delta.sender);
         let adopted = self.merge_records(cx, &delta.records, Source::Peer);
         self.sync.answer_delta(cx, asked, delta, adopted);
@@ -235,13 +248,10 @@ impl Subsystems {
         if !self.sync.accept_difference(cx, by, answer) {
             return cx.reject(Rejection::Unsolicited);
         }
+
         cx.observe_sender(&answer.sender);
-        self.membership.on_reply(
-            cx,
-            &mut self.piggyback,
-            &mut self.prober,
-            answer.sender.member,
-        );
+        self.note_reply_from(cx, answer.sender.member);
+
         let adopted = self.merge_records(cx, &answer.records, Source::Peer);
         self.sync
             .after_difference(cx, &mut self.prober, answer, adopted);

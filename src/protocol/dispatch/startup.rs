@@ -29,9 +29,11 @@ impl Subsystems {
         if startup.expects_scale_downs {
             self.lifecycle.expect_scale_downs();
         }
+
         self.lifecycle.set_join_list(cx, startup.join);
         self.restore_cluster(cx, &startup.saved);
         self.restore_events(cx, &startup.saved);
+
         if let Some(lease) = startup.maintenance {
             let change = MetadataChange::BeginMaintenance(lease);
             metadata::change_local(cx, &mut self.piggyback.gossip, &change);
@@ -41,17 +43,21 @@ impl Subsystems {
 
     fn restore_cluster(&mut self, cx: &mut Context, saved: &SavedState) {
         self.lifecycle.note_others(saved.has_known_others);
-        if !self.lifecycle.is_changing_cluster(saved) {
-            if let Some(view) = &saved.last_run.view {
-                self.lifecycle.restore_view(cx, view);
+
+        if self.lifecycle.is_changing_cluster(saved) {
+            if !saved.members.is_empty() {
+                situation::note("saved-members-are-ignored");
+                cx.notify(Notification::SavedMembersIgnored(saved.members.clone()));
             }
-            self.restore_members(cx, &saved.members);
-            if saved.last_run.has_left {
-                self.lifecycle.await_announced_restarts_only();
-            }
-        } else if !saved.members.is_empty() {
-            situation::note("saved-members-are-ignored");
-            cx.notify(Notification::SavedMembersIgnored(saved.members.clone()));
+            return;
+        }
+
+        if let Some(view) = &saved.last_run.view {
+            self.lifecycle.restore_view(cx, view);
+        }
+        self.restore_members(cx, &saved.members);
+        if saved.last_run.has_left {
+            self.lifecycle.await_announced_restarts_only();
         }
     }
 
@@ -64,9 +70,11 @@ impl Subsystems {
     fn restore_events(&mut self, cx: &mut Context, saved: &SavedState) {
         let events = &mut self.piggyback.events;
         // A new node that has not published starts after the events that its seed has.
-        if saved.has_known_others || !saved.marks.is_empty() || !saved.events.is_empty() {
+        let is_new = !saved.has_known_others && saved.marks.is_empty() && saved.events.is_empty();
+        if !is_new {
             events.on_restore_events(cx, &saved.events, &saved.marks);
         }
+
         events.restore_ages(cx, &saved.ages.events);
         events.restore_peer_ages(cx, &saved.ages.peers);
         let age = match saved.has_known_others {
@@ -76,6 +84,7 @@ impl Subsystems {
         if let Some(age) = age {
             events.set_first_start(cx, age, &[]);
         }
+
         for origin in &saved.origins {
             events.retain_origin(cx, origin);
         }

@@ -30,6 +30,7 @@ impl Subsystems {
             }
         };
         cx.count_received(&message, Transport::Stream, frame.len());
+
         if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
             return;
         }
@@ -38,6 +39,8 @@ impl Subsystems {
         {
             self.lifecycle.join_through_joiner(cx, &join.record.record);
         }
+
+        let source = RequestSource::Stream(stream);
         match message {
             Message::Ping(ping) => {
                 let mut answer = self.answer_ping(cx, &ping, cx.datagram_budget());
@@ -55,18 +58,11 @@ impl Subsystems {
                 }
             }
             Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
-            Message::Digest(digest) => {
-                self.sync
-                    .on_digest(cx, RequestSource::Stream(stream), &digest)
-            }
-            Message::Delta(delta) => self.on_delta(cx, RequestSource::Stream(stream), &delta),
+            Message::Digest(digest) => self.sync.on_digest(cx, source, &digest),
+            Message::Delta(delta) => self.on_delta(cx, source, &delta),
             Message::Pull(pull) => self.metadata.on_pull(cx, stream, &pull),
             Message::EventPull(pull) => self.piggyback.events.on_event_pull(cx, stream, &pull),
-            Message::EventHeads(heads) => {
-                self.piggyback
-                    .events
-                    .on_event_heads(cx, RequestSource::Stream(stream), &heads);
-            }
+            Message::EventHeads(heads) => self.piggyback.events.on_event_heads(cx, source, &heads),
             _ => {
                 cx.reject(Rejection::WrongTransport);
                 cx.answer(stream, &[]);
@@ -80,6 +76,7 @@ impl Subsystems {
             cx.reject(Rejection::Unsolicited);
             return;
         };
+
         let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
             Ok(message) => message,
             Err(DecodeError::UnknownType) => return self.on_v2_reply(cx, exchange, frame),
@@ -95,6 +92,7 @@ impl Subsystems {
         };
         cx.count_received(&message, Transport::Stream, frame.len());
         self.prober.on_stream_reply(cx, exchange);
+
         match (purpose, message) {
             (Exchange::Ping | Exchange::AskHolder { .. }, Message::Ack(ack)) => {
                 self.on_stream_ack(cx, &ack)
@@ -105,7 +103,7 @@ impl Subsystems {
             (Exchange::PingReq, Message::Nack(nack)) => self.on_tcp_nack(cx, &nack),
             (Exchange::PingReq, Message::RelayedAck(ack)) => self.on_tcp_relayed_ack(cx, &ack),
             (Exchange::Join { address, asked }, message) => {
-                self.on_join_reply(cx, exchange, (address, asked), message);
+                self.on_join_reply(cx, exchange, address, asked, message);
             }
             (Exchange::Tables, Message::Difference(answer)) => {
                 self.on_difference(cx, ReplySource::Stream(exchange), &answer);
@@ -118,22 +116,12 @@ impl Subsystems {
                 self.on_values(cx, exchange, member, &values);
             }
             (Exchange::EventHeads { .. }, Message::EventHeads(heads)) => {
-                self.membership.on_reply(
-                    cx,
-                    &mut self.piggyback,
-                    &mut self.prober,
-                    heads.sender.member,
-                );
+                self.note_reply_from(cx, heads.sender.member);
                 self.piggyback.events.on_heads_reply(cx, exchange, &heads);
             }
             (Exchange::EventPull { member }, Message::EventValues(values)) => {
                 cx.observe_sender(&values.sender);
-                self.membership.on_reply(
-                    cx,
-                    &mut self.piggyback,
-                    &mut self.prober,
-                    values.sender.member,
-                );
+                self.note_reply_from(cx, values.sender.member);
                 self.piggyback
                     .events
                     .on_event_values(cx, exchange, member, &values);
@@ -146,7 +134,8 @@ impl Subsystems {
         &mut self,
         cx: &mut Context,
         exchange: ExchangeId,
-        (address, asked): (SocketAddr, SocketAddr),
+        address: SocketAddr,
+        asked: SocketAddr,
         message: Message,
     ) {
         match message {
@@ -236,12 +225,14 @@ impl Subsystems {
             if self.watches.enabled {
                 self.membership.on_ping_refused(member);
             }
+
             // A firewall that rejects TCP does so whether or not the member is running.
             if !self.prober.is_tcp_failing(member) {
                 self.membership
                     .waive_allowance(cx, &mut self.piggyback, &mut self.prober, member);
             }
         }
+
         self.on_exchange_ended(cx, exchange);
     }
 
@@ -256,10 +247,11 @@ impl Subsystems {
         if join.extensions.has(Extension::HAS_PEERS) {
             self.lifecycle.expect_cluster(cx);
         }
-        if let Some(joiner) =
+
+        let admitted =
             self.lifecycle
-                .on_join_request(cx, &mut self.piggyback, &mut self.prober, stream, join)
-        {
+                .on_join_request(cx, &mut self.piggyback, &mut self.prober, stream, join);
+        if let Some(joiner) = admitted {
             self.admit(cx, stream, &joiner);
         }
     }
@@ -280,9 +272,11 @@ impl Subsystems {
         if !self.sync.reserve_stream(cx, stream) {
             return lifecycle::redirect_joiner(cx, stream, member);
         }
+
         self.merge_record(cx, joiner, Source::Peer);
         membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
+
         cx.current_sender = Some(member);
         self.answer_table(cx, stream, request.extensions.has(Extension::NEW_MEMBER));
         self.lifecycle.join_through_any(cx);
@@ -292,19 +286,25 @@ impl Subsystems {
     fn answer_table(&self, cx: &mut Context, stream: StreamId, is_new: bool) {
         let mut answer = self.piggyback.events.heads_for_joiner(cx, is_new);
         answer.extend(self.piggyback.keys.ring_for_joiner(cx));
+
         let marks = [
             self.lifecycle.table_mark(cx),
             self.lifecycle.awaited_restarts(cx),
         ];
         for mark in marks.into_iter().flatten() {
-            let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));
+            let sender = cx.sender();
+            let mut gossip = bare_gossip(cx, Vec::new());
             gossip.extensions.push(mark);
             answer.push(Message::News(News { sender, gossip }));
         }
+
         answer.extend(metadata::announcements_for_joiner(cx).map(|update| {
-            let (sender, gossip) = (cx.sender(), bare_gossip(cx, vec![update]));
-            Message::News(News { sender, gossip })
+            Message::News(News {
+                sender: cx.sender(),
+                gossip: bare_gossip(cx, vec![update]),
+            })
         }));
+
         answer.extend(sync::table_frames(cx).into_iter().map(Message::Table));
         cx.answer(stream, &answer);
     }
@@ -316,31 +316,22 @@ impl Subsystems {
         address: SocketAddr,
         table: &Table,
     ) {
-        cx.current_sender = Some(table.sender.member);
+        let seed = table.sender.member;
+        cx.current_sender = Some(seed);
         self.merge_records(cx, &table.records, Source::JoinTable);
-        for it in table.records.iter() {
-            membership::invite_refutation(cx, &it.record);
+        for update in table.records.iter() {
+            membership::invite_refutation(cx, &update.record);
         }
+
         cx.observe_sender(&table.sender);
-        self.membership.on_reply(
-            cx,
-            &mut self.piggyback,
-            &mut self.prober,
-            table.sender.member,
-        );
+        self.note_reply_from(cx, seed);
+
         if table.last {
             cx.close_exchange(exchange);
-            self.lifecycle.on_table(cx, exchange, table.sender.member);
-            self.piggyback
-                .events
-                .begin_events(cx, exchange, table.sender.member);
-            self.lifecycle.on_joined(
-                cx,
-                &mut self.piggyback,
-                &mut self.prober,
-                address,
-                table.sender.member,
-            );
+            self.lifecycle.on_table(cx, exchange, seed);
+            self.piggyback.events.begin_events(cx, exchange, seed);
+            self.lifecycle
+                .on_joined(cx, &mut self.piggyback, &mut self.prober, address, seed);
             metadata::start_fetches(cx);
         } else {
             cx.note_download(exchange);

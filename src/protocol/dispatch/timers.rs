@@ -16,12 +16,14 @@ impl Subsystems {
         if due > cx.now {
             return;
         }
+
         let lateness = cx.now.since(due);
         let punctuality = cx.health.woke(cx.now, lateness);
         if punctuality == Punctuality::Late {
             self.membership.record_lateness(cx, lateness);
         }
         cx.emit(Event::Late(lateness));
+
         for _ in 0..TIMERS_PER_DEADLINE_MAX {
             let Some((deadline, timer)) = cx.timers.pop_due(cx.now) else {
                 break;
@@ -56,6 +58,7 @@ impl Subsystems {
             lifecycle,
             ..
         } = self;
+
         match timer {
             Timer::Probe(seq) => {
                 if let Some((probe, outcome)) = prober.on_timeout(cx, piggyback, seq, punctuality) {
@@ -121,13 +124,16 @@ impl Subsystems {
             lifecycle,
             ..
         } = self;
+
         cx.arm_next_period(deadline);
         cx.bump_version();
         cx.health.recover(cx.now);
+
         prober.expire_probes(cx);
         prober.report_load(cx);
         cx.report_zone_traffic();
         lifecycle.probe_cached_peers(cx, prober);
+
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(forgotten);
         }
@@ -138,6 +144,7 @@ impl Subsystems {
         piggyback.gossip.expire_broadcasts(cx);
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
+
         self.watches.follow_table(cx);
         lifecycle.note_returns(cx);
         lifecycle.retry_lost_seeds(cx);
@@ -145,6 +152,7 @@ impl Subsystems {
         lifecycle.join_through_any(cx);
         self.checkpoints
             .on_period(cx, piggyback, prober, is_connected);
+
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
@@ -152,6 +160,7 @@ impl Subsystems {
             for member in lifecycle.scaled_down(cx) {
                 membership.declare_left(cx, &mut piggyback.gossip, prober, member);
             }
+
             prober.on_period(cx, piggyback, membership.is_isolated());
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);

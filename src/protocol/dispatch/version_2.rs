@@ -43,9 +43,8 @@ impl Subsystems {
     pub(super) fn on_v2_request(&mut self, cx: &mut Context, stream: StreamId, frame: &[u8]) {
         match decode(cx, frame, Transport::Stream) {
             Some(MessageV2::QueryRequest(request)) => {
-                return self
-                    .queries
-                    .on_request(cx, RequestSource::Stream(stream), request);
+                let source = RequestSource::Stream(stream);
+                return self.queries.on_request(cx, source, request);
             }
             Some(MessageV2::Checkpoint(checkpoint)) => {
                 return sync::answer_checkpoint(cx, stream, &checkpoint);
@@ -53,14 +52,13 @@ impl Subsystems {
             Some(_) => cx.reject(Rejection::WrongTransport),
             None => {}
         }
+
         cx.answer(stream, &[]);
     }
 
     pub(super) fn on_v2_reply(&mut self, cx: &mut Context, exchange: ExchangeId, frame: &[u8]) {
-        match (
-            decode(cx, frame, Transport::Stream),
-            cx.exchange_purpose(exchange),
-        ) {
+        let message = decode(cx, frame, Transport::Stream);
+        match (message, cx.exchange_purpose(exchange)) {
             (Some(MessageV2::EventAges(ages)), Some(Exchange::EventPull { member })) => {
                 self.piggyback
                     .events
@@ -88,13 +86,16 @@ fn decode(cx: &mut Context, frame: &[u8], transport: Transport) -> Option<Messag
         Transport::Datagram => Carrier::Datagram,
         Transport::Stream => Carrier::Stream,
     };
-    let decoded = MessageV2::decode(cx.cluster, frame, carrier);
-    match decoded {
-        Ok(_) => cx
-            .stats
-            .bytes
-            .add((Direction::Received, transport), frame.len() as u64),
-        Err(error) => cx.reject(error.into()),
+
+    match MessageV2::decode(cx.cluster, frame, carrier) {
+        Ok(message) => {
+            let bytes = frame.len() as u64;
+            cx.stats.bytes.add((Direction::Received, transport), bytes);
+            Some(message)
+        }
+        Err(error) => {
+            cx.reject(error.into());
+            None
+        }
     }
-    decoded.ok()
 }

@@ -15,6 +15,7 @@ impl Subsystems {
             Err(error) => return cx.reject(error.into()),
         };
         cx.count_received(&message, Transport::Stream, frame.len());
+
         let (sender, gossip) = match &message {
             Message::Ack(ack) => {
                 if let Some(asked_at) = self.watches.outgoing.on_ack(cx, exchange, ack) {
@@ -27,6 +28,7 @@ impl Subsystems {
             // Any other answer is a refusal, and the end of the connection follows.
             _ => return,
         };
+
         cx.observe_sender(sender);
         self.merge_gossip(cx, gossip);
     }
@@ -36,6 +38,7 @@ impl Subsystems {
         let Some((member, signal)) = self.watches.outgoing.on_ended(cx, exchange, end) else {
             return;
         };
+
         let Self {
             piggyback,
             prober,
