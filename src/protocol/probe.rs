@@ -123,10 +123,12 @@ impl Prober {
         purpose: Purpose,
         priority: Priority,
     ) -> Option<ProbeSeq> {
-        let (kind, backoff) = (probe_kind(purpose), cx.backoff.factor());
+        let kind = probe_kind(purpose);
+        let backoff = cx.backoff.factor();
         if !self.budget.spend(cx.now, priority, kind, backoff) {
             return None;
         }
+
         if self.pending.is_full() {
             cx.count_dropped(Queue::Probes);
         }
@@ -207,16 +209,19 @@ impl Prober {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
         let member = ping.sender.member;
         let clocks = incoming.zip(cx.wall.seconds(cx.now));
+
         // A ping that was queued during a local stall shows an old time.
         let is_fresh = cx.now.since(cx.next_deadline()) < cx.config.probe_period;
         let Some((theirs, own)) = clocks.filter(|_| is_fresh && cx.table.is_active(member)) else {
             return;
         };
-        let own = (own & 0xffff) as u16;
-        let ahead = self.skew.sample(cx.now, member, theirs, own);
+
+        let own_low_bits = (own & 0xffff) as u16;
+        let ahead = self.skew.sample(cx.now, member, theirs, own_low_bits);
         if let Some(findings) = self.diagnosis.of(member) {
             findings.clock_ahead = Some(ahead);
         }
+
         if let Some(wrong) = self.skew.turned(cx.table.active().len()) {
             let seconds = self.skew.seconds();
             cx.emit(Event::ClockSkew { seconds, wrong });

@@ -95,6 +95,7 @@ impl Budget {
             Priority::Redundant | Priority::Auxiliary => backoff,
             _ => (backoff / TOLERATED_BACKOFF).clamp(1, ESSENTIAL_BACKOFF_MAX),
         };
+
         let cost = factor * cost(kind);
         let admitted = self.has_room(now, priority, cost);
         if admitted {

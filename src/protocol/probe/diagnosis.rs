@@ -25,6 +25,7 @@ impl Prober {
         if self.diagnosis.is_running() {
             return;
         }
+
         let begins = self.diagnosis.begin(cx.now, cx.table.active());
         let pause = begins.since(cx.now);
         cx.timers.set(Timer::Diagnosis, cx.now, pause);
@@ -36,6 +37,7 @@ impl Prober {
         for (member, asked) in self.diagnosis.next_round(largest) {
             self.send_inquiry(cx, piggyback, member, asked);
         }
+
         if !self.finish_diagnosis(cx) {
             cx.timers.set(Timer::Diagnosis, cx.now, ROUND);
         }
@@ -75,12 +77,14 @@ impl Prober {
         else {
             return;
         };
+
         let purpose = Purpose::Diagnosis(asked);
         let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
             return;
         };
         cx.timers
             .set(Timer::Probe(seq), cx.now, relay_timeout(cx, member));
+
         let flags = Flags {
             quiet: cx.is_quiet(),
         };
@@ -90,6 +94,7 @@ impl Prober {
         if asked == Inquiry::BackByStream {
             gossip.extensions.push(mark);
         }
+
         let request = PingReq {
             sender: cx.sender(),
             seq,
@@ -104,20 +109,21 @@ impl Prober {
         let Purpose::Diagnosis(asked) = probe.purpose else {
             return;
         };
-        let (round_trip, largest) = (cx.now.since(probe.sent_at), cx.datagram_budget());
+        let round_trip = cx.now.since(probe.sent_at);
         let Some(findings) = self.diagnosis.of(probe.target.member) else {
             return;
         };
+
         match asked {
             Inquiry::Datagram => {
                 let shortest = findings
                     .datagram
-                    .map_or(round_trip, |it| it.min(round_trip));
+                    .map_or(round_trip, |shortest| shortest.min(round_trip));
                 findings.datagram = Some(shortest);
             }
             Inquiry::Largest => {
                 findings.largest_answered = true;
-                findings.largest_bytes = largest;
+                findings.largest_bytes = cx.datagram_budget();
             }
             Inquiry::Sized(bytes) => {
                 findings.largest_bytes = findings.largest_bytes.max(bytes.into());
@@ -144,6 +150,7 @@ impl Prober {
         };
         self.close_probe(cx, ack.seq);
         cx.observe_sender(&ack.sender);
+
         let by_stream = ack.extensions.has(Extension::BY_STREAM);
         if let Some(findings) = self.diagnosis.of(ack.sender.member) {
             match (asked, by_stream) {
@@ -152,6 +159,7 @@ impl Prober {
                 _ => findings.back = true,
             }
         }
+
         self.finish_diagnosis(cx);
         true
     }
@@ -183,12 +191,14 @@ impl Prober {
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
-        (requester, asker): (SocketAddr, NameHash),
+        requester: SocketAddr,
+        asker: NameHash,
         seq: ProbeSeq,
     ) {
         if self.pending.calling_back() >= CALL_BACKS_MAX {
             return cx.drop_for_limit(Queue::Relays);
         }
+
         let exchange = cx.new_exchange_id();
         let purpose = Purpose::CallBack { requester, seq };
         self.open_tcp_ping(
@@ -208,25 +218,28 @@ impl Prober {
             return !self.diagnosis.is_running();
         };
         cx.timers.cancel(Timer::Diagnosis);
-        let others = cx.table.active().len();
+
         self.diagnosis.lost_segments = found
             .iter()
             .filter(|(_, findings)| findings.stream.is_some() && !findings.full_stream)
             .filter_map(|(&member, _)| cx.name_of(member))
             .collect();
+
         let own = (cx.local.name.clone(), SharedSettings::of(&cx.config));
         let stated = found
             .iter()
             .filter_map(|(&member, findings)| cx.name_of(member).zip(findings.settings.clone()));
         self.diagnosis.settings = stated.chain([own]).collect();
-        let found = found.into_iter();
+
         let mut paths: Vec<PathReport> = found
+            .into_iter()
             .filter_map(|(member, findings)| self.build_path_report(cx, member, findings))
             .collect();
         paths.sort_by(|one, other| one.member.cmp(&other.member));
+
         cx.emit(Event::Examined(PathsReport {
             paths,
-            others,
+            others: cx.table.active().len(),
             datagram_bytes: cx.datagram_budget(),
         }));
         true
@@ -268,10 +281,7 @@ impl Prober {
             largest_answered: findings.largest_answered,
             stream: findings.stream,
             back: findings.back,
-            back_by_stream: match findings.streams_unknown {
-                true => None,
-                false => Some(findings.back_by_stream),
-            },
+            back_by_stream: (!findings.streams_unknown).then_some(findings.back_by_stream),
             heard: findings.heard,
             clock_ahead: findings.clock_ahead.or_else(|| self.skew.ahead(member)),
         })
@@ -306,13 +316,13 @@ pub fn complete_stream_ack(cx: &Context, ping: &Ping, answer: &mut Message) {
     let Message::Ack(ack) = answer else {
         return;
     };
+
     let extensions = || ping.gossip.extensions.iter();
     if extensions().any(|extension| extension.tag == Extension::SETTINGS) {
-        append(
-            &mut ack.gossip,
-            [SharedSettings::of(&cx.config).extension()],
-        );
+        let settings = SharedSettings::of(&cx.config).extension();
+        append(&mut ack.gossip, [settings]);
     }
+
     let filling = extensions().filter(|extension| extension.tag == Extension::FILLING);
     append(&mut ack.gossip, filling.cloned());
 }

@@ -17,10 +17,11 @@ pub struct EarlyProbes(VecDeque<(NameHash, Instant)>);
 impl EarlyProbes {
     /// Whether `member` may be probed out of turn now. If so, the probe is counted.
     pub fn admit(&mut self, member: NameHash, now: Instant, config: &Config) -> bool {
-        let recent = |&(_, at): &(NameHash, Instant)| now.since(at) < config.probe_period;
-        while self.0.front().is_some_and(|held| !recent(held)) {
+        let is_recent = |&(_, at): &(NameHash, Instant)| now.since(at) < config.probe_period;
+        while self.0.front().is_some_and(|held| !is_recent(held)) {
             self.0.pop_front();
         }
+
         if self.0.len() >= EARLY_PROBES_MAX || self.0.iter().any(|&(held, _)| held == member) {
             return false;
         }

@@ -77,24 +77,22 @@ impl Findings {
 
     /// The tests for this round, given the maximum datagram size `largest`.
     fn inquiries(&self, round: u32, largest: u16) -> Vec<Inquiry> {
-        let mut all = Vec::new();
         // TCP retransmits by itself, so one attempt is enough.
-        let opens = round == 0;
-        let short = [
+        let is_first = round == 0;
+        let is_due = |has_passed: bool| is_first || (round == 2 && !has_passed);
+        let tests = [
             (self.datagram.is_none(), Inquiry::Datagram),
             (!self.largest_answered, Inquiry::Largest),
-            (opens, Inquiry::Stream),
-            (
-                opens || (round == 2 && !self.full_stream),
-                Inquiry::FullStream,
-            ),
+            (is_first, Inquiry::Stream),
+            (is_due(self.full_stream), Inquiry::FullStream),
             (!self.back, Inquiry::Back),
-            (
-                opens || (round == 2 && !self.back_by_stream),
-                Inquiry::BackByStream,
-            ),
+            (is_due(self.back_by_stream), Inquiry::BackByStream),
         ];
-        all.extend(short.iter().filter(|it| it.0).map(|it| it.1));
+        let mut all: Vec<Inquiry> = tests
+            .into_iter()
+            .filter_map(|(is_needed, inquiry)| is_needed.then_some(inquiry))
+            .collect();
+
         if round > 0 && !self.largest_answered {
             let sizes = [largest].into_iter().chain(SIZES);
             let open =
@@ -121,10 +119,12 @@ impl Diagnosis {
     pub fn begin(&mut self, now: Instant, active: &[NameHash]) -> Instant {
         let begins = self.next_begins.map_or(now, |next| next.max(now));
         self.next_begins = Some(begins + PACE);
+
         let after = active.partition_point(|&member| Some(member) <= self.last);
         let turn = active[after..].iter().chain(&active[..after]);
         let chosen: Vec<NameHash> = turn.copied().take(DIAGNOSED_MAX).collect();
         self.last = chosen.last().copied().or(self.last);
+
         self.running = Some(Running {
             begins,
             round: 0,
@@ -146,8 +146,10 @@ impl Diagnosis {
         if round >= ROUNDS {
             return Vec::new();
         }
-        let members = running.members.iter();
-        members
+
+        running
+            .members
+            .iter()
             .flat_map(|(&member, findings)| {
                 let inquiries = findings.inquiries(round, largest).into_iter();
                 inquiries.map(move |asked| (member, asked))

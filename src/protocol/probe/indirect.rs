@@ -31,11 +31,13 @@ impl Prober {
         priority: Priority,
     ) -> bool {
         let timeout = relay_timeout(cx, member);
-        let opened = self.open_ping_req(cx, piggyback, relay, member, priority, timeout);
-        if let Some((to, request)) = &opened {
-            cx.send(*to, request);
-        }
-        opened.is_some()
+        let Some((to, request)) =
+            self.open_ping_req(cx, piggyback, relay, member, priority, timeout)
+        else {
+            return false;
+        };
+        cx.send(to, &request);
+        true
     }
 
     /// Registers an indirect probe. Returns the relay's address and the request, which must be sent.
@@ -80,6 +82,7 @@ impl Prober {
             cx.reject(Rejection::Unsolicited);
             return None;
         };
+
         // The probe stays pending, because the relay also forwards a late ack.
         if let Some(kept) = self.pending.get_mut(nack.seq) {
             let relay = nack.sender.member;
@@ -132,22 +135,25 @@ impl Prober {
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
-        (from, bytes): (SocketAddr, usize),
+        from: SocketAddr,
+        bytes: usize,
         request: &PingReq,
     ) {
         // The reply is smaller than the request and goes to its source address, which behind a
         // port mapping differs from the advertised one.
         let asker = requester_of(request);
-        let full = self.pending.relaying() >= RELAYING_MAX;
-        if full || !self.relay_limiter.take(cx.now, asker.member) {
+        let is_full = self.pending.relaying() >= RELAYING_MAX;
+        if is_full || !self.relay_limiter.take(cx.now, asker.member) {
             cx.drop_for_limit(Queue::Relays);
             return;
         }
+
         if asker == request.target && request.gossip.extensions.has(Extension::BY_STREAM) {
-            return self.call_back(cx, piggyback, (from, asker.member), request.seq);
+            return self.call_back(cx, piggyback, from, asker.member, request.seq);
         }
+
         let budget = cx.reply_budget(&request.sender, from, bytes);
-        self.relay_ping(cx, piggyback, (from, asker), request, budget);
+        self.relay_ping(cx, piggyback, from, asker.member, request, budget);
     }
 
     /// Pings the target of `request` with at most `budget` bytes.
@@ -155,7 +161,8 @@ impl Prober {
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
-        (requester, asker): (SocketAddr, Target),
+        requester: SocketAddr,
+        asker: NameHash,
         request: &PingReq,
         budget: usize,
     ) {
@@ -163,9 +170,10 @@ impl Prober {
         let Some(to) = cx.address_of(target.member) else {
             return;
         };
+
         let purpose = Purpose::Relay {
             requester,
-            asker: asker.member,
+            asker,
             seq: request.seq,
             prolonged: false,
         };
@@ -174,6 +182,7 @@ impl Prober {
             return;
         };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+
         let ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         cx.send(to, &Message::Ping(ping));
     }
@@ -182,12 +191,12 @@ impl Prober {
 /// Whether requester and target are both listed peers. They may be the same member, testing
 /// whether it can be reached.
 pub fn may_relay(cx: &Context, request: &PingReq) -> bool {
-    let listed = |named: Target| {
+    let is_peer = |named: Target| {
         let entry = cx.table.get(named.member);
         let listed = entry.is_some_and(|entry| entry.listed && !entry.is_forgotten());
         listed && cx.target(named.member) == Some(named) && named.member != cx.local.hash
     };
-    listed(requester_of(request)) && listed(request.target) && !cx.is_silent()
+    is_peer(requester_of(request)) && is_peer(request.target) && !cx.is_silent()
 }
 
 fn requester_of(request: &PingReq) -> Target {

@@ -43,6 +43,7 @@ impl Prober {
         let Some(way) = way_of(probe.purpose).filter(|_| is_monitored(cx, probe)) else {
             return;
         };
+
         let share = self.paths.loss().max(cx.health.miss_floor(cx.now));
         let weight = match way {
             Way::Datagrams => context::miss_phi(share.max(LOSS_MIN)),
@@ -50,6 +51,7 @@ impl Prober {
         };
         self.paths
             .missed(cx.now, member, way, probe.sent_at, weight);
+
         if way == Way::Streams {
             // An ack over UDP distinguishes blocked TCP from a dead member.
             self.ping(cx, piggyback, member, Purpose::Path { large: false });
@@ -84,6 +86,7 @@ impl Prober {
             Message::News(news) => news.sender,
             _ => return,
         };
+
         if let Some(findings) = self.diagnosis.of(sender.member) {
             findings.heard = true;
         }
@@ -133,8 +136,8 @@ impl Prober {
         piggyback: &mut Piggyback,
         member: NameHash,
     ) {
-        if cx.config.spreading != Spreading::Infection && self.paths.take_large_turn(cx.now, member)
-        {
+        let may_probe = cx.config.spreading != Spreading::Infection;
+        if may_probe && self.paths.take_large_turn(cx.now, member) {
             self.ping(cx, piggyback, member, Purpose::Path { large: true });
         }
     }
@@ -144,17 +147,20 @@ impl Prober {
         if self.paths.is_empty() && piggyback.gossip.reach_reports().is_empty() {
             return;
         }
+
         let table = &cx.table;
         self.paths.sweep(cx.now, |member| table.is_active(member));
         if !piggyback.gossip.reach_reports().is_empty() {
             self.probe_complainers(cx, &mut piggyback.gossip);
         }
+
         for _ in 0..PROBES_PER_PERIOD {
             let Some(probe) = self.paths.take_due(cx.now) else {
                 break;
             };
             self.probe_path(cx, piggyback, probe);
         }
+
         self.report_paths(cx, &mut piggyback.gossip);
     }
 

@@ -92,10 +92,12 @@ impl Run {
         let Some((asked, missed)) = self.pending else {
             return;
         };
-        if proof + BESIDE < asked || proof > missed + BESIDE {
+        let is_unrelated = proof + BESIDE < asked || proof > missed + BESIDE;
+        if is_unrelated {
             return;
         }
         self.pending = None;
+
         if self.misses == 0 {
             self.first = asked;
         } else if asked < self.last + GAP {
@@ -103,9 +105,10 @@ impl Run {
         }
         self.misses = self.misses.saturating_add(1);
         self.last = asked;
-        let long = self.last.since(self.first) >= SPAN;
-        let enough = f64::from(self.misses) * self.weight >= EVIDENCE;
-        if self.misses >= MISSES && enough && long {
+
+        let outlasts_a_burst = self.last.since(self.first) >= SPAN;
+        let rules_out_chance = f64::from(self.misses) * self.weight >= EVIDENCE;
+        if self.misses >= MISSES && rules_out_chance && outlasts_a_burst {
             self.blocked = self.blocked.or(Some(self.first));
         }
     }
@@ -178,16 +181,19 @@ impl Paths {
             return;
         };
         watched.changed = now;
+
         let run = &mut watched.runs[way as usize];
         if run.answered.is_some_and(|answered| answered > asked) {
             return;
         }
+
         run.unanswered = run.unanswered.saturating_add(1);
         run.pending = Some((asked, now));
         run.weight = phi;
         if run.blocked.is_none() {
             run.next = run.next.min(now + pace(way));
         }
+
         if let Some(proof) = watched.proof {
             watched.runs[way as usize].certify(proof);
         }
@@ -208,12 +214,14 @@ impl Paths {
         let Some(watched) = self.watched.get_mut(&member) else {
             return;
         };
+
         let run = watched.runs[Way::Datagrams as usize];
         if way != Way::Streams && run.blocked.is_none() {
             for _ in 0..run.unanswered.min(COUNTED_LOSSES_MAX) {
                 self.loss += LOSS_WEIGHT * (1.0 - self.loss);
             }
         }
+
         watched.large_wanted &= way != Way::LargeDatagrams;
         let small = (way == Way::LargeDatagrams).then_some(Way::Datagrams);
         for way in small.into_iter().chain([way]) {
@@ -224,6 +232,7 @@ impl Paths {
                 ..Run::default()
             };
         }
+
         self.proved(now, member, asked);
     }
 
@@ -267,15 +276,16 @@ impl Paths {
     /// Whether `member` has a validated miss on this `way` since its last ack there.
     #[must_use]
     pub fn has_missed(&self, member: NameHash, way: Way) -> bool {
-        let run = |watched: &Watched| watched.runs[way as usize].misses > 0;
-        self.watched.get(&member).is_some_and(run)
+        let has_missed = |watched: &Watched| watched.runs[way as usize].misses > 0;
+        self.watched.get(&member).is_some_and(has_missed)
     }
 
     /// Whether UDP to `member` is known to be blocked.
     #[must_use]
     pub fn is_blocked(&self, member: NameHash) -> bool {
-        let run = |watched: &Watched| watched.runs[Way::Datagrams as usize].blocked.is_some();
-        self.watched.get(&member).is_some_and(run)
+        let is_blocked =
+            |watched: &Watched| watched.runs[Way::Datagrams as usize].blocked.is_some();
+        self.watched.get(&member).is_some_and(is_blocked)
     }
 
     /// The members that have answered over TCP since they stopped answering over UDP.
@@ -312,7 +322,8 @@ impl Paths {
         let is_turn = self.turns.is_multiple_of(LARGE_TURNS);
         self.turns = self.turns.wrapping_add(1);
         if is_turn && let Some(watched) = self.watch(member) {
-            (watched.changed, watched.large_wanted) = (now, true);
+            watched.changed = now;
+            watched.large_wanted = true;
             watched.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
         }
         is_turn
@@ -325,6 +336,7 @@ impl Paths {
                 // A miss that is still not validated was the member's silence.
                 run.pending = run.pending.filter(|(_, missed)| now <= *missed + BESIDE);
             }
+
             let blocked = watched.runs.iter().any(|run| run.blocked.is_some());
             let quiet = watched.runs.iter().all(Run::is_clean)
                 && !watched.large_wanted
@@ -350,11 +362,13 @@ impl Paths {
         let before = self.watched.range(..=cursor);
         let (member, way) = after.chain(before).find_map(due)?;
         self.cursor = member;
+
         let watched = self.watched.get_mut(&member)?;
         let run = &mut watched.runs[way as usize];
         // A miss will bring the next probe forward.
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
+
         watched.asked = watched.asked.wrapping_add(1);
         Some(PathProbe {
             member,
@@ -377,15 +391,16 @@ impl Watched {
     fn blocked(&self, now: Instant) -> Blocked {
         let [small, large, streams] = &self.runs;
         // A lost large datagram indicates an MTU problem only if small ones pass.
-        let passes = small.blocked.is_none() && small.answered >= Some(large.first);
+        let small_ones_pass = small.blocked.is_none() && small.answered >= Some(large.first);
         let begun = small.blocked.or(streams.blocked);
         let heard = self.heard.is_some_and(|at| {
             now.since(at) <= HEARD_WITHIN && begun.is_none_or(|begun| at > begun + BESIDE)
         });
+
         Blocked {
             since: [
                 small.blocked,
-                large.blocked.filter(|_| passes),
+                large.blocked.filter(|_| small_ones_pass),
                 streams.blocked,
             ],
             streams_pass: streams.blocked.is_none() && streams.answered.is_some(),
@@ -407,7 +422,7 @@ const fn pace(way: Way) -> Duration {
 fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
     let run = &watched.runs[way as usize];
     let wanted = watched.wanted_until > now;
-    let asked = match way {
+    let is_needed = match way {
         Way::Datagrams => (run.misses > 0 && run.unanswered > 1) || wanted,
         Way::LargeDatagrams => {
             let small = &watched.runs[Way::Datagrams as usize];
@@ -416,7 +431,7 @@ fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
         }
         Way::Streams => run.misses > 0,
     };
-    asked && now >= run.next
+    is_needed && now >= run.next
 }
 
 #[cfg(test)]

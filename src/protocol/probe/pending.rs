@@ -227,29 +227,28 @@ impl PendingProbes {
     /// The number of pings in flight on behalf of other members.
     #[must_use]
     pub fn relaying(&self) -> usize {
-        let relayed = |probe: &&Probe| {
-            matches!(
-                probe.purpose,
-                Purpose::Relay { .. } | Purpose::TcpRelay { .. }
-            ) && !probe.timed_out
-        };
-        let probes = self.open.iter().map(|(_, probe)| probe);
-        probes.filter(relayed).count()
+        self.count_in_flight(|purpose| {
+            matches!(purpose, Purpose::Relay { .. } | Purpose::TcpRelay { .. })
+        })
     }
 
     /// The number of TCP call-backs in flight.
     #[must_use]
     pub fn calling_back(&self) -> usize {
-        let called =
-            |probe: &&Probe| matches!(probe.purpose, Purpose::CallBack { .. }) && !probe.timed_out;
-        let probes = self.open.iter().map(|(_, probe)| probe);
-        probes.filter(called).count()
+        self.count_in_flight(|purpose| matches!(purpose, Purpose::CallBack { .. }))
+    }
+
+    fn count_in_flight(&self, is_counted: impl Fn(Purpose) -> bool) -> usize {
+        self.open
+            .iter()
+            .filter(|(_, probe)| is_counted(probe.purpose) && !probe.timed_out)
+            .count()
     }
 
     /// Counts the missed pings of `target` sent before `proof`, the send time of an answered one.
     /// Each counts as lost once and stays pending. Pings of an earlier generation are not losses.
     pub fn settle(&mut self, target: Target, proof: Instant) -> usize {
-        let lost = |probe: &&mut Probe| {
+        let is_new_loss = |probe: &Probe| {
             probe.timed_out
                 && !probe.excused
                 && !probe.is_lost
@@ -257,9 +256,15 @@ impl PendingProbes {
                 && probe.sent_at < proof
                 && probe.purpose.measures_loss()
         };
-        let probes = self.open.iter_mut().map(|(_, probe)| probe);
-        let lost = probes.filter(lost);
-        lost.map(|probe| probe.is_lost = true).count()
+
+        let mut losses = 0;
+        for (_, probe) in &mut self.open {
+            if is_new_loss(probe) {
+                probe.is_lost = true;
+                losses += 1;
+            }
+        }
+        losses
     }
 
     /// Drops probes older than `age`.
@@ -275,10 +280,9 @@ impl PendingProbes {
         let (first, _) = self.open.front()?;
         let after_first = |seq: ProbeSeq| seq.0.wrapping_sub(first.0);
         let sought = after_first(seq);
-        let index = self
-            .open
-            .binary_search_by_key(&sought, |&(seq, _)| after_first(seq));
-        index.ok()
+        self.open
+            .binary_search_by_key(&sought, |&(seq, _)| after_first(seq))
+            .ok()
     }
 }
 

@@ -69,6 +69,7 @@ impl Prober {
             return;
         };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+
         let budget = match purpose {
             Purpose::Diagnosis(Inquiry::Sized(bytes)) => bytes.into(),
             _ => cx.datagram_budget(),
@@ -97,6 +98,7 @@ impl Prober {
             return;
         };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+
         let ping = Ping {
             sender: cx.sender(),
             seq,
@@ -119,6 +121,7 @@ impl Prober {
         if cx.exchange_count() >= STREAMS_MAX {
             return cx.count_dropped(Queue::Streams);
         }
+
         let exchange = cx.new_exchange_id();
         let purpose = Purpose::Stream(exchange);
         self.open_tcp_ping(
@@ -142,6 +145,7 @@ impl Prober {
         if cx.exchange_count() >= STREAMS_MAX {
             return cx.count_dropped(Queue::Streams);
         }
+
         let exchange = cx.new_exchange_id();
         self.open_tcp_ping(
             cx,
@@ -192,6 +196,7 @@ impl Prober {
         };
         cx.timers
             .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
+
         let budget = cx.datagram_budget();
         let mut ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         complete_stream_ping(&mut ping, purpose);
@@ -210,6 +215,7 @@ impl Prober {
         let member = probe.target.member;
         let round_trip = cx.now.since(probe.sent_at);
         let kind = probe_kind(probe.purpose);
+
         // A late ack raises the timeout but does not affect the loss estimate.
         if !probe.timed_out && probe.purpose.measures_loss() {
             cx.loss.answered();
@@ -222,20 +228,24 @@ impl Prober {
         }
 
         cx.emit(Event::ProbeAnswered(round_trip));
-        let (now, period) = (cx.now, cx.config.probe_period);
+        let now = cx.now;
+        let period = cx.config.probe_period;
         if let Some(contact) = cx.record_reply(member, probe.sent_at)
             && kind == ProbeKind::Direct
         {
             contact.path_delay.record(probe.sent_at, now);
+
             // The allowance covers a stall, and no timeout covers a long pause. Counting either would only
             // delay the next detection.
             let usual = contact.path_delay.get();
             let is_outlier = !usual.is_zero() && round_trip > ACK_DELAYS * usual;
-            if !(is_outlier && (may_have_stalled || round_trip > period)) {
+            let is_interruption = is_outlier && (may_have_stalled || round_trip > period);
+            if !is_interruption {
                 contact.round_trip.record(round_trip);
             }
             cx.backoff.record(member, probe.sent_at, now);
         }
+
         self.record_path_ack(cx, probe);
         if probe.timed_out {
             ProbeOutcome::Late
@@ -249,13 +259,12 @@ impl Prober {
         let lost = cx
             .target(member)
             .map_or(0, |target| self.pending.settle(target, asked_at));
+
         // Loss on a blocked path says nothing about other paths.
-        let charged = if self.paths.is_blocked(member) {
-            0
-        } else {
-            lost
-        };
-        for _ in 0..charged {
+        if self.paths.is_blocked(member) {
+            return;
+        }
+        for _ in 0..lost {
             cx.loss.missed();
         }
     }
@@ -279,12 +288,14 @@ pub(super) fn build_ping(
         _ => Fill::Updates,
     };
     let mut gossip = piggyback.build(cx, peer, budget, flags, fill);
+
     let calls_back = matches!(purpose, Purpose::CallBack { .. });
     if (calls_back || seq.0.is_multiple_of(CLOCK_PINGS))
         && let Some(seconds) = cx.wall.seconds(cx.now)
     {
         gossip.extensions.push(Extension::clock(seconds));
     }
+
     Ping {
         sender: cx.sender(),
         seq,
@@ -329,7 +340,7 @@ pub fn build_wrong_target(cx: &Context, ping: &Ping, budget: usize) -> Message {
     Message::WrongTarget(WrongTarget {
         sender: cx.sender(),
         seq: ping.seq,
-        updates: record.filter(fits).into_iter().collect::<Vec<_>>().into(),
+        updates: Vec::from_iter(record.filter(fits)).into(),
     })
 }
 

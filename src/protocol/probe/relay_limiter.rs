@@ -35,6 +35,7 @@ impl RelayLimiter {
                 return false;
             }
         }
+
         let mut own = self.askers.get(&asker).copied().unwrap_or_default();
         let admitted = own.try_add(now, ASKER_PAUSE, ASKER_PAUSE * ASKER_BURST)
             && self

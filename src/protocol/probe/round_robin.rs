@@ -20,6 +20,7 @@ impl RoundRobin {
         if let Some(target) = self.next_in_pass(active) {
             return Some(target);
         }
+
         self.pass.clear();
         self.pass.extend_from_slice(active);
         self.pass.shuffle(rng);

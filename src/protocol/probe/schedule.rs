@@ -48,8 +48,10 @@ impl Prober {
             }
             Schedule::Slots => None,
         };
+
         if let Some(member) = chosen {
-            let (purpose, timeout) = (Purpose::Scheduled, period_ping_timeout(cx, member));
+            let purpose = Purpose::Scheduled;
+            let timeout = period_ping_timeout(cx, member);
             self.ping_within(cx, piggyback, member, purpose, purpose.priority(), timeout);
         }
     }
@@ -60,10 +62,13 @@ impl Prober {
         if cx.table.dead().is_empty() {
             return;
         }
+
         let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
         if cx.rngs.contact.random::<f64>() < share {
             let mut dead = cx.table.dead().to_vec();
-            dead.sort_by_cached_key(|&member| Reverse(cx.table.get(member).map(|it| it.since)));
+            dead.sort_by_cached_key(|&member| {
+                Reverse(cx.table.get(member).map(|entry| entry.since))
+            });
             for member in favour_latest(&dead, 1, &mut cx.rngs.contact) {
                 self.ping(cx, piggyback, member, Purpose::Contact);
             }
@@ -77,17 +82,19 @@ impl Prober {
 
     /// Adapts the schedule to a changed record.
     pub fn on_member_change(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
-        let (after, new_instance) = (change.after, change.is_new_instance());
+        let new_instance = change.is_new_instance();
+        let is_active = change.after.status.is_active();
         let was_active = change
             .before
             .is_some_and(|before| before.status.is_active());
+
         if new_instance {
             self.slots.heard(member, None);
         }
-        if after.status.is_active() && (new_instance || !was_active) {
+        if is_active && (new_instance || !was_active) {
             self.round_robin.insert(member, &mut cx.rngs.schedule);
         }
-        if was_active != after.status.is_active() {
+        if was_active != is_active {
             self.invalidate_slots(cx);
         }
         self.distrust_suspect(cx, member, change);
@@ -116,6 +123,7 @@ impl Prober {
         } else {
             return;
         };
+
         if cx.config.schedule == Schedule::Slots && self.slots.distrust(member, until) {
             cx.timers.set(Timer::Slot, cx.now, SETTLE);
         }
@@ -157,6 +165,7 @@ impl Prober {
             at: Instant::from_nanos(cx.now.as_nanos().saturating_sub(passed)),
             number: place.period,
         };
+
         if let Some(contact) = cx.contact_mut(member) {
             contact.period_start = Some(start);
             self.slots.heard(member, Some(start));

@@ -17,17 +17,29 @@ enum Field {
 
 /// The position of a setting is its number on the wire, so new ones go at the end.
 const SETTINGS: [(&str, Field); 8] = [
-    ("probe_period", Field::Duration(|it| it.probe_period)),
-    ("pause_tolerance", Field::Duration(|it| it.pause_tolerance)),
+    (
+        "probe_period",
+        Field::Duration(|config| config.probe_period),
+    ),
+    (
+        "pause_tolerance",
+        Field::Duration(|config| config.pause_tolerance),
+    ),
     (
         "pause_tolerance_factor_max",
-        Field::Count(|it| it.pause_tolerance_factor_max.into()),
+        Field::Count(|config| config.pause_tolerance_factor_max.into()),
     ),
-    ("phi_suspect", Field::Decimal(|it| it.phi_suspect)),
-    ("phi_late", Field::Decimal(|it| it.phi_late)),
-    ("phi_dead", Field::Decimal(|it| it.phi_dead)),
-    ("event_retention", Field::Duration(|it| it.event_retention)),
-    ("dead_retention", Field::Duration(|it| it.dead_retention)),
+    ("phi_suspect", Field::Decimal(|config| config.phi_suspect)),
+    ("phi_late", Field::Decimal(|config| config.phi_late)),
+    ("phi_dead", Field::Decimal(|config| config.phi_dead)),
+    (
+        "event_retention",
+        Field::Duration(|config| config.event_retention),
+    ),
+    (
+        "dead_retention",
+        Field::Duration(|config| config.dead_retention),
+    ),
 ];
 
 impl Field {
@@ -64,13 +76,8 @@ impl SharedSettings {
 
     pub(super) fn of(config: &Config) -> Self {
         let values = SETTINGS.iter().map(|(_, field)| field.encode(config));
-        SharedSettings(
-            values
-                .zip(0..)
-                .map(|(value, number)| (number, value))
-                .collect::<Vec<_>>()
-                .into(),
-        )
+        let numbered = values.zip(0..).map(|(value, number)| (number, value));
+        SharedSettings(Vec::from_iter(numbered).into())
     }
 
     pub(super) fn in_ack(ack: &Ack) -> Option<Self> {

@@ -41,11 +41,13 @@ impl Skew {
         let ahead = i32::from(theirs.wrapping_sub(own) as i16);
         let held = self.clocks.iter().position(|clock| clock.member == member);
         let before = held.map(|place| self.clocks.remove(place));
+
         let silent = |clock: &Clock| now.since(clock.heard) >= HEARD_WITHIN;
         let expired = self.clocks.iter().take_while(|clock| silent(clock)).count();
         let surplus = (self.clocks.len() + 1).saturating_sub(MEMBERS_MAX);
         let dropped = expired.max(surplus);
         self.clocks.drain(..dropped);
+
         self.clocks.push(Clock {
             member,
             ahead,
@@ -81,7 +83,9 @@ impl Skew {
         let mut ahead: Vec<i32> = self.clocks.iter().map(|clock| clock.ahead).collect();
         ahead.push(0);
         ahead.sort_unstable();
-        let (low, high) = (ahead[(ahead.len() - 1) / 2], ahead[ahead.len() / 2]);
+
+        let low = ahead[(ahead.len() - 1) / 2];
+        let high = ahead[ahead.len() / 2];
         let middle = if high.abs() >= low.abs() { high } else { low };
         -middle
     }
@@ -92,6 +96,7 @@ impl Skew {
         if self.clocks.len() < others.min(CLOCKS_MIN) {
             return None;
         }
+
         let seconds = self.seconds.abs();
         let wrong = seconds >= WRONG_FROM || (self.wrong && seconds >= RIGHT_BELOW);
         (std::mem::replace(&mut self.wrong, wrong) != wrong).then_some(wrong)

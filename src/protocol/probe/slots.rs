@@ -104,16 +104,19 @@ impl Slots {
         if start.is_none() {
             self.stale |= self.distrusted.remove(&member).is_some();
         }
-        let (period, done_until) = (self.period, self.done_until);
+
         let slots = self.slots.iter_mut();
         for slot in slots.filter(|slot| slot.duty.member == member) {
             let before = std::mem::replace(&mut slot.start, start);
-            let next = slot.next_after(done_until, period);
+            let next = slot.next_after(self.done_until, self.period);
+
             // Jitter can move a slot just before the time already handled. It is then due now and
             // not a whole cycle later.
             let slipped =
-                before.is_some() && start.is_some() && next > later(slot.next, period / 2);
-            slot.next = if slipped { slot.next } else { next };
+                before.is_some() && start.is_some() && next > later(slot.next, self.period / 2);
+            if !slipped {
+                slot.next = next;
+            }
         }
     }
 
@@ -146,11 +149,13 @@ impl Slots {
     ) -> Option<NameHash> {
         self.expire_distrust(now);
         self.refresh(active, start);
+
         let due = self.slots.iter().filter(|slot| slot.next <= now);
         let Some(first) = due.map(|slot| slot.duty.member).min() else {
             self.done_until = now;
             return None;
         };
+
         for slot in &mut self.slots {
             if slot.duty.member == first {
                 slot.done = Some(now);
@@ -164,26 +169,27 @@ impl Slots {
         if !std::mem::take(&mut self.stale) {
             return;
         }
+
         let is_distrusted = |member| self.distrusted.contains_key(&member);
         let duties = if active.len() <= usize::from(RINGS) {
             everybody(self.local, active, is_distrusted)
         } else {
             successors(self.local, active, is_distrusted)
         };
+
         let before = std::mem::take(&mut self.slots);
         let done = |member| before.iter().find(|slot| slot.duty.member == member)?.done;
-        let (period, done_until) = (self.period, self.done_until);
-        let slot = |duty: Duty| {
+        let new_slot = |duty: Duty| {
             let mut slot = Slot {
                 duty,
                 done: done(duty.member),
                 start: start(duty.member),
-                next: done_until,
+                next: self.done_until,
             };
-            slot.next = slot.next_after(done_until, period);
+            slot.next = slot.next_after(self.done_until, self.period);
             slot
         };
-        self.slots = duties.into_iter().map(slot).collect();
+        self.slots = duties.into_iter().map(new_slot).collect();
     }
 }
 
@@ -194,14 +200,17 @@ impl Slot {
         let Some(start) = self.start else {
             return self.done.map_or(done_until, |at| later(at, period));
         };
+
         let spared = self.done.map_or(done_until, |at| later(at, period / 2));
         let after = spared.max(done_until);
+
         let Duty { turn, turns, .. } = self.duty;
         let wait = (turn + turns - start.number % turns) % turns;
         let first = later(start.at, period.saturating_mul(u64::from(wait)));
         if first > after {
             return first;
         }
+
         let cycle = period.saturating_mul(u64::from(turns));
         let passed = (after.as_nanos() - first.as_nanos()) / cycle;
         later(first, cycle.saturating_mul(passed.saturating_add(1)))
@@ -218,6 +227,7 @@ fn everybody(
     let mut ring = active.to_vec();
     ring.sort_by_key(|&member| distance(local, member, 0));
     let turns = u16::try_from(ring.len()).unwrap_or(RINGS);
+
     let mut duties = Vec::new();
     for (own, &member) in (0..).zip(&ring) {
         let after = ring.iter().filter(|&&other| other != member);
@@ -241,13 +251,15 @@ fn successors(
     let own: [u64; RINGS as usize] = std::array::from_fn(|ring| place(local, ring as u16));
     let mut nearest = [(u64::MAX, None); RINGS as usize];
     for &other in active.iter().filter(|&&other| other != local) {
-        for (ring, best) in nearest.iter_mut().enumerate() {
+        for (ring, (shortest, closest)) in nearest.iter_mut().enumerate() {
             let distance = place(other, ring as u16).wrapping_sub(own[ring]);
-            if best.1.is_none() || distance < best.0 {
-                *best = (distance, Some(other));
+            if closest.is_none() || distance < *shortest {
+                *shortest = distance;
+                *closest = Some(other);
             }
         }
     }
+
     let mut duties = Vec::new();
     for (turn, (_, first)) in (0..).zip(nearest) {
         let next = |&at: &NameHash| is_distrusted(at).then(|| successor(at, active, turn))?;
@@ -275,16 +287,19 @@ pub fn observers(member: NameHash, active: &[NameHash]) -> Vec<NameHash> {
     if active.len() <= usize::from(RINGS) {
         return others.collect();
     }
+
     let own: [u64; RINGS as usize] = std::array::from_fn(|ring| place(member, ring as u16));
     let mut nearest = [(u64::MAX, member); RINGS as usize];
     for other in others {
-        for (ring, best) in nearest.iter_mut().enumerate() {
+        for (ring, (shortest, closest)) in nearest.iter_mut().enumerate() {
             let distance = own[ring].wrapping_sub(place(other, ring as u16));
-            if distance < best.0 {
-                *best = (distance, other);
+            if distance < *shortest {
+                *shortest = distance;
+                *closest = other;
             }
         }
     }
+
     let mut observers: Vec<NameHash> = nearest.into_iter().map(|(_, other)| other).collect();
     observers.sort_unstable();
     observers.dedup();

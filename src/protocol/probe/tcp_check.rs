@@ -40,6 +40,7 @@ impl TcpCheck {
         if now < self.next {
             return None;
         }
+
         let after = active.partition_point(|&member| member <= self.asked);
         let member = *active.get(after).or(active.first())?;
         self.asked = member;

@@ -39,6 +39,7 @@ impl Prober {
         if cx.exchange_count() >= STREAMS_MAX {
             return cx.count_dropped(Queue::Streams);
         }
+
         let timeout = 2 * STREAM_PING_TIMEOUT;
         let opened = self.open_ping_req(cx, piggyback, relay, member, Priority::Reserved, timeout);
         if let Some((to, request)) = opened {
@@ -60,6 +61,7 @@ impl Prober {
             cx.reject(Rejection::WrongTarget);
             return cx.answer(stream, &[]);
         }
+
         let is_full = self.pending.relaying() >= RELAYING_MAX || cx.exchange_count() >= STREAMS_MAX;
         if is_full || !self.relay_limiter.take(cx.now, request.sender.member) {
             cx.drop_for_limit(Queue::Relays);

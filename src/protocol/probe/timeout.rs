@@ -65,6 +65,7 @@ impl Prober {
         let Some(kept) = self.pending.get_mut(seq) else {
             return false;
         };
+
         match &mut kept.purpose {
             Purpose::Relay { prolonged, .. } if !*prolonged => {
                 *prolonged = true;
@@ -90,6 +91,7 @@ impl Prober {
         if let Some(kept) = self.pending.get_mut(seq) {
             kept.timed_out = true;
         }
+
         let member = probe.target.member;
         let answered = cx.answered_at(member) >= Some(probe.sent_at);
         if !answered && cx.target(member) == Some(probe.target) {
@@ -108,6 +110,7 @@ impl Prober {
             kept.timed_out = true;
         }
         self.record_path_miss(cx, piggyback, probe);
+
         // A relay that was itself late sends no nack.
         if let Purpose::Relay {
             requester,
@@ -124,10 +127,10 @@ impl Prober {
     /// Redirects a late ack to the requester's advertised address. Nack and ack together are larger
     /// than the request, whose source may be forged.
     fn redirect_late_ack(&mut self, cx: &Context, seq: ProbeSeq, asker: NameHash) {
-        let home = cx.address_of(asker);
+        let advertised = cx.address_of(asker);
         let kept = self.pending.get_mut(seq).map(|kept| &mut kept.purpose);
-        if let (Some(home), Some(Purpose::Relay { requester, .. })) = (home, kept) {
-            *requester = home;
+        if let (Some(advertised), Some(Purpose::Relay { requester, .. })) = (advertised, kept) {
+            *requester = advertised;
         }
     }
 }
@@ -144,10 +147,12 @@ pub fn ack_timeout(cx: &Context, member: NameHash) -> Duration {
 /// member's observers, so it can allow for a long path that this node has not measured.
 pub(super) fn period_ping_timeout(cx: &Context, member: NameHash) -> Duration {
     let timeout = ack_timeout(cx, member);
-    let is_measured = measured(cx, member).is_some_and(|it| !it.path_delay.get().is_zero());
+    let is_measured =
+        measured(cx, member).is_some_and(|contact| !contact.path_delay.get().is_zero());
     if is_measured || cx.config.schedule != Schedule::Slots {
         return timeout;
     }
+
     let patient = UNMEASURED_TIMEOUTS * cx.config.ack_timeout;
     timeout.max(patient.min(cx.config.pause_tolerance / 2))
 }
@@ -160,7 +165,7 @@ pub fn relay_timeout(cx: &Context, member: NameHash) -> Duration {
 /// A multiple of the path delay to `member`, limited so that the pause tolerance spans several
 /// probes.
 fn path_delays(cx: &Context, member: NameHash, count: u32) -> Duration {
-    let delay = measured(cx, member).map_or(Duration::ZERO, |it| it.path_delay.get());
+    let delay = measured(cx, member).map_or(Duration::ZERO, |contact| contact.path_delay.get());
     let longest = DISTANT_TIMEOUTS * cx.config.ack_timeout;
     (delay * count).min(longest.min(cx.config.pause_tolerance / 2))
 }
