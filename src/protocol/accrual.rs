@@ -61,11 +61,14 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
     if loss <= 0.0 {
         return phi_normal(elapsed, period, sd);
     }
-    let (ln_loss, ln_kept) = (log(loss), log1p(-loss));
+
+    let ln_loss = log(loss);
+    let ln_kept = log1p(-loss);
     let due = (elapsed / period).max(0.0);
     if due > LOSS_PERIODS_MAX as f64 {
         return (due * -ln_loss / LN_10).min(PHI_MAX);
     }
+
     // Terms far less probable than losing every due heartbeat are negligible.
     let ln_least = due * ln_loss - NEGLIGIBLE;
     let mut ln_survival = f64::NEG_INFINITY;
@@ -77,11 +80,13 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
             ln_survival = ln_sum(ln_survival, ln_rest);
             break;
         }
+
         if z > 0.0 && ln_rest - z * z / 2.0 < ln_least {
             continue;
         }
         ln_survival = ln_sum(ln_survival, ln_kept + ln_rest - neg_ln_tail(z));
     }
+
     (-ln_survival / LN_10).clamp(0.0, PHI_MAX)
 }
 
@@ -124,6 +129,7 @@ impl ArrivalWindow {
         if difference > 0.0 {
             difference = difference.min(LEARN_DEVIATIONS_MAX * self.deviation());
         }
+
         self.weight = (self.weight + 1).min(WINDOW);
         let share = 1.0 / f32::from(self.weight);
         self.mean += share * difference;

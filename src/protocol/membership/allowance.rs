@@ -64,6 +64,7 @@ impl Membership {
         if allowed.is_zero() {
             return f64::INFINITY;
         }
+
         let silence = cx.health.awake(now).since(suspicion.silent_since);
         cx.config.phi_suspect * silence.div_duration_f64(allowed)
     }
@@ -138,6 +139,7 @@ impl Membership {
         if suspicion.phase == Phase::Open || suspicion.is_announced {
             return None;
         }
+
         let end = suspicion.silent_since + self.allowance(cx, member).silence;
         Some(end.since(cx.health.awake(cx.now)))
     }

@@ -68,13 +68,11 @@ impl Membership {
         };
         if punctuality == Punctuality::Late {
             suspicion.fall_back();
-            cx.timers.set(
-                Timer::Suspicion(member),
-                cx.now,
-                probe::relay_timeout(cx, member),
-            );
+            let wait = probe::relay_timeout(cx, member);
+            cx.timers.set(Timer::Suspicion(member), cx.now, wait);
             return;
         }
+
         let phase = suspicion.phase;
         match phase {
             Phase::Open => self.escalate(cx, piggyback, prober, member),
@@ -93,6 +91,7 @@ impl Membership {
                 self.final_round(cx, piggyback, prober, member)
             }
         }
+
         self.run_tcp_round(cx, piggyback, prober, member);
         self.evaluate_isolated(cx, member);
     }
@@ -128,33 +127,35 @@ impl Membership {
         if !self.admits_round(cx, prober, Priority::Confirmation) {
             return self.postpone_round(cx, member);
         }
-        let calm = cx.loss.share() < CALM;
+
+        let is_calm = cx.loss.share() < CALM;
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        let plan = if calm { STAGES_OF_CALM } else { STAGES };
+        let plan = if is_calm { STAGES_OF_CALM } else { STAGES };
         let units = plan.get(suspicion.stages).copied().unwrap_or(LATER_STAGE);
         suspicion.stages += 1;
         let stages = suspicion.stages;
+
         let relays = (cx.config.relays * units / STAGE_UNIT).max(1);
         self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
-        prober.ping_at_priority(
-            cx,
-            piggyback,
-            member,
-            Purpose::Suspicion,
-            Priority::Reserved,
-        );
-        let blocked = prober.is_udp_blocked(member);
+        ping_in_round(cx, piggyback, prober, member);
+
+        let first_tcp_stage = if prober.is_udp_blocked(member) {
+            1
+        } else {
+            STREAM_STAGE
+        };
         // Without any contact, only a refused connection can show that the process is gone.
         let repeats = self.isolated && stages.is_multiple_of(STREAM_ROUNDS as usize);
-        if repeats || stages == if blocked { 1 } else { STREAM_STAGE } {
+        if repeats || stages == first_tcp_stage {
             prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
         }
-        let small = cx.table.size() <= SMALL_CLUSTER;
-        let gap = if stages <= plan.len() && (!small || self.has_fresh_relays(cx, member)) {
+
+        let is_small = cx.table.size() <= SMALL_CLUSTER;
+        let gap = if stages <= plan.len() && (!is_small || self.has_fresh_relays(cx, member)) {
             probe::relay_timeout(cx, member)
-        } else if stages <= SMALL_CLUSTER_STAGES && small {
+        } else if stages <= SMALL_CLUSTER_STAGES && is_small {
             SMALL_CLUSTER_GAP + cx.backoff.delay()
         } else {
             cx.config.probe_period
@@ -176,15 +177,11 @@ impl Membership {
             return;
         };
         suspicion.rounds += 1;
-        let (rounds, seconded) = (suspicion.rounds, suspicion.already_suspect);
-        prober.ping_at_priority(
-            cx,
-            piggyback,
-            member,
-            Purpose::Suspicion,
-            Priority::Reserved,
-        );
-        if !seconded {
+        let rounds = suspicion.rounds;
+        let was_raised_elsewhere = suspicion.already_suspect;
+
+        ping_in_round(cx, piggyback, prober, member);
+        if !was_raised_elsewhere {
             self.ask_relays(
                 cx,
                 piggyback,
@@ -194,22 +191,20 @@ impl Membership {
                 Priority::Redundant,
             );
         }
+
         if rounds.is_multiple_of(STREAM_ROUNDS) {
-            let priority = if seconded {
+            let priority = if was_raised_elsewhere {
                 Priority::Redundant
             } else {
                 Priority::Reserved
             };
             prober.ping_over_tcp(cx, piggyback, member, priority);
         }
-        let left = self
-            .final_at(cx, member, since)
-            .since(cx.health.awake(cx.now));
-        cx.timers.set(
-            Timer::Suspicion(member),
-            cx.now,
-            left.min(round_interval(cx)),
-        );
+
+        let final_at = self.final_at(cx, member, since);
+        let left = final_at.since(cx.health.awake(cx.now));
+        let wait = left.min(round_interval(cx));
+        cx.timers.set(Timer::Suspicion(member), cx.now, wait);
     }
 
     /// Pings occasionally while the member is in maintenance, during which it is never declared
@@ -224,19 +219,10 @@ impl Membership {
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             suspicion.fall_back();
         }
-        prober.ping_at_priority(
-            cx,
-            piggyback,
-            member,
-            Purpose::Suspicion,
-            Priority::Reserved,
-        );
-        let left = cx.lease_left(member);
-        cx.timers.set(
-            Timer::Suspicion(member),
-            cx.now,
-            left.min(MAINTENANCE_ROUND),
-        );
+        ping_in_round(cx, piggyback, prober, member);
+
+        let wait = cx.lease_left(member).min(MAINTENANCE_ROUND);
+        cx.timers.set(Timer::Suspicion(member), cx.now, wait);
     }
 
     /// Runs a round after the pause tolerance, with as many relays as the verdict still needs.
@@ -252,30 +238,23 @@ impl Membership {
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        let first = matches!(suspicion.phase, Phase::Suspect { .. });
+
+        let is_first = matches!(suspicion.phase, Phase::Suspect { .. });
         suspicion.begin_final_round();
-        if first {
+        if is_first {
             suspicion.missed_heartbeats(heartbeats);
         }
+
         let share = cx.loss.share().max(suspicion.silent_share(&conditions));
         let weight = context::miss_phi(share);
         let relays = suspicion.relays_needed(&conditions, weight, share, FINAL_RELAYS_MAX);
-        let quick = matches!(
-            suspicion.phase,
-            Phase::Final {
-                rounds: ..=QUICK_FINAL_ROUNDS,
-                ..
-            }
-        );
-        prober.ping_at_priority(
-            cx,
-            piggyback,
-            member,
-            Purpose::Suspicion,
-            Priority::Reserved,
-        );
+        let is_quick =
+            matches!(suspicion.phase, Phase::Final { rounds, .. } if rounds <= QUICK_FINAL_ROUNDS);
+
+        ping_in_round(cx, piggyback, prober, member);
         self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
-        let gap = if quick {
+
+        let gap = if is_quick {
             probe::relay_timeout(cx, member)
         } else {
             round_interval(cx)
@@ -299,6 +278,7 @@ impl Membership {
             0 => usize::from(self.isolated),
             _ => WITNESSES_FOR_DEATH,
         };
+
         let relays = self.choose_relays(cx, member, wanted);
         for (index, relay) in relays.into_iter().enumerate() {
             let priority = if index < essential {
@@ -309,6 +289,7 @@ impl Membership {
             if !prober.admits(cx, priority) {
                 break;
             }
+
             if let Some(suspicion) = self.suspicions.get_mut(&member) {
                 suspicion.note_asked(relay);
             }
@@ -338,6 +319,7 @@ impl Membership {
         let drawn = active.sample(&mut cx.rngs.relays, looked_at);
         let mut others: Vec<NameHash> = drawn.copied().collect();
         others.retain(|other| !observers.contains(other));
+
         let suspicion = self.suspicions.get(&member);
         let candidate = |(&other, observer): (&NameHash, bool)| {
             self.is_eligible_relay(cx, other, member)
@@ -365,10 +347,28 @@ impl Membership {
 
     /// The pause tolerance for `member`.
     pub(super) fn tolerance(&self, cx: &Context, member: NameHash) -> Duration {
-        let most = cx.config.pause_tolerance_factor_max;
+        let factor_max = cx.config.pause_tolerance_factor_max;
         let factor = self.flaps.factor(member, cx.now, cx.table.size());
-        cx.config.pause_tolerance.saturating_mul(factor.min(most))
+        cx.config
+            .pause_tolerance
+            .saturating_mul(factor.min(factor_max))
     }
+}
+
+/// Sends the direct ping of a round that the budget has admitted.
+fn ping_in_round(
+    cx: &mut Context,
+    piggyback: &mut Piggyback,
+    prober: &mut Prober,
+    member: NameHash,
+) {
+    prober.ping_at_priority(
+        cx,
+        piggyback,
+        member,
+        Purpose::Suspicion,
+        Priority::Reserved,
+    );
 }
 
 /// The heartbeat phi of `member` above the median of the others. Only small clusters forward
@@ -378,6 +378,7 @@ fn excess_heartbeat_phi(cx: &Context, member: NameHash) -> f64 {
     if !(3..=HEARTBEAT_CLUSTER_MAX).contains(&cx.table.size()) {
         return 0.0;
     }
+
     let others = active.iter().filter(|&&other| other != member);
     let mut usual: Vec<f64> = others.map(|&other| cx.heartbeat_phi(other)).collect();
     usual.sort_unstable_by(f64::total_cmp);

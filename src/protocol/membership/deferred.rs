@@ -107,15 +107,18 @@ impl DeferredVerdicts {
     ) -> bool {
         if let Some(held) = self.kept.get_mut(&member) {
             if standing > held.standing {
-                (held.standing, held.decided) = (standing, decided);
+                held.standing = standing;
+                held.decided = decided;
                 if patience > held.patience {
-                    (held.patience, held.until) = (patience, now + patience);
+                    held.patience = patience;
+                    held.until = now + patience;
                 }
             } else if standing == held.standing {
                 held.decided = held.decided.min(decided);
             }
             return true;
         }
+
         if self.kept.len() >= KEPT_MAX {
             return false;
         }
@@ -153,13 +156,18 @@ impl DeferredVerdicts {
 
     /// Takes the verdicts that were not refuted in time.
     pub fn take_unrefuted(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
-        let ripe = |kept: &Deferred| kept.until <= now;
-        if !self.kept.values().any(ripe) {
+        let is_due = |kept: &Deferred| kept.until <= now;
+        if !self.kept.values().any(is_due) {
             return Vec::new();
         }
-        let unrefuted = self.kept.iter().filter(|(_, kept)| ripe(kept));
-        let unrefuted: Vec<_> = unrefuted.map(|(&member, &kept)| (member, kept)).collect();
-        self.kept.retain(|_, kept| !ripe(kept));
+
+        let unrefuted = self
+            .kept
+            .iter()
+            .filter(|(_, kept)| is_due(kept))
+            .map(|(&member, &kept)| (member, kept))
+            .collect();
+        self.kept.retain(|_, kept| !is_due(kept));
         unrefuted
     }
 
@@ -178,6 +186,7 @@ impl DeferredVerdicts {
                 }
             }
         }
+
         if !asked.is_empty() {
             self.asked_at = now;
         }
@@ -190,6 +199,7 @@ impl DeferredVerdicts {
         if self.kept.is_empty() {
             return None;
         }
+
         let paced = self.asked_at + PACE;
         let next = |kept: &Deferred| kept.until.min(kept.ask_at.max(paced));
         self.kept.values().map(next).min()

@@ -72,23 +72,26 @@ impl Membership {
         if cx.target(member) != Some(probe.target) {
             return;
         }
-        let opened = !self.suspicions.contains_key(&member);
-        if opened && probe.purpose == Purpose::Suspicion {
+
+        let is_first_miss = !self.suspicions.contains_key(&member);
+        if is_first_miss && probe.purpose == Purpose::Suspicion {
             // The suspicion is already closed. The member's next ack counts this probe as lost.
             return;
         }
-        if opened && !self.open_suspicion(cx, member, probe.sent_at) {
+        if is_first_miss && !self.open_suspicion(cx, member, probe.sent_at) {
             return;
         }
+
         let conditions = self.conditions(cx, member);
         let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
-        let (own, times) = (cx.local.hash, (cx.now, self.contact_at));
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
-            suspicion.missed(own, probe.sent_at, weight, times, &conditions);
+            let times = (cx.now, self.contact_at);
+            suspicion.missed(cx.local.hash, probe.sent_at, weight, times, &conditions);
             suspicion.is_reported |= probe.purpose == Purpose::Early;
         }
-        if opened {
+
+        if is_first_miss {
             self.escalate(cx, piggyback, prober, member);
         }
         self.evaluate(cx, piggyback, prober, member);
@@ -135,6 +138,7 @@ impl Membership {
             cx.count_dropped(Queue::Cases);
             return false;
         }
+
         let awake = cx.health.awake(cx.now);
         self.suspicions
             .insert(member, Suspicion::new(began, cx.now, awake));
@@ -145,11 +149,12 @@ impl Membership {
         if !cx.has_leases() {
             return self.suspicions.len() < SUSPICIONS_MAX;
         }
+
         let in_maintenance = self
             .suspicions
             .keys()
-            .filter(|&&member| cx.in_maintenance(member));
-        let in_maintenance = in_maintenance.count();
+            .filter(|&&member| cx.in_maintenance(member))
+            .count();
         if cx.in_maintenance(accused) {
             in_maintenance < MAINTENANCE_SUSPICIONS_MAX
         } else {
@@ -172,12 +177,13 @@ impl Membership {
             })
             .take(REACHABLE_ENOUGH)
             .count();
+
         // If only evicted members answer, this node is connected but has no relays.
-        let is_left = reachable == 0
+        let has_no_relays = reachable == 0
             && (self.has_stopped(cx, member)
                 || answering.clone().any(|(other, _)| was_evicted(cx, other)));
         Conditions {
-            cluster: if is_left { 2 } else { cluster },
+            cluster: if has_no_relays { 2 } else { cluster },
             reachable,
             phi_suspect: cx.config.phi_suspect,
             phi_late: cx.config.phi_late,
@@ -203,16 +209,15 @@ impl Membership {
     ) {
         let member = probe.target.member;
         self.sample_nack(cx, prober, member, nack);
+
         // The nack may have been delayed, but it was written after the request was sent.
         let answered_at = nack
             .answered
             .duration()
             .map(|ago| probe.sent_at.before(ago));
         if let Some(at) = answered_at
-            && self
-                .suspicions
-                .get(&member)
-                .is_some_and(|suspicion| at > suspicion.began)
+            && let Some(suspicion) = self.suspicions.get(&member)
+            && at > suspicion.began
         {
             // The member answered the relay after this suspicion began.
             self.clear_suspicion(cx, prober, member);
@@ -221,10 +226,8 @@ impl Membership {
 
         let conditions = self.conditions(cx, member);
         if let Some(suspicion) = self.suspicions.get(&member) {
-            let loss = nack
-                .miss_rate
-                .share()
-                .max(suspicion.silent_share(&conditions));
+            let miss_rate = nack.miss_rate.share();
+            let loss = miss_rate.max(suspicion.silent_share(&conditions));
             self.add_confirmation(cx, member, nack, loss);
             self.evaluate(cx, piggyback, prober, member);
         }
@@ -308,6 +311,7 @@ impl Membership {
             .copied()
             .filter(|&member| member != except)
             .collect();
+
         for member in members {
             let conditions = self.conditions(cx, member);
             if let Some(suspicion) = self.suspicions.get_mut(&member) {
@@ -330,6 +334,7 @@ impl Membership {
         let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
+
         match suspicion.verdict(&conditions) {
             // New evidence may have changed the allowance.
             Verdict::Undecided => self.announce_when_due(cx, piggyback, prober, member),
@@ -365,11 +370,9 @@ impl Membership {
             self.start_loss_test(cx, prober, member);
             self.probe_observed_by(cx, piggyback, prober, member);
         }
-        cx.timers.set(
-            Timer::Suspicion(member),
-            cx.now,
-            round_interval(cx).min(cx.config.pause_tolerance),
-        );
+
+        let wait = round_interval(cx).min(cx.config.pause_tolerance);
+        cx.timers.set(Timer::Suspicion(member), cx.now, wait);
     }
 
     /// Immediately probes the members that `suspect` was monitoring. In a mass failure each
@@ -385,11 +388,13 @@ impl Membership {
         if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) {
             return;
         }
+
         let next = |ring| probe::successor(suspect, active, ring);
         let mut observed: Vec<NameHash> = (0..RINGS).filter_map(next).collect();
         observed.sort_unstable();
         observed.dedup();
         observed.retain(|member| !self.suspicions.contains_key(member) && !cx.is_suspect(*member));
+
         // They have other observers, unless most of the cluster is gone.
         let suspicion = self.suspicions.get(&suspect);
         let priority = if suspicion.is_some_and(Suspicion::most_relays_are_silent) {
@@ -410,15 +415,10 @@ impl Membership {
         member: NameHash,
     ) {
         let evidence = self.evidence(cx, "own", member);
-        self.declare_status(
-            cx,
-            &mut piggyback.gossip,
-            prober,
-            member,
-            Status::Dead,
-            evidence,
-        );
+        let gossip = &mut piggyback.gossip;
+        self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
         piggyback.send_status(cx, member);
+
         if cx.table.active().is_empty() {
             self.end_isolation(cx);
         }
@@ -437,6 +437,7 @@ impl Membership {
         let contact_at = self.contact_at.max(cx.local.first_period);
         let is_cut_off = cx.now.since(contact_at) > limit;
         let is_isolated = self.isolated || (is_cut_off && cx.table.size() > 2);
+
         let mut overdue: Vec<NameHash> = if is_cut_off {
             cx.table.active().to_vec()
         } else {
@@ -447,6 +448,7 @@ impl Membership {
             });
             old.map(|(&member, _)| member).collect()
         };
+
         for &member in &overdue {
             // A member whose heartbeats still arrive is running, so its record is not stale.
             if cx.now.since(last_sign_of(cx, member)) <= limit {
@@ -455,22 +457,27 @@ impl Membership {
                 });
                 continue;
             }
+
             let evidence = self.evidence(cx, "own", member);
             situation::note_if("verdict-is-forced-after-witnesses", || {
                 evidence.witnesses > 0
             });
             self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
         }
-        overdue.retain(|&it| is_isolated && !cx.table.is_active(it));
+
+        overdue.retain(|&member| is_isolated && !cx.table.is_active(member));
         overdue
     }
 
     /// The time since `member` last answered, or since its last heartbeat before the suspicion
     /// began. Later heartbeats do not count, because the member may be unable to receive.
     pub(super) fn silence_of(&self, cx: &Context, member: NameHash) -> Duration {
-        let (sign, suspicion) = (last_sign_of(cx, member), self.suspicions.get(&member));
-        cx.now
-            .since(suspicion.map_or(sign, |it| sign.min(it.began)))
+        let sign = last_sign_of(cx, member);
+        let silent_since = match self.suspicions.get(&member) {
+            Some(suspicion) => sign.min(suspicion.began),
+            None => sign,
+        };
+        cx.now.since(silent_since)
     }
 
     /// Closes the suspicion of a member that answered. Its status changes only when its refutation
@@ -483,6 +490,7 @@ impl Membership {
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
             self.record_closed(cx, prober, member, closed);
         }
+
         let Some(entry) = cx.table.get(member) else {
             return;
         };
@@ -490,11 +498,8 @@ impl Membership {
             self.end_isolation(cx);
         } else if entry.record.standing.status == Status::Suspect {
             // The refutation may have been lost, so keep probing until it arrives.
-            cx.timers.set(
-                Timer::ForeignSuspicion(member),
-                cx.now,
-                cx.config.probe_period,
-            );
+            let wait = cx.config.probe_period;
+            cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
     }
 
@@ -508,12 +513,11 @@ impl Membership {
         if outcome == SuspicionOutcome::Refuted && self.is_verdict_overdue(cx, member) {
             self.deferred.note_return(member, Absence::Long, cx.now);
         }
+
         cx.timers.cancel(Timer::Suspicion(member));
         cx.timers.cancel(Timer::Allowance(member));
-        if self
-            .suspicions
-            .remove(&member)
-            .is_some_and(|suspicion| suspicion.is_announced)
+        if let Some(suspicion) = self.suspicions.remove(&member)
+            && suspicion.is_announced
         {
             cx.stats.suspicions.add(outcome, 1);
         }
@@ -563,6 +567,9 @@ impl Membership {
 
 /// The time of the latest answer or heartbeat of `member`.
 fn last_sign_of(cx: &Context, member: NameHash) -> Instant {
-    let counted_at = cx.table.get(member).map_or(cx.now, |it| it.counted_at);
+    let counted_at = cx
+        .table
+        .get(member)
+        .map_or(cx.now, |entry| entry.counted_at);
     counted_at.max(cx.answered_at(member).unwrap_or_default())
 }

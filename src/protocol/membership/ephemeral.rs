@@ -18,7 +18,7 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        if cx.life == Life::Ready && cx.table.get(member).is_some_and(|it| it.listed) {
+        if cx.life == Life::Ready && cx.table.get(member).is_some_and(|entry| entry.listed) {
             self.declare_forgotten(cx, gossip, prober, member, None);
         }
     }
@@ -27,12 +27,13 @@ impl Membership {
 /// Brings the retention timer of `member` into line with its record.
 pub(super) fn arm_retention(cx: &mut Context, member: NameHash) {
     let entry = cx.table.get(member);
-    let gone = entry.filter(|it| !it.record.standing.status.is_active());
+    let gone = entry.filter(|entry| !entry.record.standing.status.is_active());
     let left = gone.and_then(|entry| {
         let retention = entry.record.current_metadata()?.ephemeral_retention()?;
         let retention = retention.min(cx.table.retention());
         Some(retention.saturating_sub(cx.now.since(entry.since)))
     });
+
     match left {
         Some(left) => cx.timers.set(Timer::Retention(member), cx.now, left),
         None => cx.timers.cancel(Timer::Retention(member)),

@@ -32,7 +32,7 @@ impl Membership {
         closed: ClosedSuspicion,
     ) {
         let now = cx.now;
-        self.recently_closed.retain(|_, it| !it.is_over(now));
+        self.recently_closed.retain(|_, held| !held.is_over(now));
         self.recently_closed.insert(member, closed);
         self.test_if_anomalous(cx, prober, member);
     }
@@ -53,11 +53,13 @@ impl Membership {
 
     /// Starts measuring the packet loss of `member`.
     pub(super) fn start_loss_test(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
-        let tests = &self.loss_tests;
-        let full = tests.len() >= LOSS_TESTS_MAX || tests.contains_key(&member);
-        let (Some(target), false) = (cx.target(member), full) else {
+        if self.loss_tests.len() >= LOSS_TESTS_MAX || self.loss_tests.contains_key(&member) {
+            return;
+        }
+        let Some(target) = cx.target(member) else {
             return;
         };
+
         // The test is meaningless with high local loss, too few relays or blocked UDP.
         let proves_nothing = cx.loss.share() >= RELAY_MISSES_MAX
             || cx.table.active().len() <= WITNESSES
@@ -65,10 +67,12 @@ impl Membership {
         if proves_nothing || !cx.table.is_active(member) {
             return;
         }
+
         let neighbours = neighbours(cx, &self.deferred, member);
         let Some(panel) = Panel::choose(cx, member, &neighbours) else {
             return;
         };
+
         self.loss_tests
             .insert(member, LossTest::new(target, panel, cx.now));
         cx.timers
@@ -151,22 +155,21 @@ impl Membership {
             self.drop_loss_test(cx, member);
             return;
         }
-        let (now, misses) = (cx.now, cx.loss.share());
+
+        let now = cx.now;
+        let misses = cx.loss.share();
         let Some(test) = self.loss_tests.get_mut(&member) else {
             return;
         };
         if punctuality == Punctuality::Late {
             test.excuse();
         }
+
         let relays = test.relays(now, self.suspicions.contains_key(&member));
         match test.judge(now, misses) {
             Finding::Open => {
-                for relay in test
-                    .panel
-                    .round(test.seems_lossy(misses))
-                    .into_iter()
-                    .take(relays)
-                {
+                let round = test.panel.round(test.seems_lossy(misses));
+                for relay in round.into_iter().take(relays) {
                     if relay == cx.local.hash {
                         prober.ping(cx, piggyback, member, Purpose::LossTest);
                     } else if !prober.ping_through(
@@ -213,8 +216,10 @@ impl Membership {
             self.drop_loss_test(cx, member);
             return;
         }
+
+        let (_, _, phi) = test.evidence(misses);
         let evidence = Evidence {
-            phi: test.evidence(misses).2,
+            phi,
             witnesses: test.witnesses(),
             ..Evidence::new(RULE, self.silence_of(cx, member))
         };
@@ -223,15 +228,10 @@ impl Membership {
             status: Status::Dead,
             ..held
         };
+
         cx.stats.evictions += 1;
-        self.declare_standing(
-            cx,
-            &mut piggyback.gossip,
-            prober,
-            member,
-            standing,
-            evidence,
-        );
+        let gossip = &mut piggyback.gossip;
+        self.declare_standing(cx, gossip, prober, member, standing, evidence);
         piggyback.send_status(cx, member);
     }
 
@@ -319,7 +319,11 @@ impl Membership {
 /// The targets of up to `count` recovery probes. An evicted node declares no deaths, so its active
 /// members may all be gone. If another evicted member was the last to answer, it serves instead.
 fn recovery_targets(cx: &mut Context, count: usize) -> Vec<NameHash> {
-    match cx.contacts.iter().max_by_key(|(_, it)| it.answered_at) {
+    let last_to_answer = cx
+        .contacts
+        .iter()
+        .max_by_key(|(_, contact)| contact.answered_at);
+    match last_to_answer {
         Some((member, _)) if was_evicted(cx, member) => {
             situation::note("evicted-members-test-each-other");
             vec![member; count]

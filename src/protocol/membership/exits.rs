@@ -54,8 +54,10 @@ impl Membership {
         if distrusted || cx.in_maintenance(member) {
             return self.probe_early(cx, piggyback, prober, member);
         }
+
         if !self.suspicions.contains_key(&member) && self.open_suspicion(cx, member, cx.now) {
             self.escalate(cx, piggyback, prober, member);
+
             // Ask enough relays to reach the threshold in one round.
             let nacks = cx.config.phi_suspect / context::miss_phi(cx.loss.share());
             let relays = (nacks as usize).clamp(EXTRA_RELAYS_MIN, EXTRA_RELAYS_MAX);
@@ -68,6 +70,7 @@ impl Membership {
                 Priority::Confirmation,
             );
         }
+
         let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
@@ -92,6 +95,7 @@ impl Membership {
             signal.refused = true;
             self.waive_allowance(cx, piggyback, prober, member);
         }
+
         // Usually the probes finish later, and their verdict finds the signal.
         if self.is_exit_verified(cx, member) {
             let evidence = self.evidence(cx, Evidence::EXITED, member);
@@ -122,13 +126,17 @@ impl Membership {
     /// refuses them too, but closes no idle watch. This node watches only two members, so their exits
     /// vouch for the others that fell silent at about that time.
     pub(super) fn is_refused_after_exit(&self, cx: &Context, member: NameHash) -> bool {
-        let Some(suspicion) = self.suspicions.get(&member).filter(|it| it.is_refused) else {
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return false;
         };
+        if !suspicion.is_refused {
+            return false;
+        }
+
         // A watch moves on to another member only after a verdict.
         let is_recent = |at| self.contact_at.since(at) <= 2 * cx.config.pause_tolerance;
         let signal = self.exits.signals.get(&member);
-        let is_exit = signal.is_some_and(|it| it.suspicion_began == suspicion.began)
+        let is_exit = signal.is_some_and(|signal| signal.suspicion_began == suspicion.began)
             || cx.has_exited(member)
             || self.exits.watches_closed_at.is_some_and(is_recent);
         situation::note_if("refusal-without-an-exit", || !is_exit);
@@ -141,7 +149,9 @@ impl Membership {
         let distrusted = &mut self.exits.distrusted_until;
         if change.is_new_instance() {
             distrusted.remove(&member);
-        } else if change.after.status == Status::Alive && outdated.is_some_and(|it| it.exited()) {
+        } else if change.after.status == Status::Alive
+            && outdated.is_some_and(|origin| origin.exited())
+        {
             distrusted.retain(|_, until| *until > cx.now);
             distrusted.insert(member, cx.now + DISTRUST);
         }

@@ -76,13 +76,14 @@ impl Membership {
         let ledger = self.ledgers.get(member);
         let history = ledger.and_then(|ledger| ledger.history.as_deref());
         let suspicion = self.suspicions.get(&member);
+
         Some(Explanation {
             name: entry.record.name.clone(),
             rule,
             rule_ago: rule_at.map(|at| now.since(at)),
             told_by: told_by.and_then(|sender| cx.name_of(sender)),
             case: suspicion.map(|suspicion| self.report(cx, member, suspicion, now)),
-            verdict: self.ledgers.verdict(member).map(|it| verdict(it, now)),
+            verdict: self.ledgers.verdict(member).map(|note| verdict(note, now)),
             probes: self.probes_of(cx, member, usize::MAX, now),
             phi: history.map_or_else(Vec::new, |history| samples(history, now)),
             accusers: self.accusers(cx, member, now),
@@ -107,14 +108,17 @@ impl Membership {
             let rule = if self.is_evicted(cx) { RULE } else { "self" };
             return (rule.into(), None, None);
         }
+
         let verdict = self.ledgers.verdict(member);
         let shown = standing.with_status(entry.shown_status());
         let exited = shown.status == Status::Suspect && cx.has_exited(member);
         // Another node's report of an exit says more than this node's plain suspicion.
-        let applies = |it: &&VerdictNote| it.standing == shown && it.evidence.is_exit() == exited;
+        let applies =
+            |note: &&VerdictNote| note.standing == shown && note.evidence.is_exit() == exited;
         if let Some(verdict) = verdict.filter(applies) {
             return (verdict.evidence.rule.clone(), Some(verdict.at), None);
         }
+
         if entry.isolated_verdict {
             return ("isolated".into(), None, None);
         }
@@ -122,6 +126,7 @@ impl Membership {
         if let (Status::Alive, Some(at)) = (standing.status, answered_at) {
             return ("answered".into(), Some(at), None);
         }
+
         let remote_verdict = self.ledgers.remote_verdict(member);
         let at = remote_verdict.map(|incoming| incoming.at);
         let decider = cx.verdict_origin(member).map(|origin| origin.decider);
@@ -140,6 +145,7 @@ impl Membership {
         let ledger = self.ledgers.get(member);
         let (own_misses, witnessed) = phi_by_source(cx, member, suspicion);
         let phi = suspicion.phi().min(PHI_MAX);
+
         let awake = cx.health.awake(now);
         let (phase, since) = match suspicion.phase {
             Phase::Open => (CasePhase::Open, None),
@@ -147,9 +153,13 @@ impl Membership {
             Phase::Suspect { since } => (CasePhase::Suspect, Some(since)),
             Phase::Final { since, .. } => (CasePhase::Final, Some(since)),
         };
+
         let conditions = self.conditions(cx, member);
-        let late = self.ledgers.lateness();
-        let late = late.filter(|&(at, _)| at >= suspicion.began);
+        let stalls = self
+            .ledgers
+            .lateness()
+            .filter(|&(at, _)| at >= suspicion.began);
+
         CaseReport {
             phase,
             began: now.since(suspicion.began),
@@ -163,7 +173,7 @@ impl Membership {
             witnesses: witnesses_of(cx, member, suspicion, ledger, now),
             reachable: conditions.reachable,
             cluster: conditions.cluster,
-            lateness: late.map(|(_, length)| length).sum(),
+            lateness: stalls.map(|(_, length)| length).sum(),
             contact: now.since(self.contact_at),
             thresholds: self.thresholds(cx, member),
             probes: self.probes_of(cx, member, REPORTED_PROBES_MAX, now),
@@ -180,8 +190,8 @@ impl Membership {
     ) -> Vec<ProbeReport> {
         let notes = self.ledgers.probes(member);
         let surplus = notes.len().saturating_sub(limit);
-        let notes = notes.into_iter().skip(surplus);
-        notes.map(|note| probe_report(cx, &note, now)).collect()
+        let latest = notes.into_iter().skip(surplus);
+        latest.map(|note| probe_report(cx, &note, now)).collect()
     }
 
     fn accusers(&self, cx: &Context, member: NameHash, now: Instant) -> Vec<Accusation> {
@@ -220,7 +230,8 @@ impl Membership {
 
 /// The phi from this node's own misses and the phi from nacks.
 pub(super) fn phi_by_source(cx: &Context, member: NameHash, suspicion: &Suspicion) -> (f64, f64) {
-    let (mut own, mut witnessed) = (0.0, 0.0);
+    let mut own = 0.0;
+    let mut witnessed = 0.0;
     for (observer, decades) in suspicion.tallies() {
         if observer == cx.local.hash {
             own += decades;
@@ -244,6 +255,7 @@ fn witnesses_of(
         let mut tallies = suspicion.tallies();
         tallies.find(|&(observer, _)| observer == note.witness && observer != member)
     };
+
     let mut reports: Vec<WitnessReport> = notes
         .iter()
         .map(|note| WitnessReport {
@@ -254,6 +266,7 @@ fn witnesses_of(
             ago: now.since(note.at),
         })
         .collect();
+
     reports.sort_by(|one, other| other.decades.total_cmp(&one.decades));
     reports.truncate(REPORTED_WITNESSES_MAX);
     reports

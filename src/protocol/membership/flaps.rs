@@ -36,11 +36,15 @@ impl FlapHistory {
     /// Records that `member` returned from death in the same generation.
     pub fn survived(&mut self, member: NameHash, now: Instant) {
         self.survivors
-            .retain(|_, it| now.since(it.back_at) < REMEMBERED);
+            .retain(|_, survivor| now.since(survivor.back_at) < REMEMBERED);
         if self.survivors.len() >= MEMBERS_MAX && !self.survivors.contains_key(&member) {
             return;
         }
-        let before = self.survivors.get(&member).map_or(0, |it| it.deaths);
+
+        let before = self
+            .survivors
+            .get(&member)
+            .map_or(0, |survivor| survivor.deaths);
         let survivor = Survivor {
             deaths: before.saturating_add(1),
             back_at: now,
@@ -59,11 +63,13 @@ impl FlapHistory {
         let Some(survivor) = self.survivors.get(&member) else {
             return 1;
         };
-        let near = |it: &&Survivor| {
-            let (one, other) = (it.back_at, survivor.back_at);
-            one.since(other).max(other.since(one)) < CROWD_WITHIN
+
+        let returned_together = |other: &&Survivor| {
+            let earlier = other.back_at.min(survivor.back_at);
+            let later = other.back_at.max(survivor.back_at);
+            later.since(earlier) < CROWD_WITHIN
         };
-        let crowd = self.survivors.values().filter(near).count();
+        let crowd = self.survivors.values().filter(returned_together).count();
         let forgotten = now.since(survivor.back_at) >= REMEMBERED;
         if forgotten || crowd > (cluster / CROWD_SHARE).max(1) {
             return 1;

@@ -22,7 +22,7 @@ impl Membership {
     /// returned from an announced restart. A successor could be running behind this node's broken
     /// link, so the latter counts only if no other member's silence suggests that.
     pub(super) fn has_stopped(&self, cx: &Context, member: NameHash) -> bool {
-        let has_announced = |&it: &NameHash| cx.has_announced_restart(it);
+        let has_announced = |&other: &NameHash| cx.has_announced_restart(other);
         self.is_refused_after_exit(cx, member)
             || (cx.is_restart_overdue(member) && cx.table.active().iter().all(has_announced))
     }
@@ -34,9 +34,10 @@ impl Membership {
         let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
+
         let age = cx.health.awake(cx.now).since(suspicion.opened);
-        let old = age >= 2 * cx.config.pause_tolerance;
-        if conditions.reachable > 0 || conditions.cluster <= 2 || !old {
+        let is_old = age >= 2 * cx.config.pause_tolerance;
+        if conditions.reachable > 0 || conditions.cluster <= 2 || !is_old {
             return;
         }
         self.declare_unreachable(cx, member);
@@ -66,6 +67,7 @@ impl Membership {
         self.suspicions
             .values_mut()
             .for_each(Suspicion::reconnected);
+
         let members: Vec<NameHash> = cx
             .table
             .iter()
@@ -96,8 +98,10 @@ impl Membership {
         let Purpose::Relayed { relay, .. } = probe.purpose else {
             return;
         };
+
         let member = probe.target.member;
-        let is_held_up = |it: &Suspicion| it.silent_share(&self.conditions(cx, member)) > 0.5;
+        let is_held_up =
+            |suspicion: &Suspicion| suspicion.silent_share(&self.conditions(cx, member)) > 0.5;
         let priority = match self.suspicions.get(&member) {
             _ if self.isolated => Priority::Confirmation,
             Some(suspicion) if is_held_up(suspicion) && !self.suspicions.contains_key(&relay) => {
@@ -105,6 +109,7 @@ impl Membership {
             }
             _ => return,
         };
+
         situation::note_if("isolated-node-pings-a-relay", || self.isolated);
         prober.ping_at_priority(cx, piggyback, relay, Purpose::Scheduled, priority);
     }

@@ -168,6 +168,7 @@ impl Ledgers {
             });
             return;
         }
+
         let probes = &mut self.ledger(member).probes;
         let same = |held: &&mut ProbeNote| {
             (held.sent_at, held.other, held.way) == (note.sent_at, note.other, note.way)
@@ -211,10 +212,15 @@ impl Ledgers {
             history.witnesses_of = began;
             history.witnesses.clear();
         }
-        let mut held = history.witnesses.iter_mut();
-        if let Some(held) = held.find(|held| held.witness == witness) {
+
+        if let Some(held) = history
+            .witnesses
+            .iter_mut()
+            .find(|held| held.witness == witness)
+        {
             held.answers = held.answers.saturating_add(1);
-            (held.miss_rate, held.at) = (miss_rate, now);
+            held.miss_rate = miss_rate;
+            held.at = now;
         } else if history.witnesses.len() < WITNESSES_MAX {
             history.witnesses.push(WitnessNote {
                 witness,
@@ -232,10 +238,11 @@ impl Ledgers {
         if !note.is_accusation() || !self.members.contains_key(&member) {
             return;
         }
+
         let accusations = &mut self.history(member).accusations;
-        let incoming = |held: &&AccusationNote| held.accusation() == note.accusation();
+        let is_same_claim = |held: &&AccusationNote| held.accusation() == note.accusation();
         let repeated = accusations.iter().any(|held| held.repeats(&note));
-        if !repeated && accusations.iter().filter(incoming).count() < SENDERS_MAX {
+        if !repeated && accusations.iter().filter(is_same_claim).count() < SENDERS_MAX {
             accusations.push(note);
         }
     }
@@ -259,6 +266,7 @@ impl Ledgers {
         if self.verdicts.len() == VERDICTS_MAX {
             self.verdicts.pop_front();
         }
+
         self.verdicts.push_back(VerdictNote {
             member,
             at: now,
@@ -280,6 +288,7 @@ impl Ledgers {
         if self.remote_verdict.len() == REMOTE_VERDICTS_MAX {
             self.remote_verdict.pop_front();
         }
+
         self.remote_verdict.push_back(RemoteVerdict {
             member,
             by,
@@ -318,10 +327,14 @@ impl Ledgers {
     /// The latest probes of `member`, ordered by send time.
     #[must_use]
     pub fn probes(&self, member: NameHash) -> Vec<ProbeNote> {
-        let routine = self.routine.iter().filter(|held| held.member == member);
+        let routine = self
+            .routine
+            .iter()
+            .filter(|held| held.member == member)
+            .map(|held| held.note);
         let own = self.get(member).map(|ledger| ledger.probes.iter());
-        let routine = routine.map(|held| held.note);
         let mut notes: Vec<ProbeNote> = routine.chain(own.into_iter().flatten().copied()).collect();
+
         // Probes are recorded in order of completion.
         notes.sort_by_key(|note| note.sent_at);
         let surplus = notes.len().saturating_sub(PROBES_MAX);
@@ -334,16 +347,15 @@ impl Ledgers {
         let history = self.get(member).and_then(|held| held.history.as_deref());
         let kept = history.map(|history| history.accusations.iter());
         let mut notes: Vec<AccusationNote> = kept.into_iter().flatten().copied().collect();
-        for incoming in self
-            .remote_verdict
-            .iter()
-            .filter(|incoming| incoming.member == member)
-        {
+
+        let received = self.remote_verdict.iter();
+        for incoming in received.filter(|incoming| incoming.member == member) {
             let note = AccusationNote::of(incoming.by, incoming.standing, incoming.at);
             if note.is_accusation() && !notes.iter().any(|held| held.repeats(&note)) {
                 notes.push(note);
             }
         }
+
         notes.sort_by_key(|note| note.at);
         let surplus = notes.len().saturating_sub(ACCUSATIONS_MAX);
         notes.split_off(surplus)
@@ -385,11 +397,14 @@ impl Ledgers {
     /// Whether `standing` resulted from an eviction of `member`.
     #[must_use]
     pub fn was_evicted(&self, member: NameHash, standing: Standing) -> bool {
-        let own = self.verdict(member).filter(|it| it.standing == standing);
+        let own = self
+            .verdict(member)
+            .filter(|verdict| verdict.standing == standing);
         let incoming = self
             .remote_verdict(member)
-            .filter(|it| it.standing == standing);
-        own.is_some_and(|it| it.evidence.rule == DEGRADED) || incoming.is_some_and(|it| it.evicted)
+            .filter(|verdict| verdict.standing == standing);
+        own.is_some_and(|verdict| verdict.evidence.rule == DEGRADED)
+            || incoming.is_some_and(|verdict| verdict.evicted)
     }
 
     /// Creates a ledger for `member`.
@@ -415,17 +430,26 @@ impl Ledgers {
 
     /// The members with entries after `revision`, possibly with duplicates.
     pub fn changed_since(&self, revision: u64) -> impl Iterator<Item = NameHash> {
-        let members = self.members.iter();
-        let members = members.map(|(&member, ledger)| (member, ledger.revision));
-        let verdicts = self.verdicts.iter().map(|it| (it.member, it.revision));
+        let members = self
+            .members
+            .iter()
+            .map(|(&member, ledger)| (member, ledger.revision));
+        let verdicts = self
+            .verdicts
+            .iter()
+            .map(|verdict| (verdict.member, verdict.revision));
         let remote_verdict = self
             .remote_verdict
             .iter()
-            .map(|it| (it.member, it.revision));
-        let routine = self.routine.iter().map(|it| (it.member, it.revision));
-        let all = members.chain(verdicts).chain(remote_verdict).chain(routine);
-        let all = all.chain(self.traffic.revisions());
-        all.filter(move |&(_, at)| at > revision)
+            .map(|verdict| (verdict.member, verdict.revision));
+        let routine = self.routine.iter().map(|ack| (ack.member, ack.revision));
+
+        members
+            .chain(verdicts)
+            .chain(remote_verdict)
+            .chain(routine)
+            .chain(self.traffic.revisions())
+            .filter(move |&(_, at)| at > revision)
             .map(|(member, _)| member)
     }
 

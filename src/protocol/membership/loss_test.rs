@@ -118,7 +118,7 @@ impl LossTest {
     }
 
     fn has_failures(&self) -> bool {
-        self.failures > 0 || self.pending.iter().any(|it| it.failed.is_some())
+        self.failures > 0 || self.pending.iter().any(|outcome| outcome.failed.is_some())
     }
 
     /// Records a timely ack.
@@ -157,17 +157,24 @@ impl LossTest {
     /// Counts the matured results and evaluates the test for the local miss rate `misses`.
     pub fn judge(&mut self, now: Instant, misses: f64) -> Finding {
         self.settle(now);
-        let usual = 1.0 - misses;
-        let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * usual);
         if self.seems_lossy(misses) && self.panel.is_unanimous() {
             return Finding::Lossy;
         }
+
+        let usual = 1.0 - misses;
+        let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * usual);
         let results = self.answers + self.failures + self.pending.len();
-        let waiting = self.pending.iter().filter(|it| it.failed.is_none());
+        let waiting = self
+            .pending
+            .iter()
+            .filter(|outcome| outcome.failed.is_none());
         let share = (self.answers + waiting.count()) as f64 / results.max(1) as f64;
-        let well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
-        situation::note_if("one-relay-clears-a-member", || !well && self.panel.clears());
-        if well || self.panel.clears() || now.since(self.began) >= LENGTH_MAX {
+        let answers_well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
+
+        situation::note_if("one-relay-clears-a-member", || {
+            !answers_well && self.panel.clears()
+        });
+        if answers_well || self.panel.clears() || now.since(self.began) >= LENGTH_MAX {
             return Finding::Cleared;
         }
         Finding::Open
@@ -184,22 +191,17 @@ impl LossTest {
                 self.unbroken = 0;
                 continue;
             };
+
             let near = |&&answer: &&Instant| answer.since(at).max(at.since(answer)) <= MATURITY;
-            let before = self
-                .answered
-                .iter()
-                .filter(near)
-                .any(|&answer| answer <= at);
-            let after = self
-                .answered
-                .iter()
-                .filter(near)
-                .any(|&answer| answer >= at);
+            let nearby_acks = || self.answered.iter().filter(near);
+            let is_between_acks = nearby_acks().any(|&answer| answer <= at)
+                && nearby_acks().any(|&answer| answer >= at);
+
             situation::note_if("outage-during-a-loss-test", || {
-                before && after && self.unbroken >= RELAYS
+                is_between_acks && self.unbroken >= RELAYS
             });
             // The failures of one outage are not independent, so only a round of them counts.
-            if before && after && self.unbroken < RELAYS {
+            if is_between_acks && self.unbroken < RELAYS {
                 self.unbroken += 1;
                 self.failures += 1;
                 if !self.witnesses.contains(&relay) {
@@ -207,11 +209,9 @@ impl LossTest {
                 }
             }
         }
-        while self
-            .answered
-            .front()
-            .is_some_and(|&at| now.since(at) > 3 * MATURITY)
-        {
+
+        let is_old = |&at: &Instant| now.since(at) > 3 * MATURITY;
+        while self.answered.front().is_some_and(is_old) {
             self.answered.pop_front();
         }
     }
@@ -288,11 +288,14 @@ fn binomial_phi(results: usize, answers: usize, share: f64) -> f64 {
     if k >= n * share {
         return 0.0;
     }
+
     let ln_term = libm::lgamma(n + 1.0) - libm::lgamma(k + 1.0) - libm::lgamma(n - k + 1.0)
         + k * libm::log(share)
         + (n - k) * libm::log1p(-share);
+
     // Downwards each term is the one above times k / (n - k + 1) * (1 - share) / share < 1.
-    let (mut sum, mut term) = (1.0, 1.0);
+    let mut sum = 1.0;
+    let mut term = 1.0;
     for answers in (1..=answers).rev() {
         let answers = answers as f64;
         term *= answers / (n - answers + 1.0) * (1.0 - share) / share;

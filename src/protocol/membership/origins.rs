@@ -23,9 +23,9 @@ pub fn receive_origins(cx: &mut Context, gossip: &mut Disseminator, message: &Go
 fn current_verdict(cx: &Context, update: &Update) -> Option<(NameHash, Standing)> {
     let known = |member| cx.table.get(member).map(|entry| entry.record.standing);
     let (member, claim) = match update {
-        Update::Record(it) => (it.record.name.hash(), it.record.standing),
-        Update::Announced(it) => (it.name.hash(), it.standing),
-        Update::Status(it) => (it.member, it.standing(&known(it.member)?)?),
+        Update::Record(update) => (update.record.name.hash(), update.record.standing),
+        Update::Announced(update) => (update.name.hash(), update.standing),
+        Update::Status(update) => (update.member, update.standing(&known(update.member)?)?),
     };
     let is_verdict = matches!(claim.status, Status::Suspect | Status::Dead);
     (is_verdict && member != cx.local.hash && claim >= known(member)?).then_some((member, claim))

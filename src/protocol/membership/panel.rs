@@ -44,7 +44,7 @@ struct Relay {
 impl Relay {
     fn may_be_reliable(&self) -> bool {
         self.score
-            .map_or(self.requests < UNANSWERED_MAX, |it| it > 0)
+            .map_or(self.requests < UNANSWERED_MAX, |score| score > 0)
     }
 }
 
@@ -57,21 +57,24 @@ impl Panel {
             .active()
             .iter()
             .copied()
-            .filter(|&it| it != subject);
+            .filter(|&member| member != subject);
         let (near, far): (Vec<_>, Vec<_>) =
-            others.partition(|it| neighbours.binary_search(it).is_ok());
+            others.partition(|member| neighbours.binary_search(member).is_ok());
         if near.is_empty() && !neighbours.is_empty() {
             return None;
         }
+
         // Observers come first, as for other indirect probes.
         let observers = probe::observers(subject, cx.table.active());
         let mut draw = |members: Vec<NameHash>, count| {
-            let (mut chosen, rest): (Vec<_>, Vec<_>) =
-                members.into_iter().partition(|it| observers.contains(it));
+            let (mut chosen, rest): (Vec<_>, Vec<_>) = members
+                .into_iter()
+                .partition(|member| observers.contains(member));
             chosen.extend(rest.sample(&mut cx.rngs.relays, count).copied());
             chosen.truncate(count);
             chosen
         };
+
         let near = draw(near, RELAYS);
         let mut far = draw(far, RELAYS - near.len());
         // This node may be the only one on the member's side of a bad link.
@@ -100,19 +103,21 @@ impl Panel {
     /// that may still clear it.
     pub fn round(&self, seems_lossy: bool) -> Vec<NameHash> {
         let mut relays = self.relays.clone();
-        relays.sort_by_key(|it| (!it.may_be_reliable(), it.requests));
+        relays.sort_by_key(|relay| (!relay.may_be_reliable(), relay.requests));
+
         let awaits_neighbours = self.missing_neighbour_nacks > 0;
         if awaits_neighbours {
-            relays.retain(|it| it.is_neighbour);
+            relays.retain(|relay| relay.is_neighbour);
         } else if seems_lossy {
             relays.retain(Relay::may_be_reliable);
         }
+
         let repeats = if awaits_neighbours || seems_lossy {
             REPEATS
         } else {
             1
         };
-        Vec::from_iter(relays.iter().map(|it| it.member)).repeat(repeats)
+        Vec::from_iter(relays.iter().map(|relay| relay.member)).repeat(repeats)
     }
 
     pub fn on_request(&mut self, relay: NameHash) {
@@ -146,7 +151,7 @@ impl Panel {
     pub fn clears(&self) -> bool {
         self.relays
             .iter()
-            .any(|it| it.score >= Some(RELIABLE_SCORE))
+            .any(|relay| relay.score >= Some(RELIABLE_SCORE))
     }
 
     /// Whether no relay can be expected to clear the member any more.
@@ -155,11 +160,11 @@ impl Panel {
     }
 
     pub fn has_neighbours(&self) -> bool {
-        self.relays.iter().any(|it| it.is_neighbour)
+        self.relays.iter().any(|relay| relay.is_neighbour)
     }
 
     fn relay(&mut self, member: NameHash) -> Option<&mut Relay> {
-        self.relays.iter_mut().find(|it| it.member == member)
+        self.relays.iter_mut().find(|relay| relay.member == member)
     }
 }
 
@@ -174,12 +179,13 @@ pub fn neighbours(cx: &Context, deferred: &DeferredVerdicts, subject: NameHash) 
         let may_return = was_cut_off || cx.now.since(entry.since) < RETURN_MEMORY;
         member != subject && entry.is_shown() && (entry.shown_status().is_active() || may_return)
     });
+
     let distances = others.map(|(member, _)| (site.distance(cx.site_of(member)), member));
-    let mut near = Vec::from_iter(distances.filter(|it| it.0 < Distance::Remote));
+    let mut near = Vec::from_iter(distances.filter(|&(distance, _)| distance < Distance::Remote));
     near.sort_unstable();
     near.iter()
-        .take_while(|it| it.0 == near[0].0)
-        .map(|it| it.1)
+        .take_while(|&&(distance, _)| distance == near[0].0)
+        .map(|&(_, member)| member)
         .collect()
 }
 

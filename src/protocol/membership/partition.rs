@@ -36,6 +36,7 @@ impl Membership {
         if self.was_partitioned(cx, sender) {
             return Some(cx.config.heal_hold);
         }
+
         let round_trip = if is_nearer_than_sender(cx, member) {
             situation::note("neighbour-is-accused-from-outside");
             probe::ack_timeout(cx, member).mul_f64(NEIGHBOUR_SHARE)
@@ -46,6 +47,7 @@ impl Membership {
         } else {
             return None;
         };
+
         Some(if skips_suspicion {
             cx.config.heal_hold
         } else {
@@ -69,7 +71,7 @@ impl Membership {
     /// verdicts, although this node has not.
     pub(super) fn is_verdict_overdue(&self, cx: &Context, member: NameHash) -> bool {
         let suspicion = self.suspicions.get(&member);
-        suspicion.is_some_and(|it| cx.now.since(it.began) > cx.config.pause_tolerance)
+        suspicion.is_some_and(|suspicion| cx.now.since(suspicion.began) > cx.config.pause_tolerance)
     }
 
     /// Treats the current sender as having been out of contact if it accuses this node.
@@ -94,7 +96,9 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return false;
         };
-        let (held, claim) = (entry.record.standing, incoming.record.standing);
+
+        let held = entry.record.standing;
+        let claim = incoming.record.standing;
         let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead);
         // An eviction is accepted by its subject, so there is nothing to wait for.
         let is_refutable = claim.forgotten || (is_accusation && claim.strikes == held.strikes);
@@ -103,6 +107,7 @@ impl Membership {
         if !is_refutable || !is_news {
             return false;
         }
+
         let skips_suspicion = held.status == Status::Alive && claim.status != Status::Suspect;
         let Some(mut patience) = self.time_to_refute(cx, member, skips_suspicion) else {
             return false;
@@ -110,6 +115,7 @@ impl Membership {
         if claim.status == Status::Dead && !claim.forgotten && is_nearer_than_sender(cx, member) {
             patience = patience.max(remaining_tolerance(cx, entry));
         }
+
         let decided = cx.now.before(incoming.age.duration());
         if !self.deferred.keep(member, claim, decided, patience, cx.now) {
             cx.count_dropped(Queue::HeldVerdicts);
@@ -125,25 +131,29 @@ impl Membership {
     /// Notes a death that the sender dates later than this node. Fingerprints ignore ages, so
     /// without a correction the sender would list the member for longer than everybody else.
     pub(super) fn check_age(&mut self, cx: &Context, member: NameHash, incoming: &RecordUpdate) {
-        let younger = &mut self.misdated;
-        if younger.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, incoming) {
-            younger.push(member);
+        if self.misdated.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, incoming) {
+            self.misdated.push(member);
         }
     }
 
     /// Sends the collected age corrections to the current sender.
     pub fn correct_ages(&mut self, cx: &mut Context) {
-        let younger = std::mem::take(&mut self.misdated);
-        let (Some(sender), false) = (cx.current_sender, younger.is_empty()) else {
+        let misdated = std::mem::take(&mut self.misdated);
+        if misdated.is_empty() {
+            return;
+        }
+        let Some(sender) = cx.current_sender else {
             return;
         };
+
         let status = |&member: &NameHash| {
             let entry = cx.table.get(member)?;
             let age = Age::from_duration(cx.now.since(entry.since));
             let claim = StatusUpdate::of(member, &entry.record.standing, age);
             Some(Update::Status(claim))
         };
-        let updates: Vec<Update> = younger.iter().filter_map(status).collect();
+        let updates: Vec<Update> = misdated.iter().filter_map(status).collect();
+
         if let Some(to) = cx.address_of(sender) {
             let news = News {
                 sender: cx.sender(),
@@ -176,6 +186,7 @@ impl Membership {
         if punctuality == Punctuality::Late {
             self.deferred.restart(cx.now);
         }
+
         for (member, kept) in self.deferred.take_unrefuted(cx.now) {
             self.apply_unrefuted(cx, gossip, prober, member, &kept);
         }
@@ -209,15 +220,14 @@ impl Membership {
 /// Whether this node and an unknown or newly listed `member` may have run for long enough to forget each
 /// other.
 pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
-    let periods = cx
-        .config
-        .dead_retention
-        .div_duration_f64(cx.config.probe_period) as u64;
-    cx.local.periods >= periods
-        && cx
-            .table
-            .get(member)
-            .is_none_or(|it| it.version.0 >= periods)
+    let retention = cx.config.dead_retention;
+    let periods = retention.div_duration_f64(cx.config.probe_period) as u64;
+    if cx.local.periods < periods {
+        return false;
+    }
+
+    let entry = cx.table.get(member);
+    entry.is_none_or(|entry| entry.version.0 >= periods)
 }
 
 fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
@@ -239,10 +249,12 @@ fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
 fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {
     let age = Age::from_duration(cx.now.since(verdict.decided));
     let claim = Update::Status(StatusUpdate::of(member, &verdict.standing, age));
-    let (sender, mut gossip) = (cx.sender(), gossip::bare_gossip(cx, vec![claim]));
+    let sender = cx.sender();
+    let mut gossip = gossip::bare_gossip(cx, vec![claim]);
     gossip
         .extensions
         .push(Extension::mark(Extension::REFUTATION_WANTED));
+
     if let Some(to) = cx.address_of(member) {
         cx.send(to, &Message::News(News { sender, gossip }));
     }
@@ -264,17 +276,15 @@ pub fn answer_accuser(cx: &mut Context, news: &News) {
 /// Tells a member of its death, if a join has shown it `running` but its expired record rejects that.
 /// Expired records are not gossiped, so the member would not learn of it otherwise.
 pub fn invite_refutation(cx: &mut Context, running: &Record) {
-    let (member, claim) = (running.name.hash(), running.standing);
-    let expired = cx.table.get(member).filter(|it| !it.listed);
-    if let Some(held) = expired.map(|it| it.record.standing)
+    let member = running.name.hash();
+    let claim = running.standing;
+    let expired = cx.table.get(member).filter(|entry| !entry.listed);
+    if let Some(held) = expired.map(|entry| entry.record.standing)
         && held.status == Status::Dead
         && claim.status.is_active()
         && held.instance() == claim.instance()
     {
-        gossip::send_update(
-            cx,
-            member,
-            Update::Status(StatusUpdate::of(member, &held, Age(0))),
-        );
+        let death = StatusUpdate::of(member, &held, Age(0));
+        gossip::send_update(cx, member, Update::Status(death));
     }
 }

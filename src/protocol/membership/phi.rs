@@ -37,6 +37,7 @@ impl Membership {
         };
         let decided = cx.verdict_origin(member).map_or(0.0, |origin| origin.phi());
         let floor = decided.max(threshold);
+
         let phi = match self.suspicions.get(&member) {
             Some(suspicion) if status == Status::Alive => suspicion
                 .phi()
@@ -44,10 +45,8 @@ impl Membership {
             Some(suspicion) => suspicion.phi().max(floor),
             None if status == Status::Dead => {
                 let per_heartbeat = miss_phi(cx.loss.share());
-                floor
-                    + entry
-                        .arrivals
-                        .phi_far(now.since(entry.since), per_heartbeat)
+                let dead_for = now.since(entry.since);
+                floor + entry.arrivals.phi_far(dead_for, per_heartbeat)
             }
             // Missing heartbeats alone never make a member suspect.
             None => floor + silence_phi(cx, entry, now).min(cx.config.phi_suspect / 2.0),

@@ -80,7 +80,9 @@ impl Quarantine {
         if self.answered >= ANSWERS_MIN {
             return Step::Return;
         }
-        (self.asked, self.answered) = (0, 0);
+
+        self.asked = 0;
+        self.answered = 0;
         Step::Wait
     }
 }

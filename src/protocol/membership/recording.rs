@@ -33,12 +33,15 @@ impl Membership {
             Purpose::Stream(_) | Purpose::TcpRelay { .. } => (ProbeWay::Stream, cx.local.hash),
             _ => (ProbeWay::Direct, cx.local.hash),
         };
+
         // A probe can outlast the generation at which it was aimed.
         let entry = cx.table.get(probe.target.member);
-        let standing = entry.map(|it| it.record.standing);
-        if standing.is_some_and(|it| it.forgotten || it.generation > probe.target.generation) {
+        let standing = entry.map(|entry| entry.record.standing);
+        if standing.is_some_and(|held| held.forgotten || held.generation > probe.target.generation)
+        {
             return;
         }
+
         let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
         let round_trip = match answered {
             true => cx.now.since(probe.sent_at).as_micros().max(1),
@@ -108,7 +111,7 @@ impl Membership {
 
     /// Records a verdict made during isolation, once.
     pub(super) fn record_isolated_verdict(&mut self, cx: &Context, member: NameHash) {
-        let Some(entry) = cx.table.get(member).filter(|it| !it.isolated_verdict) else {
+        let Some(entry) = cx.table.get(member).filter(|entry| !entry.isolated_verdict) else {
             return;
         };
         let standing = entry.record.standing.with_status(Status::Dead);
@@ -142,6 +145,7 @@ impl Membership {
                 cx.now,
             );
         }
+
         let told_by = cx.current_sender.and_then(|sender| cx.name_of(sender));
         let evidence = Evidence {
             told_by,
@@ -160,6 +164,7 @@ impl Membership {
             Some(suspicion) if suspicion.is_announced => Status::Suspect,
             _ => return,
         };
+
         let incarnation = entry.record.standing.incarnation;
         let last = self.ledgers.last_probe(member);
         let (how, by) = match last.map(|note| (note.way, note.outcome, note.other)) {
@@ -172,6 +177,7 @@ impl Membership {
             Some((_, ProbeOutcome::Acked | ProbeOutcome::Late, _)) => (Refutation::Answered, None),
             _ => (Refutation::Relaying, None),
         };
+
         let note = RefutationNote {
             how,
             by,
@@ -189,15 +195,17 @@ impl Membership {
         member: NameHash,
         change: &Change,
     ) {
-        let (Some(before), after) = (change.before, change.after) else {
+        let after = change.after;
+        let Some(before) = change.before else {
             return;
         };
-        let wrong = matches!(before.status, Status::Suspect | Status::Dead)
+        let was_refuted = matches!(before.status, Status::Suspect | Status::Dead)
             && after.status == Status::Alive
             && before.instance() == after.instance();
-        let Some(name) = cx.name_of(member).filter(|_| wrong) else {
+        let Some(name) = cx.name_of(member).filter(|_| was_refuted) else {
             return;
         };
+
         // An evicted member was known to be alive, so its return reveals no mistake.
         let evicted = self.ledgers.was_evicted(member, before);
         let note = RefutationNote {
@@ -208,6 +216,7 @@ impl Membership {
             incarnation: after.incarnation,
         };
         self.ledgers.note_refutation(member, note);
+
         if evicted {
             return;
         }

@@ -19,16 +19,19 @@ pub struct Candidate<'a> {
 /// the suspect.
 #[must_use]
 pub fn choose(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<NameHash> {
-    candidates.sort_by_key(|it| (it.asked, !it.observer));
+    candidates.sort_by_key(|candidate| (candidate.asked, !candidate.observer));
+
     let mut turns = SortedMap::<(bool, Site<'_>), usize>::new();
     let mut ranked: Vec<(bool, usize, NameHash)> = candidates
         .iter()
-        .map(|it| {
-            let turn = turns.get_or_insert_with((it.asked, it.site), Default::default);
+        .map(|candidate| {
+            let turn =
+                turns.get_or_insert_with((candidate.asked, candidate.site), Default::default);
             *turn += 1;
-            (it.asked, *turn, it.member)
+            (candidate.asked, *turn, candidate.member)
         })
         .collect();
+
     ranked.sort_by_key(|&(asked, turn, _)| (asked, turn));
     ranked.truncate(wanted);
     ranked.into_iter().map(|(_, _, member)| member).collect()

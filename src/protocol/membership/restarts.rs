@@ -23,6 +23,7 @@ impl Membership {
         {
             return;
         }
+
         cx.begin_restart_grace(member);
         if let Some(name) = cx.name_of(member).filter(|_| cx.is_restarting(member)) {
             cx.notify(Notification::RestartAnnounced(name));
@@ -39,8 +40,9 @@ impl Membership {
         member: NameHash,
     ) {
         let entry = cx.table.get(member);
-        let update = entry.map(|it| restated(it, it.record.standing.with_status(Status::Left)));
-        if let Some(change) = update.and_then(|it| cx.merge(&it)) {
+        let update =
+            entry.map(|entry| restated(entry, entry.record.standing.with_status(Status::Left)));
+        if let Some(change) = update.and_then(|update| cx.merge(&update)) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }
     }
@@ -48,7 +50,8 @@ impl Membership {
 
 /// Whether `incoming` is a suspicion of a process that is restarting.
 pub(super) fn interrupts_restart(cx: &Context, incoming: &Record) -> bool {
-    let (member, claim) = (incoming.name.hash(), incoming.standing);
+    let member = incoming.name.hash();
+    let claim = incoming.standing;
     claim.status == Status::Suspect
         && cx.is_restarting(member)
         && cx.instance_of(member) == Some(claim.instance())

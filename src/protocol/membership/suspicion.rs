@@ -202,10 +202,16 @@ impl Suspicion {
     }
 
     /// Adds a nack from a witness.
-    pub fn witnessed(&mut self, witness: NameHash, weight: f64, now: Instant, c: &Conditions) {
+    pub fn witnessed(
+        &mut self,
+        witness: NameHash,
+        weight: f64,
+        now: Instant,
+        conditions: &Conditions,
+    ) {
         self.witnesses.insert(witness);
         self.nacks += 1;
-        self.count(witness, weight, now, c);
+        self.count(witness, weight, now, conditions);
     }
 
     /// The number of nacks, including repeated ones.
@@ -245,10 +251,10 @@ impl Suspicion {
     /// before that window and with few samples. It is also 0 in a cluster of two, where former
     /// relays would otherwise block a verdict forever.
     #[must_use]
-    pub fn silent_share(&self, c: &Conditions) -> f64 {
+    pub fn silent_share(&self, conditions: &Conditions) -> f64 {
         let asked = self.nacks + self.silent_relays;
         let late = matches!(self.phase, Phase::Final { .. });
-        if asked < RELAYS_FOR_SHARE || !late || c.cluster <= 2 {
+        if asked < RELAYS_FOR_SHARE || !late || conditions.cluster <= 2 {
             return 0.0;
         }
         self.silent_relays as f64 / asked as f64
@@ -269,10 +275,10 @@ impl Suspicion {
         sent_at: Instant,
         weight: f64,
         (now, contact): (Instant, Instant),
-        c: &Conditions,
+        conditions: &Conditions,
     ) {
-        if contact > sent_at || c.cluster <= 2 {
-            self.count(own, weight, now, c);
+        if contact > sent_at || conditions.cluster <= 2 {
+            self.count(own, weight, now, conditions);
         } else if self.pending.is_none_or(|(latest, _)| latest <= sent_at) {
             self.pending = Some((sent_at, weight));
         }
@@ -280,25 +286,27 @@ impl Suspicion {
 
     /// Counts the latest miss, if recent, after a reply from another member. One reply validates
     /// one miss, so that the end of a local outage does not turn all its misses into evidence.
-    pub fn validate_miss(&mut self, own: NameHash, now: Instant, c: &Conditions) {
+    pub fn validate_miss(&mut self, own: NameHash, now: Instant, conditions: &Conditions) {
         if let Some((sent_at, weight)) = self.pending.take()
             && now.since(sent_at) <= VALIDATED_WITHIN
         {
-            self.count(own, weight, now, c);
+            self.count(own, weight, now, conditions);
         }
     }
 
-    fn count(&mut self, observer: NameHash, weight: f64, now: Instant, c: &Conditions) {
+    fn count(&mut self, observer: NameHash, weight: f64, now: Instant, conditions: &Conditions) {
         if matches!(self.phase, Phase::Final { .. }) {
             // Uncapped, because a few observers would already have reached their caps.
             self.late_phi += weight;
         }
-        let gap = observer_gap(self.phase, c.cluster);
-        let cap = observer_cap(c);
+
+        let gap = observer_gap(self.phase, conditions.cluster);
+        let cap = observer_cap(conditions);
         let tally = self.observers.get_or_insert_with(observer, || Tally {
             weight: 0.0,
             counted_at: Instant::ORIGIN,
         });
+
         let repeated = tally.weight > 0.0 && now.since(tally.counted_at) < gap;
         if !repeated && tally.weight < cap {
             let counted = weight.min(cap - tally.weight);
@@ -310,22 +318,27 @@ impl Suspicion {
 
     /// The verdict that the evidence supports now.
     #[must_use]
-    pub fn verdict(&self, c: &Conditions) -> Verdict {
-        let pair = c.cluster <= 2;
+    pub fn verdict(&self, conditions: &Conditions) -> Verdict {
+        let is_pair = conditions.cluster <= 2;
         let enough_witnesses = |needed: usize| {
-            pair || (c.reachable > 0 && self.witnesses() >= needed.min(c.reachable))
+            is_pair
+                || (conditions.reachable > 0
+                    && self.witnesses() >= needed.min(conditions.reachable))
         };
+
+        let late_phi_needed = if is_pair {
+            LATE_PHI_OF_TWO
+        } else {
+            conditions.phi_late
+        };
+        let proves_silence = self.phi >= conditions.phi_suspect;
+        let proves_death = self.phi >= conditions.phi_dead && self.late_phi >= late_phi_needed;
+
         match self.phase {
-            Phase::Open
-                if self.phi >= c.phi_suspect && enough_witnesses(WITNESSES_FOR_SUSPICION) =>
-            {
+            Phase::Open if proves_silence && enough_witnesses(WITNESSES_FOR_SUSPICION) => {
                 Verdict::Suspect
             }
-            Phase::Final { .. }
-                if self.phi >= c.phi_dead
-                    && self.late_phi >= if pair { LATE_PHI_OF_TWO } else { c.phi_late }
-                    && enough_witnesses(WITNESSES_FOR_DEATH) =>
-            {
+            Phase::Final { .. } if proves_death && enough_witnesses(WITNESSES_FOR_DEATH) => {
                 Verdict::Dead
             }
             _ => Verdict::Undecided,
@@ -371,9 +384,15 @@ impl Suspicion {
     /// The number of relays, from 3 to `max`, needed to reach the threshold if a nack adds
     /// `weight` and is lost with probability `miss`.
     #[must_use]
-    pub fn relays_needed(&self, c: &Conditions, weight: f64, miss: f64, max: usize) -> usize {
-        let lacking = (c.phi_dead - self.phi)
-            .max(c.phi_late - self.late_phi)
+    pub fn relays_needed(
+        &self,
+        conditions: &Conditions,
+        weight: f64,
+        miss: f64,
+        max: usize,
+    ) -> usize {
+        let lacking = (conditions.phi_dead - self.phi)
+            .max(conditions.phi_late - self.late_phi)
             .max(0.0);
         let answers = lacking / weight.max(0.05) / (1.0 - miss.min(0.9));
         (answers.ceil() as usize + 1).clamp(WITNESSES_FOR_DEATH, max)
@@ -392,9 +411,9 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
 }
 
 /// The maximum phi from one observer.
-fn observer_cap(c: &Conditions) -> f64 {
-    let others = c.cluster.saturating_sub(1).max(1) as f64;
-    OBSERVER_CAP_MIN.max(1.1 * c.phi_dead / others)
+fn observer_cap(conditions: &Conditions) -> f64 {
+    let others = conditions.cluster.saturating_sub(1).max(1) as f64;
+    OBSERVER_CAP_MIN.max(1.1 * conditions.phi_dead / others)
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ impl Membership {
         if !self.counts_tcp_probe(probe) {
             return;
         }
+
         let member = probe.target.member;
         let conditions = self.conditions(cx, member);
         let weight = context::miss_phi(prober.tcp_miss_rate(cx));

@@ -23,10 +23,11 @@ impl Membership {
         member: NameHash,
         tally: TrafficTally,
     ) {
-        let listed = cx.table.get(member).is_some_and(|it| it.is_shown());
+        let listed = cx.table.get(member).is_some_and(|entry| entry.is_shown());
         if member == cx.local.hash || !listed {
             return;
         }
+
         self.ledgers
             .note_traffic(member, (tally.answered, tally.failed), cx.now);
         if tally.failed > 0 {
@@ -52,7 +53,10 @@ impl Membership {
 
     /// Whether an extra probe of `member` is useful and within the rate limit.
     fn may_probe_out_of_turn(&self, cx: &Context, prober: &mut Prober, member: NameHash) -> bool {
-        let status = cx.table.get(member).map(|it| it.record.standing.status);
+        let status = cx
+            .table
+            .get(member)
+            .map(|entry| entry.record.standing.status);
         cx.life == Life::Ready
             && status == Some(Status::Alive)
             && prober.allow_early_probe(cx, member)

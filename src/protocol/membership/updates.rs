@@ -41,11 +41,13 @@ impl Membership {
             cx.reject(Rejection::Incarnation);
             return None;
         }
+
         let nothing_new = standing < held || (standing == held && held.status.is_active());
         if nothing_new && incoming.member != cx.local.hash {
             self.record_accusation(cx, incoming.member, standing);
             return None;
         }
+
         Some(RecordUpdate {
             age: incoming.age,
             ..state_update(&entry.record, Version::default(), standing)
@@ -69,6 +71,7 @@ impl Membership {
         {
             return false;
         }
+
         if cx.conflicts_with_table(&incoming.record) {
             self.report_conflict(cx, member, incoming);
         }
@@ -78,11 +81,12 @@ impl Membership {
             self.check_age(cx, member, incoming);
             return false;
         };
-        let now = cx.now;
+
         if change.after.status == Status::Suspect {
             let wait = self.takeover_delay(cx, member);
-            cx.timers.set(Timer::ForeignSuspicion(member), now, wait);
+            cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
+
         let evidence = self.record_remote_verdict(cx, member, &change);
         match source {
             Source::Peer => self.apply_change(cx, gossip, prober, member, &change, Some(evidence)),
@@ -99,16 +103,14 @@ impl Membership {
             return;
         };
         self.conflict_sent_at = cx.now;
+
         let held = cx.datagram_update(owner, entry);
         gossip::send_update(cx, owner, held);
-        if received
-            .record
-            .metadata
-            .as_ref()
-            .is_some_and(|metadata| !metadata.is_large())
+        if let Some(metadata) = &received.record.metadata
+            && !metadata.is_large()
         {
-            let (received, _) = cx.pack(received.clone());
-            gossip::send_update(cx, owner, Update::Record(received));
+            let (packed, _) = cx.pack(received.clone());
+            gossip::send_update(cx, owner, Update::Record(packed));
         }
     }
 
@@ -123,12 +125,12 @@ impl Membership {
         let Some(sender) = cx.current_sender.filter(|&sender| sender != member) else {
             return;
         };
-        let tombstone = cx.table.get(member).filter(|entry| entry.is_forgotten());
-        let Some(tombstone) = tombstone.filter(|_| incoming.record.standing.status.is_active())
-        else {
+        let Some(tombstone) = cx.table.get(member).filter(|entry| entry.is_forgotten()) else {
             return;
         };
-        if cx.now.since(self.tombstone_sent_at) >= TOMBSTONE_INTERVAL {
+
+        let is_claimed_active = incoming.record.standing.status.is_active();
+        if is_claimed_active && cx.now.since(self.tombstone_sent_at) >= TOMBSTONE_INTERVAL {
             let update = Update::Record(cx.record_update(tombstone));
             self.tombstone_sent_at = cx.now;
             gossip::send_update(cx, sender, update);
@@ -173,6 +175,7 @@ impl Membership {
         if standing <= entry.record.standing && !adds_exit {
             return;
         }
+
         origins::record_own(cx, gossip, member, standing, &evidence);
         self.record_verdict(cx, member, standing, &evidence);
         if let Some(change) = cx.merge(&update) {
@@ -190,14 +193,16 @@ impl Membership {
         stored: Option<Record>,
     ) {
         let held = cx.table.get(member);
-        let Some(record) = held.map(|it| &*it.record).or(stored.as_ref()) else {
+        let Some(record) = held.map(|entry| &*entry.record).or(stored.as_ref()) else {
             return;
         };
-        let version = held.map_or(Version(0), |it| it.version);
+
+        let version = held.map_or(Version(0), |entry| entry.version);
         let update = state_update(record, version, record.standing.forgotten());
         if let Some(change) = cx.merge(&update) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }
+
         // A node without peers is a cluster of one.
         if cx.table.active().is_empty() {
             self.end_isolation(cx);
@@ -207,7 +212,8 @@ impl Membership {
     /// Refutes a claim against this process, or accepts an eviction.
     pub fn on_accusation(&mut self, cx: &mut Context, gossip: &mut Disseminator, claim: Standing) {
         let own = cx.own_standing();
-        if claim.status == Status::Dead && claim.strikes > own.strikes {
+        let is_eviction = claim.status == Status::Dead && claim.strikes > own.strikes;
+        if is_eviction {
             self.record_own_accusation(cx, claim);
             let incarnation = claim.incarnation.max(own.incarnation);
             let evicted = Standing {
@@ -216,6 +222,7 @@ impl Membership {
             };
             return self.enter_quarantine(cx, gossip, evicted);
         }
+
         cx.stats.refutations += 1;
         let refuted = Standing {
             incarnation: claim.incarnation.past(),
@@ -238,10 +245,12 @@ impl Membership {
         evidence: Option<Evidence>,
     ) {
         self.apply_locally(cx, prober, member, change, evidence);
+
         let is_broadcast = change.metadata && gossip.continue_broadcast(cx, member);
         if is_broadcast && change.before == Some(change.after) {
             return;
         }
+
         let form = if change.is_new_instance() || change.metadata {
             Form::Record
         } else {
@@ -260,28 +269,13 @@ impl Membership {
         evidence: Option<Evidence>,
     ) {
         let after = change.after;
+        let new_instance = change.is_new_instance();
+
         self.record_false_positive(cx, member, change);
         self.review_origin(cx, member, change);
         self.deferred.settle(member, after);
-        let new_instance = change.is_new_instance();
-        if change.before.is_none() && partition::may_have_expired(cx, member) {
-            self.deferred.note_return(member, Absence::Long, cx.now);
-        }
-        if let Some(before) = change.before
-            && (before.status == Status::Dead || before.forgotten)
-        {
-            self.deferred.note_return(member, Absence::Long, cx.now);
-            if !new_instance && before.strikes == after.strikes && after.status.is_active() {
-                self.flaps.survived(member, cx.now);
-            }
-        }
-        if !new_instance
-            && change
-                .before
-                .is_some_and(|it| it.incarnation < after.incarnation)
-        {
-            self.deferred.note_return(member, Absence::Brief, cx.now);
-        }
+        self.note_if_returned(cx, member, change);
+
         if new_instance {
             self.flaps.forget(member);
             cx.contacts.remove(member);
@@ -290,10 +284,10 @@ impl Membership {
                 entry.counted_at = cx.now;
             }
         }
+
         if new_instance || after.status != Status::Suspect {
             cx.timers.cancel(Timer::ForeignSuspicion(member));
-            let dead = after.status == Status::Dead;
-            let outcome = if dead {
+            let outcome = if after.status == Status::Dead {
                 SuspicionOutcome::Confirmed
             } else {
                 SuspicionOutcome::Refuted
@@ -306,9 +300,35 @@ impl Membership {
         if after.forgotten {
             self.ledgers.forget(member);
         }
+
         ephemeral::arm_retention(cx, member);
         prober.on_member_change(cx, member, change);
         cx.emit_change(member, change, evidence);
+    }
+
+    /// Records a `change` that shows `member` to have been out of contact. It may have been cut
+    /// off, so its own verdicts are doubtful.
+    fn note_if_returned(&mut self, cx: &Context, member: NameHash, change: &Change) {
+        let Some(before) = change.before else {
+            if partition::may_have_expired(cx, member) {
+                self.deferred.note_return(member, Absence::Long, cx.now);
+            }
+            return;
+        };
+        let after = change.after;
+        let is_same_instance = !change.is_new_instance();
+
+        if before.status == Status::Dead || before.forgotten {
+            self.deferred.note_return(member, Absence::Long, cx.now);
+            if is_same_instance && before.strikes == after.strikes && after.status.is_active() {
+                self.flaps.survived(member, cx.now);
+            }
+        }
+
+        let has_refuted = is_same_instance && before.incarnation < after.incarnation;
+        if has_refuted {
+            self.deferred.note_return(member, Absence::Brief, cx.now);
+        }
     }
 }
 

@@ -33,12 +33,14 @@ impl TrafficLog {
         note.revision = revision;
         note.answered = note.answered.saturating_add(answered.into());
         note.failed = note.failed.saturating_add(failed.into());
+
         if answered > 0 {
             note.answered_at = Some(now);
         }
         if failed > 0 {
             note.failed_at = Some(now);
         }
+
         if self.0.len() > TRAFFIC_MAX {
             let oldest = self.0.iter().min_by_key(|(_, held)| held.revision);
             if let Some((&oldest, _)) = oldest {
