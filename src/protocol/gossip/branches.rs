@@ -30,21 +30,20 @@ pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHa
         Span::None => return None,
         Span::Ring(count) => {
             let count = cx.table.active().len().min(count as usize);
-            return Some(divide(cx, count, |it| successor(cx, it), Span::Ring));
+            let member_at = |position| successor(cx, position);
+            return Some(divide(cx, count, member_at, Span::Ring));
         }
         Span::Neighbours(count) => (count as usize, 0),
         Span::Zones(count) => (usize::MAX, count as usize),
     };
+
     let rings = cx.table.zone_rings()?;
-    let entry = |it| entry_member(cx, rings.other_zone(it), owner);
+    let entry = |position| entry_member(cx, rings.other_zone(position), owner);
     let mut children = divide(cx, zones.min(rings.other_zones()), entry, Span::Zones);
+
     let neighbours = neighbours.min(rings.neighbours());
-    children.extend(divide(
-        cx,
-        neighbours,
-        |it| rings.neighbour(it),
-        Span::Neighbours,
-    ));
+    let neighbour = |position| rings.neighbour(position);
+    children.extend(divide(cx, neighbours, neighbour, Span::Neighbours));
     Some(children)
 }
 
@@ -52,10 +51,10 @@ pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHa
 pub fn repeat_peers(cx: &Context, is_lossy: bool) -> Vec<NameHash> {
     match cx.table.zone_rings() {
         Some(rings) => repeat_positions(rings.neighbours(), is_lossy)
-            .filter_map(|it| rings.neighbour(it))
+            .filter_map(|position| rings.neighbour(position))
             .collect(),
         None => repeat_positions(cx.table.active().len(), is_lossy)
-            .filter_map(|it| successor(cx, it))
+            .filter_map(|position| successor(cx, position))
             .collect(),
     }
 }
@@ -64,13 +63,14 @@ pub fn repeat_peers(cx: &Context, is_lossy: bool) -> Vec<NameHash> {
 /// the ring, so that each zone gets a repeat over another link than the one that the tree takes.
 pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Option<Vec<NameHash>> {
     let rings = cx.table.zone_rings()?;
-    let bridge = BRIDGES.iter().position(|&it| it == rings.rank)?;
+    let bridge = BRIDGES.iter().position(|&rank| rank == rings.rank)?;
     let skipped = rings.position_of(&cx.table.get(owner)?.record);
     let count = rings.other_zones() - usize::from(skipped.is_some());
+
     let peer = |position: usize| {
         let position = (position + bridge).checked_rem(count)?;
-        let zone =
-            rings.other_zone(position + usize::from(skipped.is_some_and(|it| it <= position)));
+        let is_past_owner = skipped.is_some_and(|skipped| skipped <= position);
+        let zone = rings.other_zone(position + usize::from(is_past_owner));
         // The receiver rotates, and all changes of a batch share it.
         Some(zone[(cx.local.periods as usize + bridge) % zone.len()])
     };
@@ -92,7 +92,8 @@ fn divide(
 ) -> Vec<(NameHash, Span)> {
     let mut children = Vec::new();
     for segment in 0..FANOUT {
-        let (start, end) = (count * segment / FANOUT, count * (segment + 1) / FANOUT);
+        let start = count * segment / FANOUT;
+        let end = count * (segment + 1) / FANOUT;
         for (position, child) in (start..end).filter_map(|at| Some((at, member_at(at)?))) {
             if is_reliable(cx, child) {
                 children.push((child, span((end - position - 1) as u32)));
@@ -107,16 +108,19 @@ fn divide(
 /// The member that carries the changes of `owner` into `zone`. It differs between owners, which spreads
 /// the work.
 fn entry_member(cx: &Context, zone: &[NameHash], owner: NameHash) -> Option<NameHash> {
-    let (before, after) = zone.split_at(zone.partition_point(|&it| it < owner));
+    let (before, after) = zone.split_at(zone.partition_point(|&member| member < owner));
     let mut candidates = after.iter().chain(before).copied().take(FANOUT);
     candidates
         .clone()
-        .find(|&it| is_reliable(cx, it) && !cx.is_restarting(it))
+        .find(|&member| is_reliable(cx, member) && !cx.is_restarting(member))
         .or(candidates.next())
 }
 
 fn is_reliable(cx: &Context, member: NameHash) -> bool {
-    let status = cx.table.get(member).map(|it| it.record.standing.status);
+    let status = cx
+        .table
+        .get(member)
+        .map(|entry| entry.record.standing.status);
     status == Some(Status::Alive) && !cx.in_maintenance(member)
 }
 

@@ -75,6 +75,7 @@ impl Coalescer {
     fn withhold(&mut self, now: Instant, pace: Pace, members: usize) {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         let lull = (LULL_PER_MEMBER * members).clamp(LULL_MIN, LULL_MAX);
+
         let mut deadline = now;
         if pace == Pace::Batched {
             let mut wait = Duration::ZERO;
@@ -86,7 +87,8 @@ impl Coalescer {
             }
             self.registered = Some((now, wait));
         }
-        self.deadline = Some(self.deadline.map_or(deadline, |it| it.min(deadline)));
+
+        self.deadline = Some(self.deadline.map_or(deadline, |held| held.min(deadline)));
     }
 
     /// Records a release and returns its patch.
@@ -99,6 +101,7 @@ impl Coalescer {
     ) -> Option<Arc<Patch>> {
         self.deadline = None;
         self.budget.take(now, 1);
+
         let last = self.last_patch.take();
         let patch = Patch::between(base, next, digest)?;
         self.released_at.retain(|&at| now.since(at) < CHAIN_WINDOW);
@@ -106,6 +109,7 @@ impl Coalescer {
             Some(last) => patch.after(&last, self.released_at.len()),
             None => patch,
         });
+
         self.released_at.push(now);
         self.last_patch = Some(Arc::clone(&patch));
         Some(patch)
@@ -124,6 +128,7 @@ impl Disseminator {
         {
             return self.push_local(cx);
         }
+
         cx.released.get_or_insert(previous);
         self.coalescer
             .withhold(cx.now, pace, cx.table.active().len());
@@ -139,14 +144,15 @@ impl Disseminator {
     fn push_local(&mut self, cx: &mut Context) {
         cx.released = None;
         note_release(cx);
-        (self.coalescer.deadline, self.coalescer.last_patch) = (None, None);
+        self.coalescer.deadline = None;
+        self.coalescer.last_patch = None;
         self.publish(cx, cx.local.hash, Form::Record, Urgency::Normal);
     }
 
     /// Broadcasts the withheld changes as one.
     pub(super) fn release_local(&mut self, cx: &mut Context) {
-        let (base, own) = (cx.released.take(), cx.local.hash);
-        if let Some(base) = base
+        let own = cx.local.hash;
+        if let Some(base) = cx.released.take()
             && let Some(next) = cx.metadata_of(own, (base.generation, base.node_id))
         {
             let digest = cx.metadata_digest(own, next);

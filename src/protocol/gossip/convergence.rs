@@ -66,23 +66,26 @@ impl Disseminator {
         if cx.life != Life::Ready {
             return;
         }
+
         if let Holders::Some(map) = &gossip.holders {
             self.holders.adopt_request(cx.now, map.wish);
         }
         if let Some(contact) = cx.contacts.get_mut(sender.member) {
             contact.table_at = Some(cx.now);
         }
+
         if gossip.fingerprint.0 != cx.table.fingerprint() {
             return;
         }
         self.track_table(cx);
-        let listed = || cx.target(sender.member);
         if !self.holders.is_complete()
-            && listed().is_some_and(|listed| listed.generation == sender.generation)
+            && let Some(listed) = cx.target(sender.member)
+            && listed.generation == sender.generation
             && let Some(index) = cx.index_of(sender.member)
         {
             self.holders.insert(index);
         }
+
         if self.holders.merge(&gossip.holders).is_err() {
             cx.reject(Rejection::Agreement);
         }
@@ -110,6 +113,7 @@ impl Disseminator {
             cx.timers.cancel(Timer::Convergence);
             return;
         };
+
         let quiet_at = cx.table.changed_at() + cx.config.quiet;
         let armed = cx.timers.deadline(Timer::Convergence);
         if armed.is_none_or(|armed| armed < quiet_at) {
@@ -130,6 +134,7 @@ impl Disseminator {
         let Some(to) = cx.address_of(peer) else {
             return;
         };
+
         let room = holders_room(cx.datagram_budget());
         let gossip = Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
@@ -141,6 +146,7 @@ impl Disseminator {
             holders: self.encode_holders(cx, room),
             extensions: List::default(),
         };
+
         let sender = cx.sender();
         cx.send(to, &Message::News(News { sender, gossip }));
     }
@@ -184,7 +190,10 @@ impl Disseminator {
     /// The members not known to hold the table, sorted by name.
     pub fn laggards(&self, cx: &Context, now: Instant) -> Vec<Laggard> {
         let lags = |&&member: &&NameHash| {
-            let given_up = cx.table.get(member).is_some_and(|it| it.isolated_verdict);
+            let given_up = cx
+                .table
+                .get(member)
+                .is_some_and(|entry| entry.isolated_verdict);
             let index = cx.index_of(member);
             given_up || index.is_some_and(|index| !self.holders.contains(index))
         };
@@ -195,6 +204,7 @@ impl Disseminator {
                 heard: heard.map(|at| now.since(at)),
             })
         };
+
         let members = cx.table.active().iter().filter(lags);
         let mut laggards: Vec<Laggard> = members.filter_map(laggard).collect();
         laggards.sort_by(|one, other| one.name.cmp(&other.name));

@@ -81,11 +81,10 @@ impl Pacer {
         self.verdicts.add(cx.now, VERDICT_INTERVAL);
         self.verdicts
             .spill(cx.now, VERDICT_INTERVAL * 2 * VERDICT_BURST);
+
         if is_storm {
-            round_up(
-                due,
-                (cx.config.push_window * VERDICT_WINDOW_FACTOR).min(WINDOW_MAX),
-            )
+            let window = (cx.config.push_window * VERDICT_WINDOW_FACTOR).min(WINDOW_MAX);
+            round_up(due, window)
         } else {
             due
         }

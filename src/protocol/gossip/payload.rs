@@ -56,6 +56,7 @@ impl Payload {
         let Some(origin) = origin.filter(|_| !self.members.contains(&member)) else {
             return self.put_bare(member, update);
         };
+
         let mut bytes = origin.entry_bytes();
         if self.origins.is_empty() {
             bytes += VerdictOrigin::LIST_BYTES;
@@ -65,11 +66,13 @@ impl Payload {
             // No datagram holds both, and the update matters more.
             return self.put_bare(member, update);
         }
+
         let index = self.updates.len() as u8;
         let fits = total <= self.room && self.origins.len() < VerdictOrigins::MAX;
         if !fits || !self.put_bare(member, update) {
             return false;
         }
+
         self.room -= bytes;
         self.origins.push((index, origin.clone()));
         true
@@ -82,24 +85,27 @@ impl Payload {
         cx: &Context,
         member: NameHash,
         update: Update,
-        with: Attachment,
+        attachment: Attachment,
     ) -> bool {
-        if with == Attachment::default() || self.members.contains(&member) {
+        if attachment == Attachment::default() || self.members.contains(&member) {
             return self.put(cx, member, update);
         }
-        let entry = with.entry_bytes();
-        let bytes = entry + usize::from(self.attachments.is_empty()) * Attachment::LIST_BYTES;
-        if entry > self.attachment_room || bytes > self.room {
+
+        let entry_bytes = attachment.entry_bytes();
+        let bytes = entry_bytes + usize::from(self.attachments.is_empty()) * Attachment::LIST_BYTES;
+        if entry_bytes > self.attachment_room || bytes > self.room {
             return false;
         }
+
         let index = self.updates.len() as u8;
         self.room -= bytes;
         if !self.put(cx, member, update) {
             self.room += bytes;
             return false;
         }
-        self.attachment_room -= entry;
-        self.attachments.push((index, with));
+
+        self.attachment_room -= entry_bytes;
+        self.attachments.push((index, attachment));
         true
     }
 
@@ -135,6 +141,7 @@ impl Payload {
         if bytes > self.room || self.updates.len() >= List::<Update, 128>::MAX {
             return false;
         }
+
         self.room -= bytes;
         self.updates.push(update);
         self.members.push(member);
@@ -168,6 +175,7 @@ impl Disseminator {
         if self.queue.len() == 0 {
             return;
         }
+
         let mut misfits = 0;
         for (member, form) in self.queue.to_piggyback() {
             if self.put(cx, payload, member, form, Span::None) {
@@ -197,19 +205,23 @@ impl Disseminator {
         peer: Option<NameHash>,
         payload: &mut Payload,
     ) {
-        let wanted = cx
-            .config
-            .heartbeats_per_message
-            .min(payload.room / HEARTBEAT_BYTES_MAX);
+        let fitting = payload.room / HEARTBEAT_BYTES_MAX;
+        let wanted = cx.config.heartbeats_per_message.min(fitting);
+
         // The scan is bounded and skips members without a recent heartbeat.
         let ring = cx.table.active().len();
         let mut position = cx.table.ring_after(self.heartbeat_cursor);
-        let (mut looks, mut picked) = (ring.min(4 * wanted), 0);
-        while looks > 0 && picked < wanted {
-            position = if position < ring { position } else { 0 };
+        let mut looks_left = ring.min(4 * wanted);
+        let mut picked = 0;
+        while looks_left > 0 && picked < wanted {
+            if position >= ring {
+                position = 0;
+            }
             let (member, entry) = cx.table.active_at(position);
-            (position, looks) = (position + 1, looks - 1);
             self.heartbeat_cursor = member;
+            position += 1;
+            looks_left -= 1;
+
             if Some(member) != peer
                 && let Some(beat) = heartbeat_entry(cx, member, entry)
             {
@@ -217,6 +229,7 @@ impl Disseminator {
                 picked += 1;
             }
         }
+
         payload.room -= picked * HEARTBEAT_BYTES_MAX;
     }
 }
@@ -227,13 +240,16 @@ pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mu
     let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
         return;
     };
-    let (standing, age) = (entry.record.standing, entry.age(cx.now));
+
+    let standing = entry.record.standing;
+    let age = entry.age(cx.now);
     let record = || {
         let update = state_update(&entry.record, entry.version, standing);
         Update::Record(RecordUpdate { age, ..update })
     };
     let has_record = !entry.listed && payload.put_bare(member, record());
     situation::note_if("unlisted-tombstone-is-sent", || has_record);
+
     if !has_record && standing.status != Status::Alive {
         let accusation = StatusUpdate::of(member, &standing, age);
         payload.put_bare(member, Update::Status(accusation));

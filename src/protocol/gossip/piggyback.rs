@@ -64,11 +64,14 @@ impl Piggyback {
             }
         }
         payload.finish();
+
         if let Some(reports) = self.gossip.piggyback_reports(cx, &mut payload.room) {
             payload.extensions.put_first(reports);
         }
+
         // Holders come last, because they matter only once updates have stopped.
         let holders = self.gossip.encode_holders(cx, payload.room);
+
         Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
             flags,
@@ -85,13 +88,9 @@ impl Piggyback {
         if let Some(keys) = self.keys.piggyback(cx, &mut payload.room) {
             payload.extensions.push(keys);
         }
-        for events in self
-            .events
-            .load_events(cx, &mut payload.room)
-            .into_iter()
-            .flatten()
-        {
-            payload.extensions.push(events);
+        let event_extensions = self.events.load_events(cx, &mut payload.room);
+        for extension in event_extensions.into_iter().flatten() {
+            payload.extensions.push(extension);
         }
     }
 
@@ -101,6 +100,7 @@ impl Piggyback {
         let Some(to) = cx.address_of(peer) else {
             return;
         };
+
         let flags = Flags {
             quiet: cx.is_quiet(),
         };

@@ -19,6 +19,7 @@ impl Disseminator {
             cx.timers.cancel(Timer::Push);
             return;
         };
+
         let window = self.pacer.next_push(cx);
         let budget = cx.now + self.push_budget.wait(cx.now);
         let at = due.max(window).max(budget);
@@ -28,6 +29,7 @@ impl Disseminator {
     /// Pushes the updates that are due, as one datagram per round.
     pub fn on_push(&mut self, cx: &mut Context) {
         self.pacer.begin_push(cx.now);
+
         let until = cx.now + cx.config.push_window / 2;
         for _ in 0..common::ROUNDS_MAX {
             if cx.table.active().is_empty() || cx.is_silent() {
@@ -82,12 +84,14 @@ impl Disseminator {
             }
             done.push(member);
         }
+
         // Every update fits into an empty datagram, but one that did not must not block the queue.
         if done.is_empty() {
             done.extend(batch.first().map(|&(member, _)| member));
         }
         self.queue
             .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
+
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
             let is_origin = done.contains(&cx.local.hash);

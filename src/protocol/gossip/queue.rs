@@ -109,6 +109,7 @@ impl UpdateQueue {
         };
         self.set_due(member, None);
         self.items.insert(member, item);
+
         let pushed = urgency != Urgency::PiggybackOnly && self.spreading == Spreading::Prompt;
         self.set_due(member, pushed.then_some(due));
         self.note_recent(member);
@@ -163,11 +164,12 @@ impl UpdateQueue {
             })
             .collect();
         due.sort_unstable_by_key(|&(urgency, round, at, member, _)| (urgency, round, at, member));
-        let number = due.first()?.1;
+
+        let &(_, number, ..) = due.first()?;
         let batch = due
             .iter()
-            .filter(|item| item.1 == number)
-            .map(|item| (item.3, item.4));
+            .filter(|&&(_, round, ..)| round == number)
+            .map(|&(.., member, form)| (member, form));
         Some((number, batch.collect()))
     }
 

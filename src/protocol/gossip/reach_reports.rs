@@ -76,16 +76,17 @@ impl ReachReports {
         size: usize,
     ) {
         unreached.truncate(SUBJECTS_MAX);
-        let wanted = match self.reports.get(&own) {
+        let is_due = match self.reports.get(&own) {
             None => !unreached.is_empty(),
-            Some(incoming) if incoming.number < self.number => true,
-            Some(incoming) => {
-                let age = now.since(incoming.made);
-                let changed = !incoming.same_content(&unreached);
-                changed && age >= CHANGE_GAP || !unreached.is_empty() && age >= REFRESH
+            Some(held) if held.number < self.number => true,
+            Some(held) => {
+                let age = now.since(held.made);
+                let changed = !held.same_content(&unreached);
+                (changed && age >= CHANGE_GAP) || (!unreached.is_empty() && age >= REFRESH)
             }
         };
-        if wanted {
+
+        if is_due {
             self.number = self.number.saturating_add(1);
             let report = Report {
                 generation,
@@ -110,6 +111,7 @@ impl ReachReports {
         let Some(age) = report.age.duration().filter(|age| *age < EXPIRY) else {
             return Merged::Known;
         };
+
         if let Some(held) = self.reports.get(&report.observer)
             && held.generation == report.generation
         {
@@ -124,6 +126,7 @@ impl ReachReports {
         if !self.has_room_for(report.observer) {
             return Merged::Refused;
         }
+
         let since = |incoming: &Unreached| (*incoming, now.before(age + incoming.age.duration()));
         let kept = Report {
             generation: report.generation,
@@ -202,7 +205,7 @@ impl Report {
     }
 
     fn tell(&self, observer: NameHash, now: Instant) -> ReachReport {
-        let incoming = |&(unreached, since): &(Unreached, Instant)| Unreached {
+        let with_age = |&(unreached, since): &(Unreached, Instant)| Unreached {
             age: Age::from_duration(self.made.since(since)),
             ..unreached
         };
@@ -211,12 +214,7 @@ impl Report {
             generation: self.generation,
             number: self.number,
             age: Centiseconds::from_duration(now.since(self.made)),
-            unreached: self
-                .unreached
-                .iter()
-                .map(incoming)
-                .collect::<Vec<_>>()
-                .into(),
+            unreached: Vec::from_iter(self.unreached.iter().map(with_age)).into(),
         }
     }
 }

@@ -80,12 +80,11 @@ impl Disseminator {
 
     /// Drops expired reports and those of departed members.
     pub fn sweep_reports(&mut self, cx: &Context) {
-        let (table, own) = (&cx.table, cx.local.hash);
         self.reports.sweep(cx.now, |observer, generation| {
-            let held = table.get(observer);
+            let held = cx.table.get(observer);
             held.is_some_and(|entry| {
                 GenerationLow::of(entry.record.standing.generation) == generation
-                    && (observer == own || table.is_active(observer))
+                    && (observer == cx.local.hash || cx.table.is_active(observer))
             })
         });
     }
@@ -99,6 +98,7 @@ impl Disseminator {
         if self.reports.is_empty() {
             return None;
         }
+
         let to_piggyback = self.reports.to_piggyback(cx.now);
         let (extension, count) = Extension::reach(&to_piggyback, (*room).min(REPORT_BYTES_MAX))?;
         for report in &to_piggyback[..count] {
@@ -129,6 +129,7 @@ impl Disseminator {
         if !same_instance || cx.life != Life::Ready {
             return;
         }
+
         if observer == cx.local.hash {
             self.reports.supersede(report.number);
             return;
@@ -136,6 +137,7 @@ impl Disseminator {
         if !cx.table.is_active(observer) {
             return;
         }
+
         let source = if cx.current_sender == Some(observer) {
             ReportSource::Direct
         } else {
@@ -168,6 +170,7 @@ impl Disseminator {
                 }
             }
         }
+
         pairs.sort_by(|one, other| {
             (&one.observer, &one.subject).cmp(&(&other.observer, &other.subject))
         });
@@ -182,29 +185,14 @@ impl Disseminator {
             report.unreached.iter().find(about)
         });
         let heard_there = back.is_some_and(|(back, _)| back.ways.heard);
-        match ways {
-            Ways {
-                datagrams_lost: true,
-                heard: true,
-                ..
-            } => ReachCause::OneWayThere,
-            Ways {
-                datagrams_lost: true,
-                ..
-            } if heard_there => ReachCause::OneWayBack,
-            Ways {
-                datagrams_lost: true,
-                streams_lost: true,
-                ..
-            } => ReachCause::NoPath,
-            Ways {
-                datagrams_lost: true,
-                ..
-            } => ReachCause::UdpBlocked,
-            Ways {
-                streams_lost: true, ..
-            } => ReachCause::TcpBlocked,
-            _ => ReachCause::Mtu,
+
+        match (ways.datagrams_lost, ways.streams_lost) {
+            (true, _) if ways.heard => ReachCause::OneWayThere,
+            (true, _) if heard_there => ReachCause::OneWayBack,
+            (true, true) => ReachCause::NoPath,
+            (true, false) => ReachCause::UdpBlocked,
+            (false, true) => ReachCause::TcpBlocked,
+            (false, false) => ReachCause::Mtu,
         }
     }
 }
@@ -216,26 +204,21 @@ fn active_name(cx: &Context, member: NameHash) -> Option<NodeName> {
 }
 
 fn datagram_reach(ways: Ways) -> Reach {
-    match ways {
-        Ways {
-            datagrams_lost: true,
-            ..
-        } => Reach::Unreachable,
-        Ways {
-            large_lost: true, ..
-        } => Reach::ShortOnly,
-        _ => Reach::Reachable,
+    if ways.datagrams_lost {
+        Reach::Unreachable
+    } else if ways.large_lost {
+        Reach::ShortOnly
+    } else {
+        Reach::Reachable
     }
 }
 
 fn stream_reach(ways: Ways) -> Reach {
-    match ways {
-        Ways {
-            streams_lost: true, ..
-        } => Reach::Unreachable,
-        Ways {
-            streams_pass: true, ..
-        } => Reach::Reachable,
-        _ => Reach::Unknown,
+    if ways.streams_lost {
+        Reach::Unreachable
+    } else if ways.streams_pass {
+        Reach::Reachable
+    } else {
+        Reach::Unknown
     }
 }

@@ -95,21 +95,29 @@ impl Tree {
 
 impl Disseminator {
     /// Records what arrived with an announcement. Call this before merging it.
-    pub fn on_attachment(&mut self, cx: &Context, announced: &Announcement, with: Attachment) {
-        let (member, instance) = (announced.name.hash(), announced.standing.instance());
+    pub fn on_attachment(
+        &mut self,
+        cx: &Context,
+        announced: &Announcement,
+        attachment: Attachment,
+    ) {
+        let member = announced.name.hash();
+        let instance = announced.standing.instance();
         let Some(held) = cx.metadata_of(member, instance) else {
             return;
         };
         if member == cx.local.hash {
             return;
         }
-        let (digest, known) = (announced.digest, self.tree.broadcasts.get(&member));
-        let is_later =
-            |it: &Broadcast| (it.instance, it.digest.version) < (instance, digest.version);
-        if held.version < digest.version && known.is_none_or(is_later) {
+
+        let digest = announced.digest;
+        let known = self.tree.broadcasts.get(&member);
+        let is_outdated =
+            |known: &Broadcast| (known.instance, known.digest.version) < (instance, digest.version);
+        if held.version < digest.version && known.is_none_or(is_outdated) {
             self.begin_broadcast(cx, member, instance, digest);
         }
-        self.join_broadcast(cx, member, digest, with);
+        self.join_broadcast(cx, member, digest, attachment);
     }
 
     /// Sends the local metadata, which has this `digest`, to all members.
@@ -147,15 +155,16 @@ impl Disseminator {
         cx: &Context,
         member: NameHash,
         digest: MetadataDigest,
-        with: Attachment,
+        attachment: Attachment,
     ) {
         let broadcast = self.tree.broadcasts.get_mut(&member);
-        let Some(broadcast) = broadcast.filter(|it| it.digest == digest) else {
+        let Some(broadcast) = broadcast.filter(|broadcast| broadcast.digest == digest) else {
             return;
         };
-        broadcast.patch = broadcast.patch.take().or(with.patch);
-        if broadcast.role == Role::Bystander && with.span != Span::None {
-            broadcast.role = Role::Fetching(with.span);
+
+        broadcast.patch = broadcast.patch.take().or(attachment.patch);
+        if broadcast.role == Role::Bystander && attachment.span != Span::None {
+            broadcast.role = Role::Fetching(attachment.span);
             self.continue_broadcast(cx, member);
         }
     }
@@ -169,14 +178,18 @@ impl Disseminator {
         let Some(held) = cx.metadata_of(member, broadcast.instance) else {
             return false;
         };
+
         let wanted = cx.announced.wanted(member);
         let latest = wanted.map_or(held.version, |(_, digest)| digest.version);
         if broadcast.role == Role::Bystander || latest != broadcast.digest.version {
             return false;
         }
+
         // A copy that overtook the tree would make its receiver push the change.
         self.queue.forget_recent(member);
-        if let (Role::Fetching(span), true) = (broadcast.role, held.version == latest) {
+        if let Role::Fetching(span) = broadcast.role
+            && held.version == latest
+        {
             broadcast.role = Role::Forwarding(span);
             if !self.tree.forwards.contains(&member) {
                 self.tree.forwards.push_back(member);
@@ -198,10 +211,12 @@ impl Disseminator {
             let Some(due) = release.into_iter().chain(self.tree.next_due(cx)).min() else {
                 return;
             };
+
             let wait = due.since(cx.now).max(self.tree.budget.wait(cx.now));
             if !wait.is_zero() {
                 return cx.timers.set(Timer::Broadcast, cx.now, wait);
             }
+
             if release.is_some_and(|at| at <= cx.now) {
                 self.release_local(cx);
             }
@@ -225,14 +240,17 @@ impl Disseminator {
                     self.publish(cx, member, Form::Record, Urgency::Normal);
                     continue;
                 };
+
                 for (child, span) in children {
                     batches.entry(child).or_default().push((member, span));
                 }
-                if self.tree.repeats.iter().all(|&(_, it)| it != member) {
-                    self.tree.repeats.push_back((cx.now, member));
+                let repeats = &mut self.tree.repeats;
+                if repeats.iter().all(|&(_, queued)| queued != member) {
+                    repeats.push_back((cx.now, member));
                 }
             }
         }
+
         for (child, batch) in batches {
             self.send_batch(cx, child, &batch);
         }
@@ -247,14 +265,16 @@ impl Disseminator {
         for &(member, _) in &batch {
             self.queue.note_recent(member);
         }
-        for peer in branches::repeat_peers(cx, is_lossy(cx)) {
+
+        let is_lossy = !cx.loss.is_low();
+        for peer in branches::repeat_peers(cx, is_lossy) {
             self.send_batch(cx, peer, &batch);
         }
+
         let mut remote = BTreeMap::<_, Vec<_>>::new();
-        for item in batch {
-            for peer in branches::remote_repeat_peers(cx, item.0, is_lossy(cx)).unwrap_or_default()
-            {
-                remote.entry(peer).or_default().push(item);
+        for (member, span) in batch {
+            for peer in branches::remote_repeat_peers(cx, member, is_lossy).unwrap_or_default() {
+                remote.entry(peer).or_default().push((member, span));
             }
         }
         for (peer, batch) in remote {
@@ -267,15 +287,18 @@ impl Disseminator {
         let Some(to) = cx.address_of(peer).filter(|_| !cx.is_silent()) else {
             return;
         };
+
         let mut batch = batch.iter().peekable();
         while let Some(&(member, span)) = batch.next() {
             let mut payload = Payload::new(cx.datagram_budget());
             let mut put = |member, span| self.put(cx, &mut payload, member, Form::Record, span);
             put(member, span);
-            while batch
-                .next_if(|&&(member, span)| put(member, span))
-                .is_some()
-            {}
+            while let Some(&&(member, span)) = batch.peek()
+                && put(member, span)
+            {
+                batch.next();
+            }
+
             if let Some(message) = payload.into_push(cx) {
                 let bytes = cx.send_measured(to, &message);
                 self.tree.budget.take(cx.now, bytes);
@@ -284,14 +307,9 @@ impl Disseminator {
     }
 }
 
-/// Whether repeats are sent sooner, and to two ring successors as well.
-fn is_lossy(cx: &Context) -> bool {
-    !cx.loss.is_low()
-}
-
 /// The minimum time between forwarding a change and repeating it. Three times this would save about 12 % of
 /// a change's CPU time, but a lost datagram would take three times as long to repair.
 fn repeat_gap(cx: &Context) -> Duration {
     let gap = cx.config.push_gap * cx.backoff.factor();
-    if is_lossy(cx) { gap / 4 } else { gap }
+    if cx.loss.is_low() { gap } else { gap / 4 }
 }
