@@ -94,6 +94,7 @@ impl AntiEntropy {
         if cx.config.spreading == Spreading::Infection {
             return;
         }
+
         let fingerprint = gossip.fingerprint.0;
         let equal =
             fingerprint == cx.table.fingerprint() || cx.table.differs_by_age(cx.now, fingerprint);
@@ -104,14 +105,16 @@ impl AntiEntropy {
         } else {
             Comparison::Unsettled
         };
+
         // Another zone usually differs only by changes in flight, and its own probes fetch the recent ones.
         let is_in_flight = || {
             comparison == Comparison::Unsettled
                 && cx.table.zone_rings().is_some()
                 && cx
                     .address_of(member)
-                    .is_some_and(|it| cx.table.is_in_other_zone(it))
+                    .is_some_and(|address| cx.table.is_in_other_zone(address))
         };
+
         if comparison == Comparison::Equal {
             self.on_equal_tables(cx);
         } else if learnt == 0 && !is_in_flight() {
@@ -157,9 +160,10 @@ impl AntiEntropy {
         if cx.config.spreading == Spreading::Infection {
             return;
         }
-        let (revision, changed_at) = (cx.table.revision(), cx.table.changed_at());
-        if self.batch_check.count(revision) && cx.timers.deadline(Timer::BatchCheck).is_none() {
-            let due = changed_at + cx.quiet_period();
+
+        let is_unconfirmed = self.batch_check.count(cx.table.revision());
+        if is_unconfirmed && cx.timers.deadline(Timer::BatchCheck).is_none() {
+            let due = cx.table.changed_at() + cx.quiet_period();
             cx.timers.set(Timer::BatchCheck, cx.now, due.since(cx.now));
         }
     }
@@ -177,6 +181,7 @@ impl AntiEntropy {
             cx.timers.set(Timer::BatchCheck, cx.now, over.since(cx.now));
             return;
         }
+
         if cx.life == Life::Ready {
             check_random_member(cx, piggyback, prober);
         }

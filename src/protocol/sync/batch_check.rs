@@ -16,9 +16,8 @@ pub struct BatchCheck {
 impl BatchCheck {
     /// Records the table's `revision`. Returns whether a batch is unconfirmed.
     pub fn count(&mut self, revision: u64) -> bool {
-        self.changes = self
-            .changes
-            .saturating_add(revision - self.revision.min(revision));
+        let new_changes = revision.saturating_sub(self.revision);
+        self.changes = self.changes.saturating_add(new_changes);
         self.revision = revision;
         self.changes >= BATCH
     }
@@ -28,7 +27,7 @@ impl BatchCheck {
         self.checks += 1;
         let more = self.checks < CHECKS_MAX;
         if !more {
-            (self.changes, self.checks) = (0, 0);
+            self.end_batch();
         }
         more
     }
@@ -38,9 +37,14 @@ impl BatchCheck {
     pub fn is_over(&mut self) -> bool {
         let begun = self.checks > 0;
         if begun {
-            (self.changes, self.checks) = (0, 0);
+            self.end_batch();
         }
         begun
+    }
+
+    fn end_batch(&mut self) {
+        self.changes = 0;
+        self.checks = 0;
     }
 }
 

@@ -58,6 +58,7 @@ impl Checkpoints {
         if is_connected {
             self.round.get_or_insert_with(|| Round::new(cx, mark));
         }
+
         let until = cx.now + length + LINGER;
         let (highest, end) = self.wanted.unwrap_or((mark, until));
         self.wanted = Some((highest.max(mark), end.max(until)));
@@ -66,7 +67,7 @@ impl Checkpoints {
     /// The members that have not confirmed the running round.
     pub fn laggards(&self, cx: &Context) -> Vec<NodeName> {
         let members = self.round.iter().flat_map(|round| round.unconfirmed(cx));
-        let mut names: Vec<_> = members.filter_map(|it| cx.name_of(it)).collect();
+        let mut names: Vec<_> = members.filter_map(|member| cx.name_of(member)).collect();
         names.sort();
         names
     }
@@ -84,16 +85,19 @@ impl Checkpoints {
             self.round = None;
             return;
         };
+
         let round = self.round.get_or_insert_with(|| Round::new(cx, mark));
         if cx.table.changed_at() < round.began + BUSY_AFTER {
             return;
         }
+
         let (capable, older): (Vec<_>, Vec<_>) = round
             .unconfirmed(cx)
-            .partition(|&it| cx.supports(it, Capability::Checkpoints) == Some(true));
+            .partition(|&member| cx.supports(member, Capability::Checkpoints) == Some(true));
         for member in older.into_iter().take(ASKED_MAX) {
             prober.ping(cx, piggyback, member, Purpose::Scheduled);
         }
+
         round.question = MessageV2::Checkpoint(round.checkpoint(cx)).encode(cx.cluster);
         if round.queue.is_empty() {
             round.queue = capable;
@@ -103,35 +107,32 @@ impl Checkpoints {
 
     /// Asks the next members, up to the concurrency limit, and ends the round after the last answer.
     pub fn ask(&mut self, cx: &mut Context) {
-        let is_question = |it: &&Exchange| matches!(it, Exchange::Checkpoint { .. });
+        let is_question = |exchange: &&Exchange| matches!(exchange, Exchange::Checkpoint { .. });
         while cx.open_exchanges().filter(is_question).count() < ASKED_MAX
             && let Some(round) = &mut self.round
             && let Some(member) = round.queue.pop()
         {
             if let Some(to) = cx.address_of(member) {
-                let (exchange, began) = (cx.new_exchange_id(), round.began);
+                let exchange = cx.new_exchange_id();
+                let purpose = Exchange::Checkpoint { began: round.began };
                 let frames = vec![round.question.clone()];
-                cx.open_frames(
-                    exchange,
-                    Exchange::Checkpoint { began },
-                    to,
-                    frames,
-                    TIMEOUT,
-                );
+                cx.open_frames(exchange, purpose, to, frames, TIMEOUT);
             }
         }
-        let is_done = |it: &mut Round| it.queue.is_empty() && it.unconfirmed(cx).next().is_none();
+
+        let is_done =
+            |round: &mut Round| round.queue.is_empty() && round.unconfirmed(cx).next().is_none();
         if let Some(Round { mark, .. }) = self.round.take_if(is_done) {
             cx.notify(Notification::CheckpointReached(mark));
             self.reached = self.reached.max(Some(mark));
-            self.wanted.take_if(|it| it.0 <= mark);
-            self.round = self.wanted.map(|it| Round::new(cx, it.0));
+            self.wanted.take_if(|(highest, _)| *highest <= mark);
+            self.round = self.wanted.map(|(highest, _)| Round::new(cx, highest));
         }
     }
 
     /// Records that `member` has reached the checkpoint of the round that `began` then.
     pub fn on_reached(&mut self, cx: &Context, began: Instant, member: Target) {
-        if let Some(round) = self.round.as_mut().filter(|it| it.began == began)
+        if let Some(round) = self.round.as_mut().filter(|round| round.began == began)
             && cx.target(member.member) == Some(member)
         {
             round.confirmed.insert((member.member, member.generation));
@@ -166,16 +167,22 @@ impl Round {
     fn unconfirmed(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
         cx.awaited_members()
             .filter_map(|member| cx.target(member))
-            .filter(|it| !self.confirmed.contains(&(it.member, it.generation)))
-            .map(|it| it.member)
+            .filter(|target| !self.confirmed.contains(&(target.member, target.generation)))
+            .map(|target| target.member)
     }
 
     fn checkpoint(&self, cx: &Context) -> Checkpoint {
-        let now = listed(cx);
-        let changed = outer_join(&self.records, &now, |a, b| a.0.cmp(b.0))
+        let current = listed(cx);
+        let changed: Vec<_> = outer_join(&self.records, &current, |a, b| a.0.cmp(b.0))
             .filter(|[old, new]| old != new)
-            .filter_map(|[old, new]| Some((*old.or(new)?.0, new.and(old).map(|it| *it.1))));
-        let changed: Vec<_> = changed.take(CHECKPOINT_MEMBERS_MAX).collect();
+            .filter_map(|[old, new]| {
+                let (&member, _) = old.or(new)?;
+                let least = new.and(old).map(|(_, &least)| least);
+                Some((member, least))
+            })
+            .take(CHECKPOINT_MEMBERS_MAX)
+            .collect();
+
         Checkpoint {
             others: fingerprint_without(cx, &changed),
             changed: changed.into(),
@@ -185,21 +192,22 @@ impl Round {
 
 /// Answers a question if this node's table has reached the checkpoint.
 pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkpoint) {
-    let has = |member, least: Progress| {
-        cx.table
-            .get(member)
-            .map(|it| progress(&it.record))
-            .is_some_and(|held| {
-                let is_replaced = held.standing.forgotten
-                    || held.standing.instance() != least.standing.instance();
-                held.standing >= least.standing && (is_replaced || held.version >= least.version)
-            })
+    let has_reached = |member, least: Progress| {
+        let Some(entry) = cx.table.get(member) else {
+            return false;
+        };
+        let held = progress(&entry.record);
+        let is_replaced =
+            held.standing.forgotten || held.standing.instance() != least.standing.instance();
+        held.standing >= least.standing && (is_replaced || held.version >= least.version)
     };
+
     let is_reached = fingerprint_without(cx, &checkpoint.changed) == checkpoint.others
         && checkpoint
             .changed
             .iter()
-            .all(|&(member, least)| least.is_none_or(|it| has(member, it)));
+            .all(|&(member, least)| least.is_none_or(|least| has_reached(member, least)));
+
     let own = cx.target(cx.local.hash).filter(|_| is_reached);
     let reply = own.map(|own| MessageV2::CheckpointReached(own).encode(cx.cluster));
     cx.answer_frames(stream, Vec::from_iter(reply));
@@ -220,13 +228,13 @@ fn progress(record: &Record) -> Progress {
     }
     Progress {
         standing,
-        version: record.current_metadata().map(|it| it.version),
+        version: record.current_metadata().map(|metadata| metadata.version),
     }
 }
 
 fn fingerprint_without(cx: &Context, changed: &[(NameHash, Option<Progress>)]) -> Fingerprint {
     let hashes = changed
         .iter()
-        .filter_map(|it| Some(cx.table.get(it.0)?.listed_hash()));
+        .filter_map(|&(member, _)| Some(cx.table.get(member)?.listed_hash()));
     Fingerprint(hashes.fold(cx.table.fingerprint(), u64::wrapping_sub))
 }

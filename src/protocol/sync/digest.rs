@@ -49,6 +49,7 @@ pub fn differing(salt: Salt, table: &[RecordHash], theirs: &[BucketSum]) -> Vec<
             ids[place].push(id(salt, record));
         }
     }
+
     let named = ids
         .into_iter()
         .zip(0..)
@@ -72,6 +73,7 @@ pub fn compare_buckets(salt: Salt, table: &[RecordHash], buckets: &[Bucket]) -> 
             ids.extend_from_slice(&bucket.ids);
         }
     }
+
     let inside = table
         .iter()
         .filter(|(member, _)| named[bucket(salt, *member)]);
@@ -91,6 +93,7 @@ pub fn find(salt: Salt, table: &[RecordHash], ids: &[ShortId]) -> Vec<NameHash> 
 fn lacking(salt: Salt, table: impl Iterator<Item = RecordHash>, mut ids: Vec<ShortId>) -> Lacking {
     ids.sort_unstable();
     ids.dedup();
+
     let mut held = vec![false; ids.len()];
     let mut there = Vec::new();
     for (member, record) in table {
@@ -99,6 +102,7 @@ fn lacking(salt: Salt, table: impl Iterator<Item = RecordHash>, mut ids: Vec<Sho
             Err(_) => there.push(member),
         }
     }
+
     let mut here: Vec<ShortId> = ids
         .into_iter()
         .zip(held)

@@ -88,17 +88,22 @@ impl AntiEntropy {
         let Some(to) = cx.address_of(member) else {
             return self.abandon(cx, prober);
         };
+
         let stream = (path == Path::Streams).then(|| cx.new_exchange_id());
-        let granted = self.session.as_mut().is_some_and(|it| it.ask(ask, stream));
+        let granted = self
+            .session
+            .as_mut()
+            .is_some_and(|session| session.ask(ask, stream));
         if !granted {
             return self.abandon(cx, prober);
         }
+
         match stream {
             Some(stream) => {
                 let purpose = Exchange::Tables;
                 cx.open_exchange(stream, purpose, to, messages, TABLE_TIMEOUT);
             }
-            None => messages.iter().for_each(|it| cx.send(to, it)),
+            None => messages.iter().for_each(|message| cx.send(to, message)),
         }
         self.arm_timeout(cx);
     }
@@ -107,13 +112,15 @@ impl AntiEntropy {
         let Some(session) = &self.session else {
             return;
         };
+
         let contact = cx.contact(session.member);
         let round_trip = contact.and_then(|contact| contact.round_trip.mean());
         situation::note_if("sync-after-a-late-ack", || {
             round_trip > Some(5 * cx.config.probe_period)
         });
+
         // An ack that a paused peer sent late must not block all syncs for minutes.
-        let round_trip = round_trip.map(|it| it.min(cx.config.probe_period));
+        let round_trip = round_trip.map(|mean| mean.min(cx.config.probe_period));
         let patience = session.patience(round_trip) + 2 * cx.backoff.delay();
         cx.timers.set(Timer::Exchange, cx.now, patience);
     }
@@ -129,16 +136,23 @@ impl AntiEntropy {
 
     /// Treats the end of an unanswered stream as a timeout.
     pub fn on_stream_ended(&mut self, cx: &mut Context, prober: &mut Prober, stream: ExchangeId) {
-        if self.session.as_ref().is_some_and(|it| it.awaits(stream)) {
+        if self.awaits(stream) {
             self.on_timeout(cx, prober);
         }
     }
 
     /// Abandons the sync with an overloaded peer. The difference will show again with another.
     pub fn on_busy(&mut self, cx: &mut Context, prober: &mut Prober, stream: ExchangeId) {
-        if self.session.as_ref().is_some_and(|it| it.awaits(stream)) {
+        if self.awaits(stream) {
             self.abandon(cx, prober);
         }
+    }
+
+    /// Whether `stream` carries an open request of the running sync.
+    fn awaits(&self, stream: ExchangeId) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|session| session.awaits(stream))
     }
 
     /// Ends the sync as failed.
@@ -162,6 +176,7 @@ impl AntiEntropy {
         if session.moved == 0 {
             cx.stats.exchanges_needless += 1;
         }
+
         if session.moved >= BULK && session.follow_ups > 0 {
             self.trigger.follow_up = Some((session.member, session.follow_ups - 1));
             cx.timers.set(Timer::FollowUp, cx.now, FOLLOW_UP);
@@ -185,13 +200,12 @@ impl AntiEntropy {
         by: ReplySource,
         answer: &Difference,
     ) -> bool {
-        let Some(member) = self.session.as_ref().map(|session| session.member) else {
-            return false;
-        };
-        let address = cx.address_of(member);
         let Some(session) = &mut self.session else {
             return false;
         };
+
+        let member = session.member;
+        let address = cx.address_of(member);
         let from_partner = match by {
             ReplySource::Datagram(from) => member == answer.sender.member && address == Some(from),
             // Another member may have taken over the address, and then becomes the peer.
@@ -215,10 +229,12 @@ impl AntiEntropy {
         let Some(session) = &mut self.session else {
             return;
         };
+
         let had_cookie = session.cookie.replace(answer.cookie).is_some();
         let adopted_there = (answer.adopted as usize).min(session.sent);
         session.sent -= adopted_there;
         session.moved += adopted + adopted_there;
+
         match answer.advice {
             Advice::GoOn => self.reconcile(cx, prober, answer),
             Advice::ProveAddress if !had_cookie && session.path() == Path::Datagrams => {
@@ -242,13 +258,13 @@ impl AntiEntropy {
         if !answer.wanted.is_empty() || !answer.buckets.is_empty() {
             let table = record_hashes(cx);
             let mut lacking = digest::compare_buckets(salt, &table, &answer.buckets);
-            lacking
-                .there
-                .extend(digest::find(salt, &table, &answer.wanted));
+            let requested = digest::find(salt, &table, &answer.wanted);
+            lacking.there.extend(requested);
             if !lacking.there.is_empty() || !lacking.here.is_empty() {
                 self.send_delta(cx, prober, salt, &lacking.there, lacking.here);
             }
         }
+
         match &self.session {
             Some(session) if session.is_done() => self.finish(cx),
             Some(_) => self.arm_timeout(cx),
@@ -269,11 +285,12 @@ impl AntiEntropy {
             return;
         };
         session.sent += members.len();
+
         let path = session.path();
         if path == Path::Datagrams && wanted.len() <= WANTED_BY_DATAGRAM_MAX {
-            let parts = Parts::for_datagrams(cx.datagram_budget());
-            let parts = fill_parts(cx, parts, members, wanted.clone());
-            if let Some(parts) = parts.few(DATAGRAMS_MAX) {
+            let empty = Parts::for_datagrams(cx.datagram_budget());
+            let filled = fill_parts(cx, empty, members, wanted.clone());
+            if let Some(parts) = filled.few(DATAGRAMS_MAX) {
                 for part in parts {
                     let ask = Ask(cx.rngs.exchange.next_u32());
                     let delta = self.delta(cx, salt, ask, part, true);
@@ -282,6 +299,7 @@ impl AntiEntropy {
                 return;
             }
         }
+
         let ask = Ask(cx.rngs.exchange.next_u32());
         let parts = fill_parts(cx, Parts::for_frames(), members, wanted).all();
         let last = parts.len() - 1;

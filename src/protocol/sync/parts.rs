@@ -52,13 +52,14 @@ impl Parts {
     }
 
     fn part_for(&mut self, bytes: usize) -> &mut Part {
-        let full = |part: &Part| {
+        let is_full = |part: &Part| {
             let filled = part.bytes > 0 && part.bytes + bytes > self.room;
             filled || part.records.len() >= List::<(), 4096>::MAX
         };
-        if self.parts.last().is_none_or(full) {
+        if self.parts.last().is_none_or(is_full) {
             self.parts.push(Part::default());
         }
+
         let last = self.parts.len() - 1;
         let part = &mut self.parts[last];
         part.bytes += bytes;
@@ -102,11 +103,13 @@ pub fn table_frames(cx: &Context) -> Vec<Table> {
     for (_, entry) in cx.table.iter().filter(|(_, entry)| entry.listed) {
         parts.put_record(cx.record_update(entry));
     }
+
     let sender = cx.sender();
     let mut parts = parts.all();
     if parts[0].bytes > PROMPT_BYTES_MAX {
         parts.insert(0, Part::default());
     }
+
     let count = parts.len();
     parts
         .into_iter()

@@ -11,7 +11,7 @@ use crate::protocol::stats::Queue;
 use crate::time::nanos;
 use crate::wire::{
     self, Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, Message, Place, RetentionClaim,
-    Sender, ShortId, Summary,
+    ShortId, Summary,
 };
 
 /// The maximum number of concurrently served table streams.
@@ -32,6 +32,15 @@ struct Answer {
     retention: Option<RetentionClaim>,
 }
 
+/// The origin and size of a UDP request, which limit the size of its reply.
+#[derive(Clone, Copy, Debug)]
+struct DatagramRequest {
+    asker: NameHash,
+    from: SocketAddr,
+    bytes: usize,
+    cookie: Option<Cookie>,
+}
+
 /// The fields that all parts of a reply are built from.
 #[derive(Clone, Copy, Debug)]
 struct Heading {
@@ -49,6 +58,7 @@ impl AntiEntropy {
         }
         cx.observe_sender(&digest.sender);
         let retention = compare_retention(cx, &digest.extensions);
+
         let table = record_hashes(cx);
         let answer = match &digest.summary {
             Summary::Records(ids) => {
@@ -66,8 +76,9 @@ impl AntiEntropy {
                 ..Answer::default()
             },
         };
-        let request = (digest.sender, digest.ask, digest.cookie);
-        self.send_difference(cx, asked, request, answer);
+
+        let asker = digest.sender.member;
+        self.send_difference(cx, asked, asker, digest.ask, digest.cookie, answer);
     }
 
     /// Whether `delta` is within the limits. If so, merge its records and call
@@ -97,6 +108,7 @@ impl AntiEntropy {
                 return;
             }
         }
+
         let records = if delta.wanted.is_empty() {
             Vec::new()
         } else {
@@ -107,8 +119,8 @@ impl AntiEntropy {
             records,
             ..Answer::default()
         };
-        let request = (delta.sender, delta.ask, delta.cookie);
-        self.send_difference(cx, asked, request, answer);
+        let asker = delta.sender.member;
+        self.send_difference(cx, asked, asker, delta.ask, delta.cookie, answer);
     }
 
     /// Applies the stream limit, and the hashing budget to UDP requests for which the table
@@ -139,7 +151,9 @@ impl AntiEntropy {
         &self,
         cx: &mut Context,
         asked: RequestSource,
-        (asker, ask, cookie): (Sender, Ask, Option<Cookie>),
+        asker: NameHash,
+        ask: Ask,
+        cookie: Option<Cookie>,
         answer: Answer,
     ) {
         let extensions = retention_extensions(answer.retention);
@@ -150,6 +164,7 @@ impl AntiEntropy {
             adopted: answer.adopted,
             retention: answer.retention,
         };
+
         let mut parts = match asked {
             RequestSource::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget() - reserved),
             RequestSource::Stream(_) => Parts::for_frames(),
@@ -162,6 +177,7 @@ impl AntiEntropy {
         for entry in records.filter_map(|&member| cx.table.get(member)) {
             parts.put_record(cx.record_update(entry));
         }
+
         match asked {
             RequestSource::Stream(stream) => {
                 let messages = difference_messages(cx, parts.all(), heading, Advice::GoOn);
@@ -172,8 +188,13 @@ impl AntiEntropy {
                     cookie: self.cookie(cx, from, 0),
                     ..heading
                 };
-                let parts = parts.few(DATAGRAMS_MAX);
-                let messages = self.fit_datagrams(cx, parts, heading, (asker, from, bytes, cookie));
+                let request = DatagramRequest {
+                    asker,
+                    from,
+                    bytes,
+                    cookie,
+                };
+                let messages = self.fit_datagrams(cx, parts.few(DATAGRAMS_MAX), heading, request);
                 for message in messages {
                     cx.send(from, &message);
                 }
@@ -181,35 +202,38 @@ impl AntiEntropy {
         }
     }
 
-    /// The datagrams that answer a request of `bytes`: the parts, or advice to retry differently.
+    /// The datagrams that answer `request`: the parts, or advice to retry differently.
     fn fit_datagrams(
         &self,
         cx: &Context,
         parts: Option<Vec<Part>>,
         heading: Heading,
-        (asker, from, bytes, cookie): (Sender, SocketAddr, usize, Option<Cookie>),
+        request: DatagramRequest,
     ) -> Vec<Message> {
-        let recorded = cx.address_of(asker.member) == Some(from);
-        let shown = cookie.is_some_and(|cookie| {
+        let from = request.from;
+        let is_advertised = cx.address_of(request.asker) == Some(from);
+        let has_cookie = request.cookie.is_some_and(|cookie| {
             cookie == self.cookie(cx, from, 0) || cookie == self.cookie(cx, from, 1)
         });
-        let proven = recorded && (shown || cx.answered_recently(asker.member));
-        let small = |messages: &[Message]| {
+        let is_proven = is_advertised && (has_cookie || cx.answered_recently(request.asker));
+        let may_send = |messages: &[Message]| {
             let encoded = |message| wire::encode(cx.cluster, message).len();
-            proven || messages.iter().map(encoded).sum::<usize>() <= bytes
+            is_proven || messages.iter().map(encoded).sum::<usize>() <= request.bytes
         };
-        let can_prove = parts.is_some() && recorded && !shown;
+
+        let can_prove = parts.is_some() && is_advertised && !has_cookie;
         let whole = parts.map(|parts| difference_messages(cx, parts, heading, Advice::GoOn));
-        if let Some(whole) = whole.filter(|whole| small(whole)) {
+        if let Some(whole) = whole.filter(|whole| may_send(whole)) {
             return whole;
         }
+
         let advice = if can_prove {
             Advice::ProveAddress
         } else {
             Advice::UseStream
         };
-        let advice = difference_messages(cx, vec![Part::default()], heading, advice);
-        if small(&advice) { advice } else { Vec::new() }
+        let reply = difference_messages(cx, vec![Part::default()], heading, advice);
+        if may_send(&reply) { reply } else { Vec::new() }
     }
 
     /// The cookie for `address` in the time window `spans` before the current one. Echoing it
@@ -227,11 +251,12 @@ impl AntiEntropy {
         // Expire streams whose end the driver never reported.
         self.serving
             .retain(|_, since| now.since(*since) < TRANSFER_TIME_MAX);
-        let room = self.serving.len() < TABLES_SERVED_MAX;
-        if room {
+
+        let has_room = self.serving.len() < TABLES_SERVED_MAX;
+        if has_room {
             self.serving.insert(stream, now);
         }
-        room
+        has_room
     }
 
     /// Releases the state of an incoming stream.

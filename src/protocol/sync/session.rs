@@ -125,10 +125,12 @@ impl Session {
             }
             return true;
         }
-        let all = u32::try_from(PARTS_MAX).unwrap_or(u32::MAX);
-        if place.of == 0 || place.of > all || place.part >= place.of {
+
+        let parts_max = u32::try_from(PARTS_MAX).unwrap_or(u32::MAX);
+        if place.of == 0 || place.of > parts_max || place.part >= place.of {
             return false;
         }
+
         let fresh = open.heard & (1 << place.part) == 0;
         open.heard |= 1 << place.part;
         if open.heard.count_ones() >= place.of {
