@@ -110,7 +110,7 @@ const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 /// ```
 /// use std::time::Duration;
 /// use rumord::member::{Generation, NodeId};
-/// use rumord::protocol::{Bootstrap, Config, Identity, Input, Node, Outbox};
+/// use rumord::protocol::{Config, Effects, Identity, Input, Node, Startup};
 /// use rumord::time::Instant;
 ///
 /// let identity = Identity {
@@ -122,12 +122,14 @@ const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 ///     tags: Default::default(),
 ///     services: Vec::new(),
 /// };
-/// let start = Instant::ORIGIN;
-/// let mut node = Node::new(identity, Config::lan(), Bootstrap::Alone, 42, start)?;
-/// let mut outbox = Outbox::new();
+/// let since_epoch = Duration::from_secs(1_800_000_000);
+/// let startup = Startup::new(42, since_epoch);
+/// let mut effects = Effects::new();
+/// let mut node = Node::start(identity, Config::lan(), startup, Instant::ORIGIN, &mut effects)?;
+///
 /// let later = node.next_deadline();
-/// node.handle(later, Input::Deadline, &mut outbox);
-/// assert!(outbox.transmits.is_empty(), "alone, it has nobody to ping");
+/// node.handle_command(later, Input::Deadline.into(), &mut effects);
+/// assert!(effects.outbox.transmits.is_empty(), "alone, it has nobody to ping");
 /// assert!(node.next_deadline() > later);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

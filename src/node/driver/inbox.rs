@@ -121,6 +121,8 @@ impl Inbox {
         loop {
             let arrival = tokio::select! {
                 biased;
+                // The two kinds alternate, so that a health report does not wait behind all queued
+                // tags.
                 request = self.turns.next(), if !self.was_last_in_turn || self.arrivals.is_empty() => {
                     self.was_last_in_turn = true;
                     return Some(request);

@@ -106,6 +106,7 @@ pub(crate) fn log_member(event: &MemberEvent) {
         | EventKind::MemberForgotten
         | EventKind::Conflict
         | EventKind::Isolated => line!(warn),
+        // In a busy cluster, a higher level would make every member write a line for each change.
         _ if is_metadata_update(event) => line!(debug),
         _ => line!(info),
     }

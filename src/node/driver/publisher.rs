@@ -108,6 +108,8 @@ impl Publisher {
         services: ServiceCache,
     ) -> Self {
         let now = clock.now();
+        // Each node has its own range of indexes, so that a client behind a load balancer cannot
+        // resume on another node unnoticed.
         let base = cursor::base(&options.name, core.state().generation);
         let first = Snapshot {
             cluster: options.cluster.clone(),

@@ -40,6 +40,8 @@ impl Driver {
         self.waiters.await_leave(reply);
         self.is_metadata_final = true;
         self.expect_last_events();
+        // Local clients keep their last answer, so the node must refuse lookups that its own leave
+        // has emptied.
         self.publisher
             .authority()
             .begin_leave(&self.publisher.slot().load());

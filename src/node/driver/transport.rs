@@ -145,6 +145,7 @@ impl Transport {
     ) -> io::Result<Option<Input<'_>>> {
         let Received { bytes, from, to } = self.udp.try_receive(&mut self.buffer, now)?;
         let payload = &mut self.buffer[..bytes];
+        // The rate limit comes first, because examining a stranger's bytes takes time from members.
         if !self.rate_limiter.admit(from, now) || !self.checksums.admit(from, payload, now) {
             return Ok(None);
         }

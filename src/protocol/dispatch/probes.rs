@@ -339,6 +339,8 @@ impl Subsystems {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => self
                 .membership
                 .on_wrong_target(cx, &mut self.piggyback, &mut self.prober, &probe),
+            // A holder that has just taken a new generation answers as a wrong target, but its name
+            // is not free.
             Purpose::Admission(stream)
                 if self.lifecycle.is_name_holder(cx, stream, &answer.sender) =>
             {

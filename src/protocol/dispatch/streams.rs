@@ -34,6 +34,8 @@ impl Subsystems {
         if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
             return;
         }
+        // A silent node asks the joiner in turn even if it serves the request. Its only peer may
+        // have moved, and it would keep asking the old address.
         if let Message::Join(join) = &message
             && cx.is_silent()
         {

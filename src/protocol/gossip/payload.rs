@@ -170,7 +170,7 @@ impl Disseminator {
         payload.put_with(cx, member, update, Attachment { span, patch })
     }
 
-    /// Adds queued updates, most urgent first.
+    /// Adds queued updates, least transmitted first and then by urgency.
     pub(super) fn add_queued(&mut self, cx: &Context, payload: &mut Payload) {
         if self.queue.len() == 0 {
             return;

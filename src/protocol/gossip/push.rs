@@ -96,6 +96,8 @@ impl Disseminator {
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
             let is_origin = done.contains(&cx.local.hash);
             let mut sent = batch.iter().take(done.len());
+            // Verdicts also go to peers chosen without regard to zones. When most of a zone has
+            // failed, its few copies would reach only dead members.
             let peers = if sent.any(|&(member, form)| is_verdict_or_refutation(cx, member, form)) {
                 cx.verdict_peers(round, is_origin)
             } else {

@@ -23,7 +23,7 @@ const CHANGE_GAP: Duration = Duration::from_secs(2);
 const EXPIRY: Duration = Duration::from_secs(100);
 /// The maximum jump in the number of a forwarded report. Direct reports are not limited.
 const MISSED_MAX: u32 = 10_000;
-/// The base number of transmissions of a report, added again for each doubling of the cluster.
+/// The base number of transmissions of a report, and those added per doubling of the cluster.
 const TRANSMITS: u32 = 3;
 const TRANSMITS_PER_DOUBLING: u32 = 2;
 

@@ -58,6 +58,8 @@ impl Lifecycle {
             };
             cx.refuse(stream, code, None);
         } else if self.is_yielding(cx) {
+            // A refused clone may be listed as a join address. Admitting members would spread its
+            // later generation without a probe of the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
             self.self_join |= self.is_own_process(cx, &joiner.record);

@@ -255,6 +255,7 @@ impl Lifecycle {
             // A node without admission yields to an admitted one regardless of generations.
             let is_ready = cx.life == Life::Ready;
             let order = if is_ready { order } else { Ordering::Greater };
+            // A copy's ping can overtake the gossip that makes this node supersede the copy.
             if !self.outranks_copy(cx, &incoming) {
                 self.on_rival(cx, prober, membership, &incoming, order);
             }

@@ -59,7 +59,8 @@ impl Lifecycle {
 
     /// Tries every seed that is due.
     pub fn try_seeds(&mut self, cx: &mut Context) {
-        // The end of the download resumes this.
+        // Concurrent downloads of a large table would starve each other until all time out. The end
+        // of the download resumes this.
         if cx.is_downloading() {
             return cx.timers.cancel(Timer::Join);
         }
@@ -144,6 +145,7 @@ impl Lifecycle {
 
     /// Tries to join through `address` once. At most one such attempt starts per half period.
     fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
+        // A join that was queued during a download would fetch the same table again.
         if cx.now >= self.ask_at.max(self.conflict.return_at)
             && !cx.is_downloading()
             && self.seeds.discover(address, cx.now, true)
@@ -179,6 +181,8 @@ impl Lifecycle {
             return;
         };
         let has_peers = !cx.table.active().is_empty();
+        // Without the notice, a seed that is checking the name would look frozen, and this node
+        // could found a second cluster meanwhile.
         let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(address);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
@@ -255,6 +259,8 @@ impl Lifecycle {
                 self.send_join(cx, address, other);
                 self.arm_join(cx);
             }
+            // A NAT often does not route a host's public address back to it. A first seed that
+            // lists only itself must still become ready.
             None if is_own_address(cx, address) => self.on_reached_itself(cx, events, address),
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);

@@ -170,6 +170,8 @@ impl Lifecycle {
         member: NameHash,
         departure: Departure,
     ) {
+        // If the ack of a restart counted for the leave, this node could stop before its peers knew
+        // that it has left.
         let Some(leaving) = self.leaving.as_mut().filter(|it| it.departure == departure) else {
             situation::note("ack-of-a-replaced-restart");
             return;

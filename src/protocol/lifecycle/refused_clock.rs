@@ -57,6 +57,8 @@ impl Lifecycle {
 
     /// Whether to ask a member for an admission, because only that reveals a refusal.
     pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
+        // A seed may never send a join of its own. Its only sign of a refusal is then that no
+        // joiner probes it.
         let is_overdue = |at| cx.now.since(at) >= PROBED_PERIODS * cx.config.probe_period;
         self.refused_clock.is_current(cx)
             || (!self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue))
@@ -69,6 +71,8 @@ impl Lifecycle {
     /// Records a ping for this process.
     pub fn note_ping(&mut self, cx: &Context) {
         self.refused_clock.was_pinged = true;
+        // A ping counts as contact, because a node that a copy has displaced may get no ack for a
+        // while.
         self.note_contact(cx);
     }
 

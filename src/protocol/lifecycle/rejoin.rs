@@ -82,6 +82,8 @@ impl Lifecycle {
     /// them. A node gives up on them after [`RETURN_PATIENCE`], but only if it has found another
     /// member of that run and is not alone.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
+        // Neither time nor a new member shows that the former peers are gone. A key rotation
+        // without them would split the cluster.
         let is_back = self.peer_cache.has_met_stored() && !cx.table.active().is_empty();
         if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE) {
             return Vec::new();

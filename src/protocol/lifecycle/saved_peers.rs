@@ -46,6 +46,7 @@ impl Lifecycle {
             {
                 cx.restore_restart(member, (peer.generation, peer.node_id), left);
             }
+            // A crash leaves stale last-seen times, which must not cancel the wait.
             if last.peers == Peers::Running
                 && self.expects(member)
                 && peer.silence < cx.restart_grace() + SEEN_PERIOD

@@ -128,6 +128,7 @@ impl Seeds {
             }
             return true;
         }
+        // A DNS name whose addresses keep changing would otherwise fill the set for good.
         if self.addresses.len() >= JOIN_ADDRESSES_MAX && !self.make_room() {
             return false;
         }

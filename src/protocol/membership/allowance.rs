@@ -41,6 +41,8 @@ impl Membership {
         let (basis, silence) = match (suspicion, stall) {
             (Some(suspicion), _) if suspicion.is_gone => (AllowanceBasis::Gone, Duration::ZERO),
             (Some(suspicion), _) if suspicion.is_reported => (AllowanceBasis::Reported, minimum),
+            // Witnesses supply a report if anybody has one. A longer allowance would only keep a
+            // host that froze just after its start in discovery.
             (_, None) => (AllowanceBasis::Unknown, minimum),
             (_, Some(stall)) if stall <= cx.assumed_stall() => (AllowanceBasis::Steady, minimum),
             (_, Some(stall)) => (AllowanceBasis::Stalls, silence_explained_by(cx, stall)),

@@ -66,6 +66,7 @@ impl Membership {
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
+        // A node whose own timer is late draws no conclusion, because the delay may be its own.
         if punctuality == Punctuality::Late {
             suspicion.fall_back();
             let wait = probe::relay_timeout(cx, member);

@@ -510,6 +510,8 @@ impl Membership {
         member: NameHash,
         outcome: SuspicionOutcome,
     ) {
+        // The member's side of a partition may have reached verdicts meanwhile, which must be
+        // deferred.
         if outcome == SuspicionOutcome::Refuted && self.is_verdict_overdue(cx, member) {
             self.deferred.note_return(member, Absence::Long, cx.now);
         }

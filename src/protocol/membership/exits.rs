@@ -50,6 +50,8 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
+        // A refuted exit shows that something else, such as a proxy, can close this member's
+        // watches.
         let distrusted = self.exits.distrusted_until.get(&member) > Some(&cx.now);
         if distrusted || cx.in_maintenance(member) {
             return self.probe_early(cx, piggyback, prober, member);

@@ -184,7 +184,7 @@ impl Ledgers {
         self.make_room();
     }
 
-    /// Records a phi sample, subject to the sampling interval.
+    /// Records a phi sample, whether or not one is [due](Self::is_phi_due).
     pub fn note_phi(&mut self, member: NameHash, note: PhiNote) {
         let samples = &mut self.history(member).phi;
         samples.push(note);

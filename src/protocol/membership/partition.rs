@@ -222,6 +222,7 @@ impl Membership {
 pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
     let retention = cx.config.dead_retention;
     let periods = retention.div_duration_f64(cx.config.probe_period) as u64;
+    // A node that has run for less than the retention cannot have forgotten anybody.
     if cx.local.periods < periods {
         return false;
     }

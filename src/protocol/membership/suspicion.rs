@@ -156,6 +156,8 @@ impl Suspicion {
     #[must_use]
     pub fn is_disproved_by(&self, asked_at: Instant, stale: bool) -> bool {
         match self.suspected_at {
+            // An ack that was long under way shows only that the member was running when it was
+            // probed.
             Some(suspected_at) if stale && self.is_announced => asked_at >= suspected_at,
             _ => asked_at >= self.began,
         }

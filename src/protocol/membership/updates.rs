@@ -37,6 +37,7 @@ impl Membership {
         let entry = cx.table.get(incoming.member)?;
         let standing = incoming.standing(&entry.record.standing)?;
         let held = entry.record.standing;
+        // An incarnation far beyond the last one is refused, so that a refutation stays possible.
         if !held.incarnation.accepts(standing.incarnation) || !held.accepts_strikes(standing) {
             cx.reject(Rejection::Incarnation);
             return None;
@@ -72,6 +73,8 @@ impl Membership {
             return false;
         }
 
+        // Fingerprints do not cover the content of metadata, so no sync would repair a damaged
+        // copy.
         if cx.conflicts_with_table(&incoming.record) {
             self.report_conflict(cx, member, incoming);
         }
@@ -297,6 +300,7 @@ impl Membership {
         if new_instance || !after.status.is_active() {
             self.drop_loss_test(cx, member);
         }
+        // The name may be used again, and the old evidence must not explain the new member.
         if after.forgotten {
             self.ledgers.forget(member);
         }
@@ -310,6 +314,7 @@ impl Membership {
     /// off, so its own verdicts are doubtful.
     fn note_if_returned(&mut self, cx: &Context, member: NameHash, change: &Change) {
         let Some(before) = change.before else {
+            // After a cut that outlasts the dead retention, the other side's members look new.
             if partition::may_have_expired(cx, member) {
                 self.deferred.note_return(member, Absence::Long, cx.now);
             }

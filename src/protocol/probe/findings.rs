@@ -77,7 +77,8 @@ impl Findings {
 
     /// The tests for this round, given the maximum datagram size `largest`.
     fn inquiries(&self, round: u32, largest: u16) -> Vec<Inquiry> {
-        // TCP retransmits by itself, so one attempt is enough.
+        // TCP retransmits by itself, so the small TCP ping is sent once. The large one and the TCP
+        // call-back get one more attempt if they have not passed.
         let is_first = round == 0;
         let is_due = |has_passed: bool| is_first || (round == 2 && !has_passed);
         let tests = [

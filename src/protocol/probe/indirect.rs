@@ -234,6 +234,7 @@ pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rat
         Some(at) => Centiseconds::from_duration(cx.now.since(at)),
         None => Centiseconds::UNKNOWN,
     };
+    // A steady member gets the same allowance without a report, which saves bytes under heavy loss.
     let stall = cx.stall_of(member).filter(|_| cx.is_stalling(member));
     Nack {
         sender: cx.sender(),

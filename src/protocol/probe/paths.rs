@@ -417,8 +417,8 @@ const fn pace(way: Way) -> Duration {
     }
 }
 
-/// Whether a probe is due: after two consecutive misses, and periodically while the path is
-/// blocked.
+/// Whether a probe is due. A path is probed periodically while it has misses or a probe is wanted.
+/// Small datagrams need two consecutive misses.
 fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
     let run = &watched.runs[way as usize];
     let wanted = watched.wanted_until > now;

@@ -252,6 +252,7 @@ impl PendingProbes {
             probe.timed_out
                 && !probe.excused
                 && !probe.is_lost
+                // A member in a crash loop would otherwise make the network look lossy.
                 && probe.target == target
                 && probe.sent_at < proof
                 && probe.purpose.measures_loss()

@@ -197,6 +197,8 @@ impl Slot {
     /// The first slot after `done_until`. Jitter does not repeat a used slot. A member with an
     /// unknown phase is probed at once, and then every period until it answers.
     fn next_after(&self, done_until: Instant, period: u64) -> Instant {
+        // With a guessed phase, a member that crashes just after joining could go unprobed for
+        // seconds.
         let Some(start) = self.start else {
             return self.done.map_or(done_until, |at| later(at, period));
         };

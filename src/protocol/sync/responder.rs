@@ -211,6 +211,8 @@ impl AntiEntropy {
         request: DatagramRequest,
     ) -> Vec<Message> {
         let from = request.from;
+        // The source of a datagram can be forged, so only a proven address gets more bytes than it
+        // sent.
         let is_advertised = cx.address_of(request.asker) == Some(from);
         let has_cookie = request.cookie.is_some_and(|cookie| {
             cookie == self.cookie(cx, from, 0) || cookie == self.cookie(cx, from, 1)

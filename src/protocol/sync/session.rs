@@ -87,7 +87,8 @@ impl Session {
         self.tries < TRIES_MAX
     }
 
-    /// Drops the open requests and switches to TCP. Returns `false` if TCP is already in use.
+    /// Drops the open requests and switches to TCP, or starts the next attempt if TCP is already in
+    /// use. Returns `false` if no attempt is left.
     pub fn use_streams(&mut self) -> bool {
         self.tries = match self.path() {
             Path::Datagrams => DATAGRAM_TRIES,
@@ -102,7 +103,7 @@ impl Session {
         self.open.clear();
     }
 
-    /// Records a request. Returns `false` at the limit.
+    /// Records a request. Returns `false` if it exceeds the limit.
     pub fn ask(&mut self, ask: Ask, stream: Option<ExchangeId>) -> bool {
         self.requests += 1;
         self.open.push(Open {
