@@ -5,15 +5,12 @@ use std::fmt::Write as _;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use webpki::EndEntityCert;
+use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::{Decode, Tag, Tagged};
 
 /// Longest name that is taken from a certificate, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// The common name OID (2.5.4.3) and the DER string types accepted for it.
-const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
-const TEXTS: [u8; 3] = [0x0c, 0x13, 0x16];
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const OBJECT_IDENTIFIER: u8 = 0x06;
 
 /// The principal of a certificate that was verified: its first URI, else DNS name, else common
 /// name; without any, its fingerprint.
@@ -43,49 +40,41 @@ fn fingerprint(certificate: &[u8]) -> String {
 }
 
 /// The first common name of a subject: a list of sets of attributes, each a type and a value.
-fn common_name(mut subject: &[u8]) -> Option<&str> {
-    while let Some((SET, mut attributes, rest)) = element(subject) {
-        while let Some((SEQUENCE, attribute, others)) = element(attributes) {
-            let (kind, name, value) = element(attribute)?;
-            if kind == OBJECT_IDENTIFIER && name == COMMON_NAME {
-                let (kind, text, _) = element(value)?;
-                return TEXTS
-                    .contains(&kind)
-                    .then(|| std::str::from_utf8(text).ok())?;
-            }
-            attributes = others;
+///
+/// `x509_cert::name::Name` would refuse the whole subject if any attribute is a `UniversalString`.
+fn common_name(subject: &[u8]) -> Option<&str> {
+    let mut attributes = elements(subject, Tag::Set).flat_map(|set| elements(set, Tag::Sequence));
+    let value = attributes.find_map(|attribute| {
+        let (kind, value) = AnyRef::from_der_partial(attribute).ok()?;
+        (kind == AnyRef::from(&COMMON_NAME)).then_some(value)
+    })?;
+
+    let (text, _) = AnyRef::from_der_partial(value).ok()?;
+    match text.tag() {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String => {
+            str::from_utf8(text.value()).ok()
         }
-        subject = rest;
+        _ => None,
     }
-    None
 }
 
-/// Splits the first DER element into tag, content and remaining input. Elements of 64 KiB or more
-/// are not supported.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&kind, bytes) = bytes.split_first()?;
-    let (&first, bytes) = bytes.split_first()?;
-    let long = usize::from(first.saturating_sub(0x80));
-    let (length, bytes) = match long {
-        0 if first < 0x80 => (usize::from(first), bytes),
-        1 | 2 => {
-            let (digits, bytes) = bytes.split_at_checked(long)?;
-            let length = digits
-                .iter()
-                .fold(0, |sum, &byte| sum << 8 | usize::from(byte));
-            (length, bytes)
-        }
-        _ => return None,
-    };
-    let (content, rest) = bytes.split_at_checked(length)?;
-    Some((kind, content, rest))
+/// The contents of the leading DER elements that have `tag`.
+fn elements(mut der: &[u8], tag: Tag) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (element, rest) = AnyRef::from_der_partial(der).ok()?;
+        der = rest;
+        (element.tag() == tag).then(|| element.value())
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+    use rcgen::{CertificateParams, DnType, DnValue, KeyPair, SanType};
 
     use super::*;
+
+    const SEQUENCE: u8 = 0x30;
+    const SET: u8 = 0x31;
 
     fn certificate(common: Option<&str>, names: Vec<SanType>) -> CertificateDer<'static> {
         let mut params = CertificateParams::default();
@@ -132,10 +121,35 @@ mod tests {
     }
 
     #[test]
+    fn only_the_string_type_of_the_common_name_matters() {
+        let universal = DnValue::UniversalString("alice".try_into().unwrap());
+        for (common, expected) in [
+            (DnValue::Utf8String("zoë".into()), Some("zoë")),
+            (
+                DnValue::PrintableString("alice".try_into().unwrap()),
+                Some("alice"),
+            ),
+            (DnValue::Ia5String("a@b".try_into().unwrap()), Some("a@b")),
+            (DnValue::TeletexString("alice".try_into().unwrap()), None),
+            (DnValue::BmpString("alice".try_into().unwrap()), None),
+            (universal.clone(), None),
+        ] {
+            let mut params = CertificateParams::default();
+            let subject = &mut params.distinguished_name;
+            subject.remove(DnType::CommonName);
+            subject.push(DnType::OrganizationName, universal.clone());
+            subject.push(DnType::CommonName, common);
+            let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+
+            assert_eq!(name_of(signed.der()).as_deref(), expected);
+        }
+    }
+
+    #[test]
     fn truncated_subject_has_no_name() {
         let whole = [
             &[SET, 0x0a, SEQUENCE, 0x08, 0x06, 3][..],
-            &COMMON_NAME,
+            COMMON_NAME.as_bytes(),
             b"\x0c\x01a",
         ]
         .concat();
