@@ -114,6 +114,7 @@ impl UserEvents {
         if event.delivery != Delivery::AtLeastOnce {
             return false;
         }
+
         let late = cx.now + cx.config.event_link / 2;
         if let Some(held) = self.collections.get_mut(&series)
             && held.upto >= event.sequence
@@ -126,6 +127,7 @@ impl UserEvents {
             }
             return false;
         }
+
         let links = self.tree_depth(cx).saturating_sub(hop.into());
         let mut bits = HolderSet::default();
         bits.begin(cx.table.fingerprint(), cx.table.alive(), None);
@@ -136,8 +138,9 @@ impl UserEvents {
             due: Some(cx.now + cx.config.event_link * links),
             expires: cx.now + cx.config.event_link * COLLECTION_LINKS,
         };
+
         if self.collections.len() >= COLLECTIONS_MAX && !self.collections.contains_key(&series) {
-            let oldest = self.collections.iter().min_by_key(|(_, it)| it.expires);
+            let oldest = self.collections.iter().min_by_key(|(_, held)| held.expires);
             if let Some(oldest) = oldest.map(|(&series, _)| series) {
                 self.collections.remove(&oldest);
                 cx.count_dropped(Queue::EventCollections);
@@ -157,18 +160,20 @@ impl UserEvents {
 
     /// Sends the sets that are due and ends expired collections.
     pub(super) fn send_sets(&mut self, cx: &mut Context) {
-        if self
-            .pending_acks
-            .collecting
-            .is_some_and(|it| it.until <= cx.now)
-        {
+        let collecting = self.pending_acks.collecting;
+        if collecting.is_some_and(|own| own.until <= cx.now) {
             self.end_collection(cx);
         }
-        let (now, table) = (cx.now, cx.table.fingerprint());
-        self.collections.retain(|_, it| it.expires > now);
-        let due = |it: &Collection| it.due.is_some_and(|due| due <= now);
-        let due = self.collections.iter().filter(|(_, it)| due(it));
-        let due: Vec<Series> = due.map(|(&series, _)| series).collect();
+        self.collections.retain(|_, held| held.expires > cx.now);
+
+        let due: Vec<Series> = self
+            .collections
+            .iter()
+            .filter(|(_, held)| held.due.is_some_and(|due| due <= cx.now))
+            .map(|(&series, _)| series)
+            .collect();
+
+        let table = cx.table.fingerprint();
         let mut sets: SortedMap<NameHash, Vec<AckSet>> = SortedMap::new();
         for series in due {
             self.rebase_collection(cx, series, table);
@@ -176,6 +181,7 @@ impl UserEvents {
             let Some(collection) = self.collections.get_mut(&series) else {
                 continue;
             };
+
             collection.due = None;
             let held = collection.bits.held();
             for (parent, sent) in &mut collection.parents {
@@ -187,6 +193,7 @@ impl UserEvents {
                 }
             }
         }
+
         if matches!(cx.life, Life::Ready) {
             for (parent, sets) in sets {
                 self.send_ack_sets(cx, parent, sets);
@@ -241,6 +248,7 @@ impl UserEvents {
         let Some(to) = cx.address_of(member) else {
             return;
         };
+
         let mut heads = own.iter().chain(sets.iter().map(|set| &set.head));
         let last_event = heads
             .rfind(|head| head.origin == member)
@@ -312,6 +320,7 @@ impl UserEvents {
         for set in acks.sets.iter() {
             self.on_ack_set(cx, set);
         }
+
         self.end_if_collected(cx);
         self.settle_if_needed(cx);
     }
@@ -350,16 +359,18 @@ impl UserEvents {
         };
         // Indexes into a different table are meaningless.
         let Some(received) = received else { return };
+
         if own {
             let members: Vec<_> = received
                 .indices()
-                .filter_map(|it| cx.member_at(it))
+                .filter_map(|index| cx.member_at(index))
                 .collect();
             for by in members {
                 self.note_acknowledged(cx, (series.generation, set.head.upto), by);
             }
             return;
         }
+
         self.rebase_collection(cx, series, cx.table.fingerprint());
         let late = cx.now + cx.config.event_link / 2;
         if let Some(collection) = self.collections.get_mut(&series)

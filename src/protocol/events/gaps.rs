@@ -168,7 +168,9 @@ impl UserEvents {
         if self.sequencer.is_blocked(series) {
             return None;
         }
-        let (active, dead) = (cx.table.active().len(), cx.table.dead().len());
+
+        let active = cx.table.active().len();
+        let dead = cx.table.dead().len();
         let origin_is_up = cx.table.is_active(series.origin);
         let running = origin_is_up && !has_ended(cx, series);
         let blocking = self.sequencer.is_blocking(series);
@@ -178,6 +180,7 @@ impl UserEvents {
         let elapsed = |since: Option<Instant>, timeout: Duration| {
             since.is_some_and(|at| cx.now.since(at) >= timeout)
         };
+
         let upto = match denials.first {
             Some(first) => first - 1,
             // The origin has not sent these events; skipping them would drop its future ones.
@@ -186,15 +189,17 @@ impl UserEvents {
             // The origin may yet return with them, and waiting delays nothing.
             None => return None,
         };
+
         // A running origin retains its events for as long as a typical member does. A restarted one
         // may have lost them, so only the word of every member ends the search early.
         let certain = denials.by_origin
             && (denials.members >= active + dead || (running && denials.members >= DENIALS_MIN));
+
         let cutoff = Moment::before(cx.now, cx.config.event_retention);
         let expired = self
             .sequencer
             .ages(series)
-            .and_then(|it| it.last_before(cutoff));
+            .and_then(|ages| ages.last_before(cutoff));
         let silent = self
             .fetches
             .count_silent(&FetchKey::of(&series.event(0)), expired >= Some(upto));
@@ -205,6 +210,7 @@ impl UserEvents {
         situation::note_if("search-outlasts-its-timeout", || {
             !searched && elapsed(stall.denied_at, DENIED_TIMEOUT)
         });
+
         let lost = certain
             || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
             || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
@@ -317,8 +323,11 @@ impl UserEvents {
         let Some(gaps) = gaps.filter(|_| accept_sender(cx, &news.sender)) else {
             return;
         };
-        let (member, generation) = (news.sender.member, news.sender.generation);
-        let (mut echo, mut confirmed) = (Vec::new(), false);
+
+        let member = news.sender.member;
+        let generation = news.sender.generation;
+        let mut echo = Vec::new();
+        let mut confirmed = false;
         for gap in gaps {
             if gap.origin == cx.local.hash {
                 self.gaps.reported.insert((gap, member));
@@ -335,6 +344,7 @@ impl UserEvents {
                 confirmed |= by.replace(generation) != Some(generation);
             }
         }
+
         self.send_gaps(cx, member, echo);
         if confirmed {
             self.send_gap_report(cx, member);
