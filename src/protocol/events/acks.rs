@@ -262,7 +262,11 @@ impl UserEvents {
             own: own.into(),
             sets: sets.into(),
         };
-        if !samples.is_empty() && cx.supports(member, Capability::Reverts) == Some(true) {
+        // An origin of unknown version may drop this form and ask again, but must not miss the run.
+        let takes_samples = cx
+            .supports(member, Capability::Reverts)
+            .unwrap_or(run.is_some());
+        if takes_samples && !samples.is_empty() {
             let frame = MessageV2::SampledAcks((samples.into(), acks)).encode(cx.cluster);
             self.send_frame(cx, to, MessageKind::EventAcks, frame);
         } else {
