@@ -281,12 +281,16 @@ impl Driver {
             return;
         };
 
-        let mut notifications = self.core.call(now, Command::SetAddress(address));
-        match notifications.pop() {
-            Some(Notification::AddressSet(Err(error))) => {
-                tracing::warn!(%address, %error, "cannot change the advertised address");
-            }
-            _ => self.advertised.adopt(address, reason),
+        let notifications = self.core.call(now, Command::SetAddress(address));
+        let error = notifications
+            .iter()
+            .find_map(|notification| match notification {
+                Notification::AddressSet(outcome) => outcome.as_ref().err(),
+                _ => None,
+            });
+        match error {
+            Some(error) => tracing::warn!(%address, %error, "cannot change the advertised address"),
+            None => self.advertised.adopt(address, reason),
         }
         self.route(notifications);
     }
