@@ -43,11 +43,10 @@ fn fingerprint(certificate: &[u8]) -> String {
 ///
 /// `x509_cert::name::Name` would refuse the whole subject if any attribute is a `UniversalString`.
 fn common_name(subject: &[u8]) -> Option<&str> {
-    let mut attributes = elements(subject, Tag::Set).flat_map(|set| elements(set, Tag::Sequence));
-    let value = attributes.find_map(|attribute| {
-        let (kind, value) = AnyRef::from_der_partial(attribute).ok()?;
-        (kind == AnyRef::from(&COMMON_NAME)).then_some(value)
-    })?;
+    let (_, value) = elements(subject, Tag::Set)
+        .flat_map(|set| elements(set, Tag::Sequence))
+        .map_while(|attribute| AnyRef::from_der_partial(attribute).ok())
+        .find(|(kind, _)| *kind == AnyRef::from(&COMMON_NAME))?;
 
     let (text, _) = AnyRef::from_der_partial(value).ok()?;
     match text.tag() {
