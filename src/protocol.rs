@@ -188,8 +188,8 @@ impl Node {
         self.cx.swap_effects(effects);
     }
 
-    /// Handles `input` at `now` and appends its consequences to `outbox`. This is
-    /// [`handle_command`](Node::handle_command) without [`Notification`]s.
+    /// Handles `input` at `now` and appends its consequences to `outbox`. Prefer
+    /// [`handle_command`](Node::handle_command), which also reports [`Notification`]s.
     pub fn handle(&mut self, now: Instant, input: Input<'_>, outbox: &mut Outbox) {
         let mut effects = Effects {
             outbox: std::mem::take(outbox),
