@@ -185,6 +185,7 @@ fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
         .push((name(9), Duration::from_secs(number.into())));
     view.restarting
         .push((name(9), Duration::from_secs(number.into())));
+    view.in_maintenance.clone_from(&view.restarting);
     execute(Command::ExpectScaleDowns);
     execute(Command::RestoreView(&view));
     execute(Input::Remember { members: &[] }.into());

@@ -105,4 +105,6 @@ pub struct LastView {
     pub ephemeral: Vec<(NodeName, Duration)>,
     /// The members that had announced a restart, each with the rest of its grace period.
     pub restarting: Vec<(NodeName, Duration)>,
+    /// The members that were down for maintenance, each with the silence at which its window ends.
+    pub in_maintenance: Vec<(NodeName, Duration)>,
 }

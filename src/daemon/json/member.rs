@@ -85,10 +85,13 @@ impl<'a> api::UserTags<'a> {
 impl<'a> api::Maintenance<'a> {
     /// The member's active maintenance window, if any.
     pub(crate) fn new(member: &'a MemberView) -> Option<Self> {
-        let lease = member.metadata.as_deref()?.maintenance.as_ref()?;
+        let reason = match member.stored {
+            true => "",
+            false => &member.metadata.as_deref()?.maintenance.as_ref()?.reason,
+        };
         Some(api::Maintenance {
             until: timestamp(member.maintenance_until?),
-            reason: Cow::from(&lease.reason),
+            reason: Cow::from(reason),
         })
     }
 }

@@ -63,6 +63,7 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
     if let Some(view) = view {
         write_limits(transaction, "ephemeral", &view.ephemeral)?;
         write_limits(transaction, "restarting", &view.restarting)?;
+        write_limits(transaction, "maintenance", &view.in_maintenance)?;
     }
     Ok(())
 }
@@ -119,12 +120,14 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let peers = PEERS.iter().find(|entry| Some(entry.1) == peers.as_deref());
     let ephemeral = read_limits(connection, "ephemeral")?;
     let restarting = read_limits(connection, "restarting")?;
+    let in_maintenance = read_limits(connection, "maintenance")?;
 
     Ok(LastRun {
         view: peers.map(|&(peers, _)| LastView {
             peers,
             ephemeral,
             restarting,
+            in_maintenance,
             forgotten: forgotten.lines().filter_map(parse_peer).collect(),
             left: left.lines().filter_map(|line| line.parse().ok()).collect(),
         }),
@@ -169,6 +172,7 @@ mod tests {
             forgotten: vec![parse_peer("n3 [::1]:7480 1 2 3").unwrap()],
             ephemeral: vec![("n4".parse().unwrap(), Duration::from_secs(10))],
             restarting: vec![("n5".parse().unwrap(), Duration::from_millis(1500))],
+            in_maintenance: vec![("n6".parse().unwrap(), Duration::from_secs(600))],
         };
         let run = LastRun {
             view: Some(view),

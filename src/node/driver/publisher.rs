@@ -441,7 +441,11 @@ impl Publisher {
                 .checked_sub(member.silence)
                 .unwrap_or(SystemTime::UNIX_EPOCH);
             if member.stored {
-                members.push(rows::stored(&member, last_seen));
+                let window_end = core.saved_maintenance_end(&member.name);
+                members.push(MemberView {
+                    maintenance_until: window_end.map(|at| clock.wall_time(at)),
+                    ..rows::stored(&member, last_seen)
+                });
             }
             remembered.push(Remembered {
                 name: member.name,

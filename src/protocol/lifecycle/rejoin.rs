@@ -126,6 +126,7 @@ impl Lifecycle {
     /// Updates the cache and probes some of its addresses. Runs once per period.
     pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober) {
         self.expire_ephemeral_peers(cx);
+        self.expire_saved_windows(cx);
         self.cache_expiring_members(cx);
         self.prune_cache(cx);
         if self.peer_cache.is_empty() || cx.life == Life::Leaving {

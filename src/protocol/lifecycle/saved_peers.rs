@@ -6,6 +6,8 @@
 //!
 //! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
 //! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
+//!
+//! A peer that was down for maintenance keeps its window, so that its absence raises no alert.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +30,8 @@ pub(super) struct SavedPeers {
     grace_ends_at: Instant,
     /// The retention of each ephemeral peer.
     ephemeral: BTreeMap<NameHash, Duration>,
+    /// The end of each maintenance window, and the peer's silence at that time.
+    windows: BTreeMap<NameHash, (Instant, Duration)>,
 }
 
 impl Lifecycle {
@@ -54,7 +58,17 @@ impl Lifecycle {
                 restarting.push(member);
             }
         }
+
+        let in_maintenance = by_member(&last.in_maintenance);
+        let windows = peers.iter().filter_map(|peer| {
+            let member = peer.name.hash();
+            let limit = *in_maintenance.get(&member)?;
+            let ends_at = cx.now + limit.checked_sub(peer.silence)?;
+            Some((member, (ends_at, limit)))
+        });
+
         self.saved_peers = SavedPeers {
+            windows: windows.collect(),
             restored_at: cx.now,
             restarting,
             grace_ends_at: cx.now + cx.restart_grace(),
@@ -147,33 +161,62 @@ impl Lifecycle {
         }
     }
 
+    /// The end of the maintenance window that `member` had in the last run.
+    pub fn saved_window_end(&self, member: NameHash) -> Option<Instant> {
+        let &(ends_at, _) = self.saved_peers.windows.get(&member)?;
+        Some(ends_at)
+    }
+
+    /// Drops the saved maintenance windows that have ended, or whose member is listed again.
+    pub(super) fn expire_saved_windows(&mut self, cx: &mut Context) {
+        let windows = &mut self.saved_peers.windows;
+        let before = windows.len();
+        windows.retain(|&member, (ends_at, _)| cx.now < *ends_at && is_missing(cx, member));
+        if windows.len() < before {
+            cx.table.note_seen_change();
+        }
+    }
+
     /// Adds the time limits of the current peers to the `view` that is saved for the next run.
     pub(super) fn with_time_limits(&self, cx: &Context, view: LastView) -> LastView {
-        let (mut ephemeral, mut restarting) = (Vec::new(), Vec::new());
+        let mut ephemeral = Vec::new();
+        let mut restarting = Vec::new();
+        let mut in_maintenance = Vec::new();
         for &member in cx.table.active().iter().chain(cx.table.dead()) {
-            let metadata = cx
-                .table
-                .get(member)
-                .and_then(|it| it.record.current_metadata());
-            let named = |limit| Some((cx.name_of(member)?, limit));
+            let Some(entry) = cx.table.get(member) else {
+                continue;
+            };
+            let named = |limit| (entry.record.name.clone(), limit);
+            let metadata = entry.record.current_metadata();
+
             ephemeral.extend(
                 metadata
-                    .and_then(|it| it.ephemeral_retention())
-                    .and_then(named),
+                    .and_then(|metadata| metadata.ephemeral_retention())
+                    .map(named),
             );
-            restarting.extend(cx.restart_grace_left(member).and_then(named));
+            restarting.extend(cx.restart_grace_left(member).map(named));
+            if entry.shown_status() == Status::Suspect
+                && let Some(ends_at) = cx.lease_end(member, cx.now)
+            {
+                in_maintenance.push(named(ends_at.since(entry.since)));
+            }
         }
-        let missing = self
-            .saved_peers
-            .ephemeral
-            .iter()
-            .filter(|it| is_missing(cx, *it.0));
-        ephemeral.extend(missing.filter_map(|(&member, &retention)| {
-            Some((self.peer_cache.get(member)?.name.clone(), retention))
-        }));
+
+        let if_missing = |member, limit| {
+            let peer = self.peer_cache.get(member)?;
+            is_missing(cx, member).then(|| (peer.name.clone(), limit))
+        };
+        for (&member, &retention) in &self.saved_peers.ephemeral {
+            ephemeral.extend(if_missing(member, retention));
+        }
+        for (&member, &(_, limit)) in &self.saved_peers.windows {
+            in_maintenance.extend(if_missing(member, limit));
+        }
+
         LastView {
             ephemeral,
             restarting,
+            in_maintenance,
             ..view
         }
     }

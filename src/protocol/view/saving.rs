@@ -75,6 +75,12 @@ impl Node {
         self.subsystems.piggyback.events.event_marks()
     }
 
+    /// The end of the maintenance window of a member that only an earlier run has seen.
+    #[must_use]
+    pub fn saved_maintenance_end(&self, name: &NodeName) -> Option<Instant> {
+        self.subsystems.lifecycle.saved_window_end(name.hash())
+    }
+
     /// The time for which `name` has been known under its current node id, to be restored in a later
     /// run.
     #[must_use]

@@ -1,6 +1,7 @@
 //! The state of an agent while it departs, and when it starts again.
 
 use rustix::process::Signal;
+use support::problems::await_problem;
 use support::tools::clean;
 use support::{Agent, Cluster, all_alive, member, poll};
 
@@ -68,6 +69,30 @@ fn lists_of_all_services_wait_for_the_slowest_restart() {
     for path in lists {
         agents[1].wait_for_status(path, 200);
     }
+}
+
+#[test]
+fn a_joint_restart_reports_a_dead_host_but_not_one_in_maintenance() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents: [_; 5] = cluster.start();
+    clean(&agents[3].command_line("maintenance on --for 1h"));
+    agents[3..].iter_mut().for_each(Agent::kill);
+    poll("the suspicion", || {
+        let members = agents[0].json("/v1/members");
+        (member(&members, "n4")["status"] == "suspect").then_some(())
+    });
+
+    for agent in &mut agents[..3] {
+        agent.signal(Signal::USR2);
+        agent.wait_for_end();
+    }
+    (0..3).for_each(|index| cluster.restart(&mut agents[..3], index));
+    all_alive(&agents[..3]);
+
+    await_problem(&agents[0], "member-dead", "n5");
+    let problems = agents[0].json("/v1/problems").to_string();
+    assert!(!problems.contains("n4"), "{problems}");
+    assert!(member(&agents[0].json("/v1/members"), "n4")["maintenance"].is_object());
 }
 
 #[test]

@@ -125,3 +125,25 @@ fn a_joint_restart_awaits_the_member_only_if_it_was_running() {
         assert_eq!(world.process(first).node.awaits_restarts(), is_awaited);
     }
 }
+
+#[test]
+fn a_window_outlasts_joint_restarts_but_not_its_end() {
+    let (mut world, member, mut nodes) = in_maintenance(3);
+    let name = world.process(member).name.clone();
+    let has_window = |world: &World, id| {
+        let node = &world.process(id).node;
+        node.saved_maintenance_end(&name).is_some()
+    };
+    world.fail_host(member);
+
+    for _ in 0..2 {
+        world.run_for(seconds(200.0));
+        nodes.iter().for_each(|&id| world.exit(id));
+        nodes = Vec::from_iter(nodes.iter().map(|&id| restart(&mut world, id, &nodes)));
+    }
+    world.run_for(seconds(190.0));
+    assert!(nodes.iter().all(|&id| has_window(&world, id)));
+
+    world.run_for(seconds(20.0));
+    assert!(!nodes.iter().any(|&id| has_window(&world, id)));
+}
