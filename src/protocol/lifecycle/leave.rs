@@ -54,11 +54,14 @@ impl Leaving {
         // A member that restarts fetches its table from one that stays, and learns of the leave that way.
         let stays = |&member: &NameHash| cx.table.is_active(member) && !is_between_runs(cx, member);
         let is_known = self.acknowledged.iter().any(stays);
-        let is_skipped = |member| match self.departure {
-            Departure::Leave => is_known && is_between_runs(cx, member),
-            Departure::Restart | Departure::Unannounced => cx.has_exited(member),
+        let is_skipped = |member| {
+            let is_off = cx.is_off_for_maintenance(member);
+            match self.departure {
+                Departure::Leave => is_known && (is_off || is_between_runs(cx, member)),
+                Departure::Restart | Departure::Unannounced => is_off || cx.has_exited(member),
+            }
         };
-        let is_needed = |member| cx.is_awaited(member) && !is_skipped(member);
+        let is_needed = |member| cx.table.is_active(member) && !is_skipped(member);
 
         self.expected
             .retain(|member| !is_skipped(*member) || self.acknowledged.contains(member));

@@ -112,6 +112,22 @@ fn a_departure_reports_the_events_that_the_member_lacks() {
 }
 
 #[test]
+fn a_leave_waits_for_the_member_if_no_other_can_tell_it() {
+    let (mut world, member, others) = in_maintenance(2);
+    let leaver = others[0];
+    let cut = world.partition(&[member]);
+    world.run_for(seconds(8.0));
+    world.leave(leaver, seconds(5.0));
+    world.run_for(seconds(1.0));
+    assert_eq!(completed(&world, leaver), None);
+
+    cut.into_iter().for_each(|rule| world.lift(rule));
+    world.run_for(seconds(3.5));
+    assert_eq!(completed(&world, leaver), Some((1, 1)));
+    assert_eq!(world.status(member, leaver), Some(Status::Left));
+}
+
+#[test]
 fn a_joint_restart_awaits_the_member_only_if_it_was_running() {
     for (downtime, is_awaited) in [(8.0, false), (0.0, true)] {
         let (mut world, member, nodes) = in_maintenance(3);
