@@ -44,6 +44,7 @@ mod traffic;
 mod updates;
 
 use super::context::Context;
+use super::probe::Prober;
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
@@ -142,8 +143,11 @@ impl Membership {
     }
 
     /// Records that UDP has shown `member` to be running, directly or through a relay.
-    pub fn note_udp_from(&mut self, cx: &Context, member: NameHash) {
-        self.host_loss.on_heard(cx, member);
+    pub fn note_udp_from(&mut self, cx: &Context, prober: &Prober, member: NameHash) {
+        // A firewall may block only one direction or one path, and its misses are no packet loss.
+        if !prober.is_udp_blocked(member) {
+            self.host_loss.on_heard(cx, member);
+        }
     }
 
     /// The number of open suspicions.

@@ -37,7 +37,7 @@ impl Subsystems {
                 self.on_message(cx, from, payload.len(), message);
 
                 if let Some(sender) = cx.current_sender {
-                    self.membership.note_udp_from(cx, sender);
+                    self.membership.note_udp_from(cx, &self.prober, sender);
                 }
             }
         }

@@ -133,3 +133,13 @@ fn blocked_udp_is_no_packet_loss() {
         assert_eq!(reporters(&mut world, 150), []);
     }
 }
+
+#[test]
+fn udp_that_is_blocked_in_one_direction_is_no_packet_loss() {
+    let (mut world, nodes) = settled(1, 4);
+    let rules = [nodes[2], nodes[3]].map(|id| world.deafen(id, Carried::Datagrams));
+    assert_eq!(reporters(&mut world, 150), []);
+
+    rules.into_iter().for_each(|rule| world.lift(rule));
+    assert_eq!(reporters(&mut world, 60), []);
+}
