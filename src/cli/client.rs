@@ -18,6 +18,7 @@ use ureq::http::{HeaderValue, Method, Response};
 use ureq::{Agent, Body};
 use zeroize::Zeroizing;
 
+pub(super) use self::reread::Affinity;
 use self::reread::Source;
 use super::auth::{Auth, HEADING};
 use super::local::{LocalAgent, Warn};
@@ -173,10 +174,14 @@ impl Target {
     /// Like [`Target::client`], for a command that may outlast its credentials. The client reads them
     /// again after a failure.
     pub(super) fn rereading_client(&self) -> Result<Client, Failure> {
+        self.client_with(Affinity::SameAgent)
+    }
+
+    /// Like [`Target::rereading_client`], with a choice of the agents that changed settings may lead to.
+    pub(super) fn client_with(&self, affinity: Affinity) -> Result<Client, Failure> {
+        let source = || Arc::new(Source::new(self.clone(), affinity));
         Ok(Client {
-            source: self
-                .can_reread()
-                .then(|| Arc::new(Source::new(self.clone()))),
+            source: self.can_reread().then(source),
             ..self.client()?
         })
     }

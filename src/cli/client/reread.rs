@@ -8,18 +8,27 @@ use super::{Client, Endpoint, Request, Target};
 use crate::cli::{EXIT_UNREACHABLE, Failure};
 use crate::daemon::credentials::secret::Secret;
 
+/// The agents that a client may use after its settings have changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Affinity {
+    SameAgent,
+    AnyAgent,
+}
+
 /// The origin of a client's address and credentials.
 #[derive(Debug)]
 pub(super) struct Source {
     target: Target,
+    affinity: Affinity,
     /// The endpoint of the last request that the agent has authorized.
     accepted: ArcSwapOption<Endpoint>,
 }
 
 impl Source {
-    pub(super) fn new(target: Target) -> Self {
+    pub(super) fn new(target: Target, affinity: Affinity) -> Self {
         Source {
             target,
+            affinity,
             accepted: ArcSwapOption::empty(),
         }
     }
@@ -41,7 +50,11 @@ impl Source {
 
         // The command has printed any warnings about the settings at its start.
         match self.target.endpoint(|_| {}) {
-            Ok(endpoint) if self.is_same_agent(&endpoint) => client.endpoint.store(endpoint.into()),
+            Ok(endpoint)
+                if self.affinity == Affinity::AnyAgent || self.is_same_agent(&endpoint) =>
+            {
+                client.endpoint.store(endpoint.into())
+            }
             Ok(_) => {}
             Err(unusable) => {
                 let cause = client

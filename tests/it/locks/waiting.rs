@@ -1,5 +1,6 @@
 //! How `rumord lock` waits for the lock and the agent, and how long it holds on.
 
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use axum::http::{StatusCode, Uri};
@@ -7,7 +8,7 @@ use axum::routing::post;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::locks::{Api, Wrapper};
-use support::{Agent, binary, poll};
+use support::{Agent, Lines, Process, binary, poll};
 
 use super::start_group;
 
@@ -226,4 +227,39 @@ async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
     assert_eq!(waiter.exit_code(), Some(75));
     let released = releases.try_recv().expect("a release");
     assert!(released.ends_with("&token=41"), "{released}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_holder_follows_its_settings_to_a_new_address() {
+    let (cluster, mut agents) = start_group();
+    let point_to = |agent: &Agent| {
+        cluster
+            .dir
+            .write("rumord.toml", &format!("http = '{}'", agent.http))
+    };
+    let mut command = binary::command();
+    command.args([
+        "lock",
+        "job",
+        "--wait",
+        "2m",
+        "--config",
+        &point_to(&agents[3]),
+    ]);
+    // The command outlasts its first lease.
+    command.args([
+        "--ttl",
+        "15s",
+        "--",
+        "sh",
+        "-c",
+        "echo started; sleep 16; exit 7",
+    ]);
+    let mut holder = Process::spawn(command.stdout(Stdio::piped()));
+    Lines::of(&mut holder.stdout).wait_for("the command", |line| line.contains("started"));
+
+    point_to(&agents[0]);
+    agents[3].kill();
+    assert_eq!(holder.wait_for_end().code(), Some(7));
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::cli::Failure;
-use crate::cli::client::{Answer, Client, Request, Target};
+use crate::cli::client::{Affinity, Answer, Client, Request, Target};
 use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
@@ -41,7 +41,8 @@ pub(super) struct Holder {
 impl Holder {
     pub(super) fn new(target: &Target, identity: Identity) -> Result<Self, Failure> {
         Ok(Holder {
-            client: target.rereading_client()?,
+            // Every agent can renew a lease, and the command stops if none does.
+            client: target.client_with(Affinity::AnyAgent)?,
             identity,
         })
     }
