@@ -388,7 +388,7 @@ groups:
           runbook: "`rumord doctor` names it, and `rumord history --member NAME` shows when."
 
       - alert: RumordHostImpaired
-        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing|packet-loss"}) > 0 unless on (job, kind) (rumord_problems{kind="udp-sends-failing"} and on (job) rumord:partitioned)
+        expr: max by (job, instance, kind) (rumord_problems{kind=~"agent-stalling|udp-sends-failing"}) > 0 unless on (job, kind) (rumord_problems{kind="udp-sends-failing"} and on (job) rumord:partitioned)
         for: 1m
         labels:
           severity: warning
@@ -396,6 +396,26 @@ groups:
           summary: "The host of {{ $labels.instance }} impairs its agent ({{ $labels.kind }})"
           description: "Other members may suspect it or declare it dead."
           runbook: "`rumord doctor` on the host shows the error and what to check."
+
+      - alert: RumordPacketLoss
+        expr: count by (job) (rumord_problems{kind="packet-loss"} > 0)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Members of {{ $labels.job }} lose packets"
+          description: "{{ $value }} of them lose probes to most of their peers. The cause is a host, or a link that several share."
+          runbook: "Query `rumord_problems{kind='packet-loss'} > 0` for the hosts, and run `rumord doctor` there."
+
+      - alert: RumordLoopbackAddress
+        expr: max by (job) (rumord_problems{kind="loopback-address"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} advertises a loopback address"
+          description: "Other hosts cannot reach it or its services."
+          runbook: "`rumord doctor` names the member and the setting to change."
 
       - alert: RumordCertificateExpiring
         expr: max by (job, instance) (last_over_time(rumord_problems{kind=~"certificate-.*"}[1d])) > 0

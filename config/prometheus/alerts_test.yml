@@ -400,17 +400,40 @@ tests:
   - interval: 30s
     input_series:
       - {series: 'rumord_problems{job="rumord", instance="a", kind="packet-loss"}', values: 0 1 0 0 1x30}
+      - {series: 'rumord_problems{job="rumord", instance="b", kind="packet-loss"}', values: 0 1 0 0 1x30}
+      - {series: 'rumord_problems{job="rumord", instance="c", kind="packet-loss"}', values: 0x34}
     alert_rule_test:
       - eval_time: 90s
-        alertname: RumordHostImpaired
+        alertname: RumordPacketLoss
       - eval_time: 14m
         alertname: RumordHostImpaired
+      - eval_time: 14m
+        alertname: RumordPacketLoss
         exp_alerts:
-          - exp_labels: {severity: warning, job: rumord, instance: a, kind: packet-loss}
+          - exp_labels: {severity: warning, job: rumord}
             exp_annotations:
-              summary: "The host of a impairs its agent (packet-loss)"
-              description: "Other members may suspect it or declare it dead."
-              runbook: "`rumord doctor` on the host shows the error and what to check."
+              summary: "Members of rumord lose packets"
+              description: "2 of them lose probes to most of their peers. The cause is a host, or a link that several share."
+              runbook: "Query `rumord_problems{kind='packet-loss'} > 0` for the hosts, and run `rumord doctor` there."
+
+  - interval: 30s
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="loopback-address"}', values: 0 1 0 0 1x30}
+      - {series: 'rumord_problems{job="rumord", instance="b", kind="loopback-address"}', values: 0 1 0 0 1x30}
+      - {series: 'rumord_problems{job="rumord", instance="c", kind="loopback-address"}', values: 0x34}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RumordLoopbackAddress
+      - eval_time: 14m
+        alertname: RumordHostImpaired
+      - eval_time: 14m
+        alertname: RumordLoopbackAddress
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "A member of rumord advertises a loopback address"
+              description: "Other hosts cannot reach it or its services."
+              runbook: "`rumord doctor` names the member and the setting to change."
 
   - interval: 30s
     input_series:

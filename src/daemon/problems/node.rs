@@ -56,7 +56,8 @@ pub(in crate::daemon) fn packet_loss(share: f64) -> Finding {
             "{:.0} % of its recent UDP probes of running members went unanswered",
             100.0 * share
         ),
-        "check its network card and link; if those peers report this too, the fault may be theirs",
+        "check its network card and link; if those peers report this too, the fault may be theirs, or \
+         in the network between them",
     )
 }
 
