@@ -117,16 +117,10 @@ impl View {
             true => Status::Alive,
             false => member.status,
         };
-        let known = self
-            .members
-            .iter()
-            .filter(|member| !member.isolated_verdict);
+        let hidden = self.members.iter().filter(|member| member.isolated_verdict);
         Observation {
             candidates: self.candidates(selection, status_of),
-            coverage: match self.is_of_an_isolated_agent() {
-                true => Coverage::Only(known.map(|member| member.name.clone()).collect()),
-                false => Coverage::All,
-            },
+            coverage: Coverage::Except(hidden.map(|member| member.name.clone()).collect()),
         }
     }
 
@@ -260,6 +254,19 @@ mod tests {
             assert_eq!(tracker.update(view.observe(&web)).len(), count);
             assert_eq!(view.instances(&web), []);
         }
+    }
+
+    #[cfg(feature = "tower")]
+    #[test]
+    fn endpoints_drop_a_member_that_an_isolated_agent_has_forgotten() {
+        let web = Selection::all().with_service("web");
+        let mut tracker = crate::node::Tracker::new(web.clone());
+        let mut view = read(BODY.as_bytes(), "here").expect("a table");
+        assert_eq!(tracker.update(view.observe(&web)).len(), 1);
+
+        view.members.remove(0);
+        assert!(view.is_of_an_isolated_agent());
+        assert_eq!(tracker.update(view.observe(&web)), []);
     }
 
     #[test]

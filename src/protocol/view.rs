@@ -507,6 +507,15 @@ impl Node {
         self.subsystems.lifecycle.forgetting(&self.cx, name)
     }
 
+    /// The members of which the table holds only a tombstone.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn forgotten_members(&self) -> impl Iterator<Item = &NodeName> {
+        let entries = self.cx.table.iter().map(|(_, entry)| entry);
+        entries
+            .filter(|entry| entry.is_forgotten())
+            .map(|entry| &entry.record.name)
+    }
+
     /// Whether this node is still looking for the members of its cluster, as after a restart. Until
     /// then its table may lack running members.
     #[must_use]

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::sync::{Notify, watch};
 
 use super::directory::{Directory, Topic};
-use crate::member::{ServiceIndex, Tags};
+use crate::member::{NodeName, ServiceIndex, Tags};
 use crate::node::{Authority, Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
@@ -20,6 +20,8 @@ pub(crate) struct View {
     pub(super) directory: Arc<Directory>,
     /// Whether the node answers lookups.
     pub(crate) is_serving: bool,
+    /// See [`Authority::forgotten`].
+    pub(crate) forgotten: Arc<[NodeName]>,
     /// Whether a list of all services would omit those of a restarting peer.
     #[cfg(feature = "daemon")]
     pub(crate) awaits_restarts: bool,
@@ -104,6 +106,7 @@ impl Views {
             awaits_restarts: self.authority.awaits_restarts(&snapshot),
             snapshot,
             is_serving,
+            forgotten: self.authority.forgotten(),
             directory: Arc::clone(&state.directory),
         }
     }

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{MemberView, Readiness, Snapshot};
+use crate::member::NodeName;
 use crate::node::error::StopCause;
 use crate::protocol::{ClusterView, Node};
 
@@ -21,6 +22,8 @@ struct State {
     ends_with_process: bool,
     /// This node's row as it was before its leave.
     withdrawn: Option<MemberView>,
+    /// Empty unless the node is alone.
+    forgotten: Arc<[NodeName]>,
 }
 
 impl Authority {
@@ -31,6 +34,10 @@ impl Authority {
         if core.awaits_restarts() {
             state.partial_until = Some(index);
         }
+        state.forgotten = match core.view() {
+            ClusterView::Alone => core.forgotten_members().cloned().collect(),
+            _ => Arc::default(),
+        };
     }
 
     /// Must be called with the `latest` snapshot before a leave withdraws anything.
@@ -81,6 +88,11 @@ impl Authority {
     #[cfg(feature = "status")]
     pub(crate) fn withdrawn(&self) -> Option<MemberView> {
         self.lock().withdrawn.clone()
+    }
+
+    /// The members that a node which is alone knows to be gone, unlike the others that it does not list.
+    pub(crate) fn forgotten(&self) -> Arc<[NodeName]> {
+        Arc::clone(&self.lock().forgotten)
     }
 
     fn view(&self, snapshot: &Snapshot) -> ClusterView {

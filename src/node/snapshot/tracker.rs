@@ -23,6 +23,8 @@ pub(crate) struct Observation {
 pub(crate) enum Coverage {
     All,
     Only(BTreeSet<NodeName>),
+    #[cfg(all(feature = "follower", feature = "tower"))]
+    Except(BTreeSet<NodeName>),
 }
 
 /// Combines successive observations.
@@ -50,6 +52,10 @@ impl Tracker {
             Coverage::Only(known) => self
                 .candidates
                 .retain(|old| !known.contains(&old.found.member)),
+            #[cfg(all(feature = "follower", feature = "tower"))]
+            Coverage::Except(hidden) => self
+                .candidates
+                .retain(|old| hidden.contains(&old.found.member)),
         }
 
         let kept = BTreeSet::from_iter(self.candidates.iter().map(|old| old.found.member.clone()));
@@ -79,13 +85,20 @@ impl Snapshot {
             candidates: self.cached_candidates(selection, status_of, cache),
             coverage: match authority.may_deny(self) {
                 true => Coverage::All,
-                false => Coverage::Only(self.known_members().cloned().collect()),
+                false => Coverage::Only(
+                    self.known_members(&authority.forgotten())
+                        .cloned()
+                        .collect(),
+                ),
             },
         }
     }
 
-    /// The members whose rows are reliable even if the table is incomplete.
-    pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
+    /// The members whose rows are reliable even if the table is incomplete, and the `forgotten` ones.
+    pub(crate) fn known_members<'a>(
+        &'a self,
+        forgotten: &'a [NodeName],
+    ) -> impl Iterator<Item = &'a NodeName> {
         let is_known = |member: &&MemberView| match member.status {
             Status::Dead => false,
             Status::Suspect if self.node.isolated => false,
@@ -95,5 +108,6 @@ impl Snapshot {
             .iter()
             .filter(is_known)
             .map(|member| &member.name)
+            .chain(forgotten)
     }
 }

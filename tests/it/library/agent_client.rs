@@ -102,6 +102,23 @@ async fn an_isolated_agent_changes_only_its_own_instances() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_member_that_an_isolated_agent_forgets_is_removed() {
+    let agents: [Agent; 4] = Cluster::new(&[]).start();
+    run(&agents[1], "service add web --port 2");
+    run(&agents[2], "service add web --port 3");
+    let service = client(&agents[0]).follow_service(&web());
+    await_ports(&service, &[2, 3]).await;
+
+    for peer in &agents[1..] {
+        peer.signal(Signal::STOP);
+    }
+    agents[0].wait_for("the isolation", |table| count(table, "dead") == 3);
+    run(&agents[0], "forget n2 --force");
+    await_ports(&service, &[3]).await;
+    assert!(!service.is_current());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_list_outlasts_the_agent_and_the_loss_of_its_state() {
     for signal in [Signal::TERM, Signal::KILL] {
         let cluster = Cluster::new(&[]);

@@ -127,6 +127,18 @@ async fn an_isolation_revives_no_instance_and_delays_no_local_change() {
     await_ports(&service, &[3]).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_member_is_removed_while_the_isolation_lasts() {
+    let network = TestNetwork::new(1);
+    let (client, service, _backends) = start(&network).await;
+    network.partition(&["client"], &BACKENDS);
+    sleep(MINUTE).await;
+
+    client.peer("n2").unwrap().force_forget().await.unwrap();
+    await_ports(&service, &[1, 3]).await;
+    assert!(!service.is_current());
+}
+
 #[cfg(feature = "tower")]
 #[tokio::test(start_paused = true)]
 async fn endpoints_outlast_an_isolation_but_not_a_leave() {

@@ -254,7 +254,8 @@ impl Selection {
             return Ok(());
         }
         output.text(r#""known_members":"#)?;
-        output.list(view.snapshot.known_members().map(NodeName::as_str).map(Ok))?;
+        let known = view.snapshot.known_members(&view.forgotten);
+        output.list(known.map(NodeName::as_str).map(Ok))?;
         output.text(",")
     }
 
