@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use rumord_scenario::{Fault, Timeline};
+use rumord_scenario::{Fault, Kind, Timeline};
 
 /// The longest outage that must not cause a death: the `lan` pause tolerance minus the time to
 /// inject and lift a fault.
@@ -12,6 +12,8 @@ const VERDICT_AFTER: Duration = Duration::from_secs(3);
 /// The grace period for a node with a new identity, which is admitted only once its predecessor is
 /// dead.
 const VERDICT_AFTER_RESTART: Duration = Duration::from_secs(12);
+/// The time in which a resumed agent reads its queued datagrams, which depends on its share of the CPU.
+const QUEUE_READ_WITHIN: Duration = Duration::from_secs(15);
 /// Outages closer together than this are merged.
 const MERGE_GAP: Duration = Duration::from_millis(1500);
 
@@ -53,6 +55,16 @@ impl Outages {
     /// Records the end of the fault with this index.
     pub fn end(&mut self, place: usize) {
         self.all[place].to = SystemTime::now();
+    }
+
+    /// The end of a pause whose datagrams `observer` may still be reading at `time`.
+    pub fn recent_resumption(&self, observer: usize, time: SystemTime) -> Option<SystemTime> {
+        let is_pause =
+            |fault: &Fault| matches!(fault.kind, Kind::Stop {}) && fault.nodes.contains(&observer);
+        let pauses = self.all.iter().filter(|outage| is_pause(&outage.fault));
+        pauses
+            .map(|pause| pause.to)
+            .rfind(|&end| (end..=end + QUEUE_READ_WITHIN).contains(&time))
     }
 
     /// Whether an outage justifies `observer` declaring `member` dead at `time`.

@@ -146,9 +146,17 @@ impl Account {
         let outages = outages.unwrap_or_else(PoisonError::into_inner);
         let tail = node.tail();
         let unexcused = tail.deaths.iter().filter(|death| {
-            !index(&death.member).is_some_and(|member| {
-                outages.excuse(stage.timeline, node.number - 1, member, death.time)
-            })
+            let observer = node.number - 1;
+            let is_justified_at = |time| {
+                index(&death.member)
+                    .is_some_and(|member| outages.excuse(stage.timeline, observer, member, time))
+            };
+
+            // A peer's verdict can wait in the socket of a paused agent. The agent's own verdicts cannot.
+            let is_told = death.entry["evidence"]["rule"] == "told";
+            let resumed = outages.recent_resumption(observer, death.time);
+            let was_queued = is_told && resumed.is_some_and(is_justified_at);
+            !is_justified_at(death.time) && !was_queued
         });
         let told = unexcused.map(|death| {
             let at = stage.seconds() - death.time.elapsed().unwrap_or_default().as_secs_f64();
