@@ -15,7 +15,7 @@ use std::time::SystemTime;
 use self::row::Difference;
 pub(super) use self::row::Row;
 pub(crate) use self::topic::Topic;
-use crate::member::{Distance, Site, Status, Tags};
+use crate::member::{Distance, NodeName, Site, Status, Tags};
 use crate::node::{MemberView, ServiceCache};
 
 /// The number of removed services and members whose index is remembered.
@@ -28,6 +28,8 @@ pub(crate) struct Directory {
     /// Whether a service or a member that is missing here may exist all the same.
     pub(super) is_partial: bool,
     pub(super) withdrawn: Option<Arc<Withdrawn>>,
+    /// The members that are known to be gone although the table is partial.
+    pub(super) forgotten: Arc<[NodeName]>,
     cache: ServiceCache,
     /// This node's tags as of its last move. The rows' distances are measured from their site.
     origin: Tags,

@@ -20,8 +20,6 @@ pub(crate) struct View {
     pub(super) directory: Arc<Directory>,
     /// Whether the node answers lookups.
     pub(crate) is_serving: bool,
-    /// See [`Authority::forgotten`].
-    pub(crate) forgotten: Arc<[NodeName]>,
     /// Whether a list of all services would omit those of a restarting peer.
     #[cfg(feature = "daemon")]
     pub(crate) awaits_restarts: bool,
@@ -82,6 +80,7 @@ impl Views {
             if let Some(own) = self.authority.withdrawn() {
                 directory.set_withdrawn(own);
             }
+            directory.forgotten = self.authority.forgotten();
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
             let is_same_view =
                 directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);
@@ -106,7 +105,6 @@ impl Views {
             awaits_restarts: self.authority.awaits_restarts(&snapshot),
             snapshot,
             is_serving,
-            forgotten: self.authority.forgotten(),
             directory: Arc::clone(&state.directory),
         }
     }
@@ -117,6 +115,11 @@ impl Views {
 }
 
 impl View {
+    /// See [`Snapshot::known_members`].
+    pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
+        self.snapshot.known_members(&self.directory.forgotten)
+    }
+
     /// Every member with its tags and services.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &ServiceIndex)> {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);

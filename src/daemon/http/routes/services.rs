@@ -254,8 +254,7 @@ impl Selection {
             return Ok(());
         }
         output.text(r#""known_members":"#)?;
-        let known = view.snapshot.known_members(&view.forgotten);
-        output.list(known.map(NodeName::as_str).map(Ok))?;
+        output.list(view.known_members().map(NodeName::as_str).map(Ok))?;
         output.text(",")
     }
 
