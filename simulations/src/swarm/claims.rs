@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::{EventRange, EventRef, Record, Status};
+use rumord::member::{EventRange, EventRef, NodeName, Record, Status};
 use rumord::protocol::{Event, EventCount};
 use rumord::situation;
 use rumord::time::Instant;
@@ -27,6 +27,10 @@ struct Departure {
     timeout_at: Instant,
     /// The number of the node's events that have been searched for the completion.
     searched: usize,
+    /// Whether the handover had ended at the last check.
+    is_announced: bool,
+    /// The members that have returned since then. Like dead ones, they fetch the events from a holder.
+    latecomers: BTreeSet<NodeName>,
 }
 
 impl Claims {
@@ -36,6 +40,8 @@ impl Claims {
         self.departures.entry(leaver.id).or_insert(Departure {
             timeout_at: leaver.clock.local(now) + timeout,
             searched: leaver.events.len(),
+            is_announced: false,
+            latecomers: BTreeSet::new(),
         });
     }
 
@@ -53,10 +59,21 @@ impl Claims {
         for (&id, departure) in &mut self.departures {
             let leaver = world.process(id);
             let searched = std::mem::replace(&mut departure.searched, leaver.events.len());
+            let was_announced =
+                std::mem::replace(&mut departure.is_announced, !leaver.node.state().ready);
+
             for (_, event) in &leaver.events[searched..] {
+                if let Event::Member(change) = event
+                    && was_announced
+                    && change.from == Some(Status::Dead)
+                    && change.to.is_active()
+                {
+                    situation::note("member-returns-after-the-handover");
+                    departure.latecomers.insert(change.member.clone());
+                }
                 if let Event::LeaveCompleted { acknowledged, .. } = *event {
                     let early = departure.timeout_at.since(leaver.clock.local(world.now()));
-                    check_handover(world, leaver, early, sent)?;
+                    check_handover(world, leaver, early, &departure.latecomers, sent)?;
                     check_announcement(world, leaver, early, acknowledged)?;
                 }
             }
@@ -148,6 +165,7 @@ fn check_handover(
     world: &World,
     leaver: &Process,
     early: Duration,
+    latecomers: &BTreeSet<NodeName>,
     sent: &[Sent],
 ) -> Result<(), Failure> {
     let others = || world.processes().filter(|it| it.name != leaver.name);
@@ -171,6 +189,7 @@ fn check_handover(
         let lacks = |member: &Process| {
             lists(leaver, member)
                 && status(member).is_some_and(Status::is_active)
+                && !latecomers.contains(&member.name)
                 && !others().any(|it| {
                     it.name == member.name
                         && (has(it, event) || (lists(leaver, it) && is_settled(it)))
