@@ -65,6 +65,11 @@ impl Ages {
         covering.map(|it| (it.0, it.1.age_ms(now))).collect()
     }
 
+    /// Whether the event `sequence` has an age.
+    pub fn covers(&self, sequence: u64) -> bool {
+        self.0.last().is_some_and(|&(upto, _)| sequence <= upto)
+    }
+
     /// The last event that is known to precede `moment`.
     pub fn last_before(&self, moment: Moment) -> Option<u64> {
         let older = self.0.iter().take_while(|it| it.1 < moment);

@@ -224,6 +224,12 @@ impl UserEvents {
 
     /// Whether `series` precedes the first start, because a later one of its origin began before it.
     pub(super) fn was_never_owed(&self, cx: &Context, series: Series) -> bool {
+        // The origin's clock may have gone back, so a holder's ages outweigh the order of generations.
+        // Events that those ages place before the first start have been skipped already.
+        if self.sequencer.arrived_with_ages(series) {
+            return false;
+        }
+
         let later = self.sequencer.started_after(series);
         let mut later = later.map(|generation| Series::new(series.origin, generation));
         later.any(|it| may_exist(cx, it) && self.last_before_start(cx, it).is_some())
@@ -245,11 +251,17 @@ mod tests {
         (state, cx)
     }
 
-    /// States the age of the origin's first event, and returns whether it is then delivered.
-    fn is_delivered(state: &mut UserEvents, cx: &mut Context, age: u64, known_for: u64) -> bool {
+    /// States the age of the first event of the origin's `generation`.
+    fn state_age(
+        state: &mut UserEvents,
+        cx: &mut Context,
+        generation: u64,
+        age: u64,
+        known_for: u64,
+    ) {
         let ages = SeriesAges {
-            origin: event(9, 1).origin.clone(),
-            generation: Generation(9),
+            origin: event(generation, 1).origin.clone(),
+            generation: Generation(generation),
             ages: vec![(1, 1000 * age)].into(),
         };
         let stated = EventAges {
@@ -259,6 +271,11 @@ mod tests {
             renumbered: None,
         };
         state.take_ages(cx, &stated);
+    }
+
+    /// States the age of the origin's first event, and returns whether it is then delivered.
+    fn is_delivered(state: &mut UserEvents, cx: &mut Context, age: u64, known_for: u64) -> bool {
+        state_age(state, cx, 9, age, known_for);
         state.accept(cx, &event(9, 1), member(1));
         cx.take_events() == [Event::User(event(9, 1))]
     }
@@ -315,5 +332,26 @@ mod tests {
         state.accept(&mut cx, &event(8, 1), member(1));
         assert!(state.has(&series(8).event(1)));
         assert_eq!(cx.take_events(), []);
+    }
+
+    #[test]
+    fn a_lower_generation_leaves_a_gap_only_if_a_holder_says_that_it_is_young() {
+        // A peer that has skipped the event itself counts the age from that moment.
+        for (age, is_held, is_missed) in [(10, true, true), (700, true, false), (10, false, false)]
+        {
+            let (mut state, mut cx) = newcomer(&[]);
+            assert!(!is_delivered(&mut state, &mut cx, 600, 0));
+
+            state_age(&mut state, &mut cx, 8, age, 0);
+            if is_held {
+                state.accept(&mut cx, &event(8, 1), member(1));
+            }
+            state.skip_overtaken(&mut cx, series(8), 1);
+
+            let first = series(8).event(1);
+            let gap = is_missed.then_some(Event::UserMissed { first, last: 1 });
+            assert!(state.has(&first));
+            assert_eq!(cx.take_events(), Vec::from_iter(gap), "{age} s, {is_held}");
+        }
     }
 }

@@ -256,6 +256,7 @@ impl UserEvents {
         } else if self.is_obsolete(cx, series) {
             Offered::Obsolete
         } else if self.is_overtaken(cx, series) {
+            self.sequencer.note_late(reference);
             Offered::Late
         } else if self.write_window.as_ref().is_some_and(WriteWindow::is_full) {
             situation::note("write-window-is-full");

@@ -70,6 +70,8 @@ struct Progress {
     /// Whether the origin has renumbered the last events. Copies with the old numbers may still be
     /// in transit, so nothing is buffered.
     is_renumbered: bool,
+    /// Whether an event with a stated age has arrived too late for delivery.
+    arrived_with_ages: bool,
     ages: Ages,
 }
 
@@ -212,6 +214,23 @@ impl Sequencer {
     pub fn note_age(&mut self, event: &EventRef, age: Duration, now: Instant) {
         let ages = &mut self.track(Series::of(event)).ages;
         ages.note(event.sequence, age, now);
+    }
+
+    /// Records that `event` has arrived after a later series of its origin started.
+    pub fn note_late(&mut self, event: &EventRef) {
+        if let Some(progress) = self.series.get_mut(&Series::of(event))
+            && progress.ages.covers(event.sequence)
+        {
+            situation::note("late-event-has-an-age");
+            progress.arrived_with_ages = true;
+        }
+    }
+
+    /// Whether a [late](Self::note_late) event of `series` had a stated age.
+    pub fn arrived_with_ages(&self, series: Series) -> bool {
+        self.series
+            .get(&series)
+            .is_some_and(|progress| progress.arrived_with_ages)
     }
 
     /// The known ages of the events of `series`.
