@@ -62,7 +62,9 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                 print_stderr(&format!("warning: {}", escape(&warning)));
             }
             paths.iter().chain(&config.link.paths).try_for_each(|path| {
-                let verdict = match config.skipped.count_in(path) {
+                let external = config.definitions.external.values();
+                let waiting = external.filter(|file| file.starts_with(path)).count();
+                let verdict = match config.skipped.count_in(path) + waiting {
                     0 => "ok".into(),
                     skipped => format!("incomplete: {} skipped", count(skipped, "part")),
                 };

@@ -320,7 +320,7 @@ fn read_files(
 ) -> Result<RawSettings, SettingsError> {
     let mut raw = file::read(paths, phase, overrides)?;
     link::add_definitions(&mut raw)?;
-    raw.warnings.extend(raw.skipped.messages());
+    raw.warnings.extend(raw.definition_notes());
     Ok(raw)
 }
 

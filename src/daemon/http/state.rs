@@ -1,5 +1,6 @@
 //! State shared by the handlers, and the interface through which they reach the node.
 
+use std::cell::LazyCell;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::pin::Pin;
@@ -17,7 +18,9 @@ use crate::api;
 use crate::daemon::catalog::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
-use crate::member::{EventRange, EventRef, KeyringChange, NodeName, ServiceChange, ServiceError};
+use crate::member::{
+    EventRange, EventRef, KeyringChange, Metadata, NodeName, ServiceChange, ServiceError,
+};
 use crate::node::{
     Backlog, Coordinates, DescribeError, Described, EventLog, Expected, JoinAttempt, JoinResult,
     KeysError, LeaveReport, Node, Query, QueryError, QueryReplies, RegisterError, SampleGuard,
@@ -365,6 +368,24 @@ pub(crate) struct ConfigState {
     pub(crate) last_reload: Option<api::Reload>,
     /// One message per definition that was left out.
     pub(crate) skipped: Vec<String>,
+    /// The IDs of the instances that only checks name, each with a message for when it is not registered.
+    pub(crate) external: Vec<(String, String)>,
+}
+
+impl ConfigState {
+    /// One message per definition that is not in effect on a node with this `metadata`.
+    pub(super) fn skipped_with(&self, metadata: Option<&Metadata>) -> Vec<String> {
+        let services = LazyCell::new(|| metadata.map(Metadata::service_set).unwrap_or_default());
+        let waiting = self
+            .external
+            .iter()
+            .filter(|(id, _)| services.instance(id).is_none());
+        self.skipped
+            .iter()
+            .chain(waiting.map(|(_, note)| note))
+            .cloned()
+            .collect()
+    }
 }
 
 /// The state of the read-only routes, which embedded nodes serve too. It is one pointer, because

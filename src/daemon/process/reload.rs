@@ -120,12 +120,7 @@ impl Reloader {
 
     async fn reload(&mut self, settings: &mut AgentConfig, keys: &mut KeyFile) -> api::Reload {
         let mut report = Report::default();
-        let read = self.read().await.and_then(|read| {
-            settings.link.check_edits(&read.link)?;
-            settings.skipped.accept(&read.skipped)?;
-            Ok(read)
-        });
-        match read {
+        match self.read_checked(settings).await {
             Ok(read) => {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
@@ -142,6 +137,19 @@ impl Reloader {
             time: timestamp(SystemTime::now()),
             ..report.0
         }
+    }
+
+    /// Reads the configuration, and refuses the edits that look like typing errors.
+    async fn read_checked(&self, settings: &mut AgentConfig) -> Result<AgentConfig, String> {
+        let read = self.read().await?;
+        let mut skipped = settings.skipped.clone();
+
+        settings.link.check_edits(&read.link)?;
+        skipped.accept(&read.skipped)?;
+        metadata::check_external(&self.registry, settings, &read).await?;
+
+        settings.skipped = skipped;
+        Ok(read)
     }
 
     async fn read(&self) -> Result<AgentConfig, String> {
@@ -253,9 +261,11 @@ async fn read_files<T: Send + 'static>(
 
 fn config_state(settings: &AgentConfig, last_reload: Option<api::Reload>) -> ConfigState {
     let skipped = settings.skipped.messages().map(without_value).collect();
+    let external = settings.definitions.external_notes();
     ConfigState {
         last_reload,
         skipped,
+        external: external.map(|(id, note)| (id.clone(), note)).collect(),
     }
 }
 

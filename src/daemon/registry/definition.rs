@@ -1,6 +1,7 @@
 //! Service definitions: [`ServiceSpec`] as a user writes it, and [`Definition`] after validation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use serde::Deserialize;
 
@@ -21,8 +22,11 @@ pub(crate) struct Definitions {
     pub(crate) services: Vec<Definition>,
     /// Separately defined checks, each with the ID of its instance or `None` for the node.
     pub(crate) checks: Vec<(Option<String>, Check)>,
-    /// The lower-case IDs of the instances for which a check is defined but unusable.
+    /// The lower-case IDs of the instances for which a check is defined but unusable, and the external ones.
     pub(crate) with_skipped_checks: BTreeSet<String>,
+    /// The lower-case IDs that only checks name, each with the file of such a check. Those checks run while
+    /// a client has registered the instance.
+    pub(crate) external: BTreeMap<String, PathBuf>,
 }
 
 /// A `[[service]]` table.
@@ -145,6 +149,28 @@ impl Definitions {
         self.services
             .iter()
             .find(|service| service.instance.id.eq_ignore_ascii_case(id))
+    }
+
+    /// The IDs of the [external](Self::external) instances, each with a message for the operator.
+    pub(crate) fn external_notes(&self) -> impl Iterator<Item = (&String, String)> {
+        self.external.iter().map(|(id, file)| {
+            let note = format!(
+                "{}: no file defines the service instance {id:?}, so its checks are skipped unless \
+                 a client has registered it; correct service_id if that is not intended",
+                file.display()
+            );
+            (id, note)
+        })
+    }
+
+    /// The checks of the external instances, each with the lower-case ID of its instance.
+    pub(super) fn external_checks(&self) -> impl Iterator<Item = (String, Check)> {
+        self.checks.iter().filter_map(|(service, check)| {
+            let key = service.as_ref()?.to_ascii_lowercase();
+            self.external
+                .contains_key(&key)
+                .then(|| (key, check.clone()))
+        })
     }
 
     /// Maps each check's ID to the lower-case ID of its instance.

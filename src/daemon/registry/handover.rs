@@ -197,7 +197,7 @@ impl Contents {
         for (id, handed) in &self.checks {
             let service = handed.service.as_deref();
             if let Some(check) = &handed.check
-                && !state.checks.contains_key(id)
+                && state.may_restore_check(id)
                 && let Some(owner) = service.and_then(|key| state.instances.get(key))
                 && [handed.origin, owner.origin].contains(&Origin::Transient)
             {

@@ -147,7 +147,7 @@ impl Saved {
         }
 
         for (id, SavedCheck { service, check }) in self.checks {
-            if state.checks.contains_key(&id) {
+            if !state.may_restore_check(&id) {
                 continue;
             }
             let service = service.as_deref();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::damping::Damper;
-use super::definition::{Definition, Definitions};
+use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
 use crate::daemon::checks::{Check, Kind, Outcome};
 use crate::daemon::digest::{self, Sum};
@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) withheld: BTreeSet<String>,
     /// The keys of the instances that are critical while they have no check.
     with_skipped_checks: BTreeSet<String>,
+    /// The checks that the settings add to instances which clients register, each with the instance's key.
+    external_checks: Arc<[(String, Check)]>,
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,
@@ -127,6 +129,7 @@ impl State {
             }
             self.put_check(id, Some(&key), check, origin)?;
         }
+        ids.extend(self.add_external_checks(&key)?);
 
         self.checks
             .retain(|id, check| keep_checks || !check.belongs_to(&key) || ids.contains(id));
@@ -142,6 +145,30 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Adds the missing checks that the settings define for an external instance. Returns the IDs of all.
+    fn add_external_checks(&mut self, key: &str) -> Result<Vec<String>, RegistryError> {
+        let external = Arc::clone(&self.external_checks);
+        let mut ids = Vec::new();
+        for (_, check) in external.iter().filter(|(owner, _)| owner == key) {
+            let id = standalone_id(check);
+            if !self.checks.contains_key(&id) {
+                self.put_check(id.clone(), Some(key), check, Origin::Settings)?;
+            }
+            ids.push(id);
+        }
+        Ok(ids)
+    }
+
+    /// Whether a client's check from an earlier run can have this ID. It replaces the check of an external
+    /// instance, as it did in that run.
+    pub(super) fn may_restore_check(&self, id: &str) -> bool {
+        let mut external = self.external_checks.iter();
+        self.checks.get(id).is_none_or(|present| {
+            present.origin == Origin::Settings
+                && external.any(|(_, check)| standalone_id(check) == id)
+        })
     }
 
     /// Identifies the definitions of an instance and its checks, but not their health.
@@ -276,6 +303,7 @@ impl State {
         self.unpublished.extend(changed.map(Some));
         self.with_skipped_checks
             .clone_from(&new.with_skipped_checks);
+        self.external_checks = new.external_checks().collect();
 
         let owners = new.check_owners();
         self.checks.retain(|id, check| {
@@ -305,8 +333,13 @@ impl State {
         }
 
         for entry @ (service, check) in &new.checks {
-            let id = super::definition::standalone_id(check);
-            if !self.checks.contains_key(&id) || !old.checks.contains(entry) {
+            let id = standalone_id(check);
+            let key = service.as_deref().map(str::to_ascii_lowercase);
+            let awaits_instance = key.is_some_and(|key| {
+                new.external.contains_key(&key) && !self.instances.contains_key(&key)
+            });
+            let is_current = self.checks.contains_key(&id) && old.checks.contains(entry);
+            if !awaits_instance && !is_current {
                 self.put_check(id, service.as_deref(), check, Origin::Settings)?;
             }
         }
@@ -436,6 +469,13 @@ impl Definitions {
     /// Checks that the definitions are consistent and fit in a member's metadata along with `tags`.
     pub(crate) fn validate(&self, tags: &Tags) -> Result<(), RegistryError> {
         let mut state = State::default();
+        // With placeholders, an invalid check fails here instead of failing a client's registration.
+        for id in self.external.keys() {
+            let mut placeholder = ServiceInstance::new("external", 1);
+            placeholder.id.clone_from(id);
+            state.register(&placeholder.into(), Origin::Transient, true)?;
+        }
+
         state.configure(&Definitions::default(), self)?;
         member::initial_metadata(tags, &state.service_set(Output::Gossiped))?;
         Ok(())

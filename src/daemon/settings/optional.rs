@@ -41,6 +41,11 @@ impl Skipped {
         within.map(|(_, errors)| errors.len()).sum()
     }
 
+    fn has_service(&self, id: &str) -> bool {
+        let wanted = service_label(id);
+        self.0.keys().any(|(_, label)| *label == wanted)
+    }
+
     /// Takes over the list of a reload. Fails if that skips a further definition, because a typing
     /// error must not remove a running service.
     pub(crate) fn accept(&mut self, reloaded: &Skipped) -> Result<(), String> {
@@ -81,16 +86,20 @@ impl RawSettings {
         self.add_by_halves(&others, &mut splits);
     }
 
+    /// One message per definition that is skipped, or that depends on a registration over HTTP.
+    pub(super) fn definition_notes(&self) -> Vec<String> {
+        let external = self.definitions.external_notes().map(|(_, note)| note);
+        self.skipped.messages().chain(external).collect()
+    }
+
     fn drop_checks_of_skipped_services(&mut self) {
         // This includes the services that a flag defines.
         let Ok(Ok(defined)) = self.apply().map(|it| it.all_definitions()) else {
             return;
         };
         let checks = &mut self.definitions.checks;
-        let is_skipped = |id: &String| {
-            let label = service_label(id);
-            defined.service(id).is_none() && self.skipped.0.keys().any(|key| key.1 == label)
-        };
+        let is_skipped =
+            |id: &String| defined.service(id).is_none() && self.skipped.has_service(id);
         let orphans = checks.extract_if(.., |(id, _)| id.as_ref().is_some_and(is_skipped));
         let keys = Vec::from_iter(orphans.filter_map(|(id, _)| Some(id?.to_ascii_lowercase())));
         self.definitions.with_skipped_checks.extend(keys);
@@ -105,6 +114,7 @@ impl RawSettings {
         let added = entries
             .iter()
             .try_for_each(|(path, entry)| consul::add(path, entry, self));
+        self.note_external_instances(entries);
         let Err(error) = added.and_then(|()| validate::metadata(&self.apply()?, self)) else {
             return;
         };
@@ -124,6 +134,30 @@ impl RawSettings {
                 );
             }
         }
+    }
+
+    /// As in Consul, a check may belong to an instance that a client registers.
+    fn note_external_instances(&mut self, entries: &[(&Path, Entry)]) {
+        let Ok(Ok(defined)) = self.apply().map(|it| it.all_definitions()) else {
+            return;
+        };
+        let is_external =
+            |id: &String| defined.service(id).is_none() && !self.skipped.has_service(id);
+
+        for &(path, ref entry) in entries {
+            if let (Ok(Content::Check(_)), Some(id)) = (&entry.content, &entry.checks_of)
+                && is_external(id)
+            {
+                let key = id.to_ascii_lowercase();
+                // A client may take the check's ID, which must not leave the instance passing unchecked.
+                self.definitions.with_skipped_checks.insert(key.clone());
+                self.definitions.external.insert(key, path.into());
+            }
+        }
+        // The entries may define the instance of an earlier file's check.
+        self.definitions
+            .external
+            .retain(|id, _| defined.service(id).is_none());
     }
 
     /// Records a file that cannot be parsed. Its text may still show whose checks it contains.

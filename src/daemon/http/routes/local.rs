@@ -191,8 +191,8 @@ impl<'a> api::AgentInfo<'a> {
             sealing: api::Encryption::new(&node.sealing),
             detection: api::Detection::new(node),
             counters: api::Counters::new(&node.stats),
+            skipped_definitions: config.skipped_with(metadata),
             reload: config.last_reload,
-            skipped_definitions: config.skipped,
             join_attempts: Vec::new(),
         }
     }

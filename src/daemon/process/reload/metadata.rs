@@ -38,6 +38,24 @@ fn merged(held: &Tags, old: &Tags, new: &Tags) -> Tags {
         .collect()
 }
 
+/// Fails if `read` has a further check whose instance would not exist.
+pub(super) async fn check_external(
+    registry: &Registry,
+    settings: &AgentConfig,
+    read: &AgentConfig,
+) -> Result<(), String> {
+    let old = settings.all_definitions()?;
+
+    for (id, note) in read.definitions.external_notes() {
+        let local = registry.local().await.map_err(|error| error.to_string())?;
+        let will_exist = local.instance(id).is_some() && old.service(id).is_none();
+        if !will_exist && !old.with_skipped_checks.contains(id) {
+            return Err(note);
+        }
+    }
+    Ok(())
+}
+
 /// Applies the service changes from `settings` to `read`.
 pub(super) async fn apply_services(
     registry: &Registry,

@@ -39,8 +39,8 @@ impl Import {
 
         let mut raw = RawSettings::default();
         files.link_into(&mut raw, has_flag);
-        self.notes.extend(raw.warnings);
-        self.notes.extend(raw.skipped.messages());
+        self.notes.append(&mut raw.warnings);
+        self.notes.extend(raw.definition_notes());
         Ok(())
     }
 
@@ -59,6 +59,11 @@ impl Import {
         let mut raw = RawSettings::default();
         raw.add_usable(files.take_definitions(&mut self.notes));
         self.notes.extend(raw.skipped.messages());
+        for id in raw.definitions.external.keys() {
+            let reason = "no file defines this service instance; if a client registers it, import \
+                          with --link";
+            self.skip(&format!("the checks of {id:?}"), reason);
+        }
         self.add_tables(&raw.definitions);
     }
 

@@ -2,15 +2,17 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
+use support::problems::problems;
 use support::tools::{clean, failed};
 use support::{Agent, Dir, binary, poll, unstartable};
 
 use super::clients::run_at;
 use super::comparison::{Pair, compare};
-use super::{find, get};
+use super::{find, get, put};
 
 const WEB: &str = r#"service { name = "web" port = 80 }"#;
+const WEB_CHECK: &str = r#"check { name = "beat" service_id = "Web" ttl = "1h" }"#;
 
 /// Consul's directory, and a directory for the imported settings.
 struct Host {
@@ -198,4 +200,107 @@ fn scripts_that_a_flag_allowed_keep_running() {
     let (_agent, notes) = host.start(&["--link"]);
     assert!(notes.contains("consul_script_checks"), "{notes}");
     poll("a run", || host.has_run_a_script().then_some(()));
+}
+
+#[test]
+fn a_check_runs_whenever_a_client_has_registered_its_instance() {
+    for flag in ["--consul-config", "--config"] {
+        let host = Host::new();
+        host.consul.write("beat.hcl", WEB_CHECK);
+        let flags = [
+            flag,
+            &host.consul.path(""),
+            "--data-dir",
+            &host.own.path("data"),
+        ];
+        let web = json!({"Name": "web", "ID": "WEB"});
+        let status = |agent: &Agent| get(agent, "agent/checks")["beat"]["Status"].clone();
+        let is_skipped = |agent: &Agent| {
+            problems(agent)
+                .iter()
+                .any(|problem| problem["kind"] == "definition-skipped")
+        };
+
+        let agent = Agent::start("n1", &flags);
+        poll("the problem", || is_skipped(&agent).then_some(()));
+        clean(&agent.command(&["reload"]));
+        put(&agent, "service/register", &web);
+        put(&agent, "check/pass/beat", &Value::Null);
+        put(
+            &agent,
+            "service/register?replace-existing-checks=true",
+            &web,
+        );
+        poll("the problem's end", || (!is_skipped(&agent)).then_some(()));
+        drop(agent);
+
+        let agent = Agent::start("n1", &flags);
+        assert_eq!(status(&agent), "passing");
+        assert_eq!(
+            get(&agent, "health/service/web?passing")[0]["Service"]["ID"],
+            "WEB"
+        );
+        assert!(!is_skipped(&agent));
+
+        put(&agent, "service/deregister/WEB", &Value::Null);
+        assert_eq!(status(&agent), Value::Null);
+        put(&agent, "service/register", &web);
+        assert_eq!(status(&agent), "critical");
+    }
+}
+
+#[test]
+fn a_reload_refuses_a_check_whose_instance_would_not_exist() {
+    let host = Host::new();
+    let (agent, _) = host.start(&["--link"]);
+    let reload = |name, text| {
+        host.consul.write(name, text);
+        agent.command(&["reload"])
+    };
+    let has_check = || get(&agent, "agent/checks")["beat"].is_object();
+
+    assert!(failed(&reload("beat.hcl", WEB_CHECK), 1).contains("beat.hcl"));
+    put(&agent, "service/register", &json!({"Name": "web"}));
+    assert!(!has_check());
+    clean(&reload("beat.hcl", WEB_CHECK));
+    assert!(has_check());
+
+    clean(&reload("web.hcl", WEB));
+    assert!(failed(&reload("web.hcl", ""), 1).contains("nothing was changed"));
+    assert!(has_check());
+}
+
+#[test]
+fn a_plain_import_names_the_checks_that_need_a_link() {
+    let host = Host::new();
+    host.consul.write("beat.hcl", WEB_CHECK);
+    let (_agent, notes) = host.start(&[]);
+    assert!(
+        notes.contains(r#"the checks of "web": not converted"#),
+        "{notes}"
+    );
+}
+
+#[test]
+fn a_client_that_takes_the_id_of_a_waiting_check_leaves_no_instance_unchecked() {
+    let host = Host::new();
+    host.consul.write("beat.hcl", WEB_CHECK);
+    let flags = [
+        "--consul-config",
+        &host.consul.path(""),
+        "--data-dir",
+        &host.own.path("data"),
+    ];
+    let assert_checked = |agent: Agent| {
+        assert_eq!(get(&agent, "agent/checks")["beat"]["ServiceID"], "db");
+        assert_eq!(get(&agent, "services?passing")["instances"], json!([]));
+    };
+
+    let agent = Agent::start("n1", &flags);
+    let db = json!({"Name": "db", "Check": {"CheckID": "beat", "TTL": "1h"}});
+    put(&agent, "service/register", &db);
+    put(&agent, "service/register", &json!({"Name": "web"}));
+
+    assert_checked(agent);
+    assert_checked(Agent::start("n1", &flags));
 }
