@@ -59,8 +59,8 @@ impl Claims {
         for (&id, departure) in &mut self.departures {
             let leaver = world.process(id);
             let searched = std::mem::replace(&mut departure.searched, leaver.events.len());
-            let was_announced =
-                std::mem::replace(&mut departure.is_announced, !leaver.node.state().ready);
+            let is_announced = leaver.node.view() != leaver.node.lookup_view();
+            let was_announced = std::mem::replace(&mut departure.is_announced, is_announced);
 
             for (_, event) in &leaver.events[searched..] {
                 if let Event::Member(change) = event
