@@ -29,7 +29,7 @@ struct Departure {
     searched: usize,
     /// Whether the handover had ended at the last check.
     is_announced: bool,
-    /// The members that have returned since then. Like dead ones, they fetch the events from a holder.
+    /// The members that have returned since then. Like absent ones, they fetch the events from a holder.
     latecomers: BTreeSet<NodeName>,
 }
 
@@ -65,7 +65,7 @@ impl Claims {
             for (_, event) in &leaver.events[searched..] {
                 if let Event::Member(change) = event
                     && was_announced
-                    && change.from == Some(Status::Dead)
+                    && !change.from.is_some_and(Status::is_active)
                     && change.to.is_active()
                 {
                     situation::note("member-returns-after-the-handover");
@@ -228,8 +228,8 @@ fn check_handover(
 }
 
 /// The members that a leaver counts as having `acknowledged` no longer list it as active. If it
-/// completes `early`, those include all of its active members that it has not seen exit. A restarting
-/// member may learn of the leave from them.
+/// completes `early`, those include all of its active members that it has not seen exit. A member that
+/// restarts or is down for maintenance may learn of the leave from them.
 fn check_announcement(
     world: &World,
     leaver: &Process,
@@ -255,12 +255,26 @@ fn check_announcement(
                 && it.node.status_of(&it.name) != Some(Status::Left)
         })
     };
+    let now = leaver.clock.local(world.now());
+    let is_down_for_maintenance = |member: &Record| {
+        let state = leaver.node.member(member.name.hash(), now);
+        let is_down = member.standing.status == Status::Suspect
+            && state.is_some_and(|state| {
+                state.maintenance_ends.is_some()
+                    && now.since(state.since) >= leaver.config.pause_tolerance
+            });
+        situation::note_if("leave-ends-while-a-host-is-down-for-maintenance", || {
+            is_down
+        });
+        is_down
+    };
+
     let mut active = leaver
         .node
         .records()
         .filter(|it| it.standing.status.is_active())
         .filter(|it| !leaver.node.decision(&it.name).is_some_and(|it| it.exited))
-        .filter(|it| acknowledged == 0 || !is_restarting(it));
+        .filter(|it| acknowledged == 0 || !(is_restarting(it) || is_down_for_maintenance(it)));
     if acknowledged > informed.len()
         || (!early.is_zero() && active.any(|it| !informed.contains(&it.name)))
     {
