@@ -1,11 +1,13 @@
 //! A seed is only an address to try: it may be silent, a balancer, or retired.
+//!
+//! The simulator's `lifecycle::seeds` bounds the durations in virtual time.
 
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use support::tools::clean;
@@ -13,8 +15,6 @@ use support::{Agent, Cluster, all_alive, count, member, own_address, poll};
 
 use super::store::await_saved_peers;
 
-/// The time to rejoin on a busy machine. An attempt at a silent seed lasts 10 s.
-const REJOINED_WITHIN: Duration = Duration::from_secs(5);
 /// Longer than the pause between attempts at a seed.
 const RETRY_TIME: Duration = Duration::from_secs(7);
 
@@ -83,13 +83,12 @@ fn saved_cluster() -> (Cluster, [Agent; 4]) {
     (cluster, agents)
 }
 
-/// Ends `n4` with `signal` and starts it with `n1` as its only seed. It must soon be back.
+/// Ends `n4` with `signal` and starts it with `n1` as its only seed. It must come back.
 fn assert_rejoins(cluster: &Cluster, agents: &mut [Agent; 4], signal: Signal) {
     let [seed, peer, _, agent] = agents;
     agent.signal(signal);
     agent.wait_for_end();
     *agent = cluster.launch(3, &["--bind", &agent.gossip, "--join", &seed.gossip]);
-    let started = Instant::now();
     let generation = agent.json("/v1/self")["generation"].take();
     poll("the instance of a peer", || {
         let catalog = agent.client().json("/v1/services?passing")?;
@@ -100,8 +99,6 @@ fn assert_rejoins(cluster: &Cluster, agents: &mut [Agent; 4], signal: Signal) {
         let row = member(table, "n4");
         row["status"] == "alive" && row["generation"].as_u64() >= generation.as_u64()
     });
-    let took = started.elapsed();
-    assert!(took < REJOINED_WITHIN, "rejoined after {took:?}");
 }
 
 #[test]
@@ -192,10 +189,8 @@ fn a_seed_recognises_an_advertised_address_that_it_cannot_reach() {
     let silent = TcpListener::bind(own_address()).unwrap();
     for public in [support::NOBODY, &silent.local_addr().unwrap().to_string()] {
         let seed = Agent::start("n1", &["--advertise", public, "--join", public]);
-        let started = Instant::now();
 
         seed.wait_for_status("/readyz", 200);
-        assert!(started.elapsed() < REJOINED_WITHIN);
         assert_eq!(
             seed.json("/v1/self")["join_attempts"][0]["outcome"],
             "itself"

@@ -1,9 +1,9 @@
 //! Cloned disks, moved members and reverted hosts.
 
 use rumord::member::{Generation, Status};
-use rumord::protocol::EventKind;
+use rumord::protocol::{Config, EventKind};
 use rumord_sim::engine::world::AddressChoice;
-use rumord_sim::{Restart, Start, World};
+use rumord_sim::{Options, Restart, Start, World};
 
 use crate::support::{assert_each_said, seconds, settled};
 
@@ -22,6 +22,34 @@ fn a_clone_never_takes_the_name_of_its_running_original() {
         assert!(original.ready && original.rival.is_some(), "{original:?}");
         assert!(!clone.ready, "seed {seed}");
         assert!(clone.rival.is_some_and(|it| it.prevails), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_moved_member_takes_its_name_along_before_the_old_process_is_dead() {
+    for seed in 1..=12 {
+        let config = Config {
+            pause_tolerance: seconds(300.0),
+            ..Config::lan()
+        };
+        let mut world = World::new(Options {
+            config,
+            ..Options::seeded(seed)
+        });
+        let nodes = world.start_cluster(3);
+        world.run_for(seconds(30.0));
+
+        // The old address refuses connections, or is silent.
+        match seed % 2 {
+            0 => world.crash(nodes[2]),
+            _ => world.fail_host(nodes[2]),
+        }
+        let moved = world.boot_clone(nodes[2], vec![world.address(nodes[0])]);
+
+        let back = world.run_until(seconds(5.0), |world| {
+            world.process(moved).node.state().ready && world.all_alive()
+        });
+        assert!(back.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
 

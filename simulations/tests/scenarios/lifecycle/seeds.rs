@@ -3,6 +3,7 @@
 use rumord::member::{Generation, Status};
 use rumord::protocol::Command;
 use rumord_sim::engine::world::{GenerationChoice, NodeIdChoice};
+use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
@@ -41,6 +42,27 @@ fn a_restart_joins_through_stored_peers_while_the_seed_is_silent() {
         let back = world.restart_through(nodes[4], Restart::default(), join);
         assert_serve_whole(&mut world, &[back], &nodes[1..4], 2.0);
     }
+}
+
+#[test]
+fn a_seed_that_cannot_reach_its_own_address_is_ready_within_two_seconds() {
+    let mut world = World::new(Options::seeded(1));
+    let address = ([10, 1, 0, 1], 7480).into();
+    world.lay(Rule {
+        from: Hosts::All,
+        to: Hosts::All,
+        carried: Carried::Everything,
+        effect: Effect::Lose(1.0),
+    });
+
+    let start = Start {
+        address: Some(address),
+        ..Start::named("n1")
+    };
+    let seed = world.start(start.joining([address]));
+    world.run_for(seconds(0.5));
+    assert!(!serves(&world, seed), "the join was not dropped");
+    assert_serve_whole(&mut world, &[seed], &[seed], 1.5);
 }
 
 #[test]
