@@ -4,13 +4,15 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 cache=$(realpath -m "${RUMORD_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/rumord-ci}")
 export PATH="$cache/bin:$PATH:/usr/sbin:/sbin"
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # The commits that the compatibility promises refer to, by version.
 declare -A releases=(
     [0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2 [0.5]=8357ec18 [0.6]=254489b1
+    [0.7]=c902e77f
 )
+mapfile -t versions < <(printf '%s\n' "${!releases[@]}" | sort --version-sort)
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 oldest_bin=$cache/rust-$oldest_rust/bin
 
@@ -59,19 +61,28 @@ use_cached_target() {
     local gib_max=12
     target=$cache/target/$(rustc --version --verbose | cksum | cut -d' ' -f1)
     export CARGO_TARGET_DIR=$target
-    if [[ -d $target ]] && (($(du -s --block-size=1G "$target" | cut -f1) <= gib_max)); then
+    if [[ ! -d $target ]] || (($(du -s --block-size=1G "$target" | cut -f1) > gib_max)); then
+        rm -rf "$cache/target"
+    elif [[ $(cat "$cache/checkout" 2>/dev/null) != "$PWD" ]]; then
         clean_workspace
         clean_workspace --profile sim
-    else
-        rm -rf "$cache/target"
     fi
+    echo "$PWD" >"$cache/checkout"
+}
+
+# Builds the binaries of these versions, and exports the variables by which the tests find them.
+use_releases() {
+    local version program
+    for version in "$@"; do
+        program=$(.ci/build-release "$version")
+        export "RUMORD_RELEASE_${version/./_}_BIN=$program"
+    done
 }
 
 # Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
-# Dependencies never have debug information. Turning it off for the copy as well keeps Cargo from
-# mistaking the copy's artifacts for the checkout's.
+# The wrapper is part of the hash of the copy's artifacts, so Cargo cannot mistake them for the checkout's.
 sharing_dependencies() {
-    CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=false "$@"
+    CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=env "$@"
 }
 
 # Extracts a commit to $cache/COMMIT/source. It gets today's profiles, so that dependency builds

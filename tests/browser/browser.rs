@@ -27,20 +27,20 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens the overview of the node that serves HTTP at `address`; `None` without a browser.
-    pub fn open(address: &str) -> Option<Self> {
+    /// Opens the overview of the node that serves HTTP at `address`.
+    pub fn open(address: &str) -> Self {
         Self::open_at(address, "")
     }
 
     /// Like [`open`](Self::open), with a `fragment` such as `#/members`.
-    pub fn open_at(address: &str, fragment: &str) -> Option<Self> {
+    pub fn open_at(address: &str, fragment: &str) -> Self {
         let browser = Browser {
-            driver: Driver::start()?,
+            driver: Driver::start(),
             origin: format!("http://{address}"),
         };
         let url = json!({"url": format!("{}/{fragment}", browser.origin)});
         browser.driver.post("/url", &url);
-        Some(browser)
+        browser
     }
 
     pub fn reload(&self) {

@@ -68,11 +68,10 @@ fn display_delay(browser: &Browser, agents: &mut [Agent], place: usize, name: &s
 }
 
 #[test]
+#[ignore = "needs chromium"]
 fn the_page_shows_a_death_within_two_seconds_of_the_api() {
     let mut agents = five();
-    let Some(browser) = Browser::open_at(&agents[0].http, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&agents[0].http, "#/members");
     browser.wait_for(&format!("{} === 5", rows("alive")));
     browser.visit("#/overview");
     browser.wait_for("document.querySelector('#agreement strong').textContent === '5'");
@@ -122,14 +121,12 @@ fn the_page_shows_a_death_within_two_seconds_of_the_api() {
 
 /// The agent that serves the page restarts at the same address.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_page_reconnects_after_its_agent_restarts() {
     let mut first = Agent::start("n1", &["--profile", "local"]);
     let second = Agent::start("n2", &["--profile", "local", "--join", &first.gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
-    let Some(browser) = Browser::open_at(&first.http, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&first.http, "#/members");
     browser.wait_for(&format!("{} === 2", rows("alive")));
     browser.visit("#/events");
     browser.wait_for_text("#tail", "n2 is up");

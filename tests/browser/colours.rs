@@ -59,12 +59,10 @@ fn assert_readable(browser: &Browser, what: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_both_schemes_can_be_read_and_a_choice_is_remembered() {
     let mock = scenes::troubled();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     let mut grounds = Vec::new();
     for scheme in ["light", "dark"] {
         // Disable animations so that colours are final.
@@ -91,12 +89,10 @@ fn slow_both_schemes_can_be_read_and_a_choice_is_remembered() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_calm_overview_can_be_read() {
     let mock = scenes::calm();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.wait_for_text("#verdict", "All is well");
     for scheme in ["light", "dark"] {
         browser.prefer(scheme, "reduce");

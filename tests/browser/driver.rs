@@ -25,9 +25,9 @@ pub struct Driver {
 
 impl Driver {
     /// Starts a browser. If none is installed, reports a skip, or fails if tools are required.
-    pub fn start() -> Option<Self> {
-        tools::find("chromium", "chromium")?;
-        let mut command = Command::new(tools::find("chromedriver", "chromium-driver")?);
+    pub fn start() -> Self {
+        tools::require("chromium");
+        let mut command = Command::new(tools::require("chromedriver"));
         let turn = BROWSERS.acquire();
         command
             .arg("--port=0")
@@ -48,7 +48,7 @@ impl Driver {
         let opened = driver.post("", &capabilities(driver.profile.as_ref()));
         let id = opened["sessionId"].as_str().unwrap();
         driver.session = format!("{}/{id}", driver.session);
-        Some(driver)
+        driver
     }
 
     /// Sends a WebDriver command and returns its value. Panics on error.

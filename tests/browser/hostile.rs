@@ -76,11 +76,10 @@ fn hostile() -> MockApi {
 }
 
 #[test]
+#[ignore = "needs chromium"]
 fn member_data_is_never_parsed_as_markup() {
     let mock = hostile();
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 2");
     browser.eval("document.querySelector('#table tr[data-status=suspect]').click()");
     browser.wait_for("document.querySelectorAll('#panel-sections section').length >= 3");
@@ -139,12 +138,10 @@ fn member_data_is_never_parsed_as_markup() {
 
 /// The policy is a second line of defence against injection.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_content_policy_blocks_markup_from_strings() {
     let mock = MockApi::serve(vec![member("n1", "alive")]);
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 1");
     for attempt in [
         "document.body.innerHTML = '<p>x'",

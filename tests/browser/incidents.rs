@@ -7,15 +7,13 @@ use support::tools::clean;
 use crate::browser::Browser;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_a_partition_and_an_outage_show_on_a_phone_and_in_the_history() {
     let agents: [_; 5] = Cluster::new(&["--profile", "local"]).start();
     for (index, service) in [(0, "db"), (1, "web"), (4, "web")] {
         clean(&agents[index].command(&["service", "add", service, "--port", "80"]));
     }
-    let Some(browser) = Browser::open(&agents[0].http) else {
-        return;
-    };
+    let browser = Browser::open(&agents[0].http);
     browser.wait_for_text("#summary", "2 of 2 healthy");
     clean(&agents[0].command(&["service", "disable", "db", "--reason", "<b>new disk"]));
     agents[2..].iter().for_each(|it| it.signal(Signal::STOP));

@@ -37,12 +37,10 @@ fn assert_names(browser: &Browser, names: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_keyboard_reaches_everything() {
     let mock = six();
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     // Sorted by urgency, then naturally by name.
     assert_names(&browser, "n4 n3 n1 n9 n10 n2");
 
@@ -95,12 +93,10 @@ fn slow_the_keyboard_reaches_everything() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_keyboard_reaches_every_view_and_its_filter() {
     let mock = scenes::troubled();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     // The skip link leads to the first problem.
     browser.wait_for_text("#problems", "db has no healthy instance");
     browser.keys([TAB, ENTER, ENTER]);
@@ -140,12 +136,10 @@ fn slow_the_keyboard_reaches_every_view_and_its_filter() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_every_column_sorts_both_ways_by_keyboard() {
     let mock = six();
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     assert_names(&browser, "n4 n3 n1 n9 n10 n2");
     browser.keys(['/', TAB]);
     let columns = browser.eval("document.querySelectorAll('#table th button').length");

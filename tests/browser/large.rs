@@ -60,12 +60,10 @@ fn thousand(status: impl Fn(usize) -> &'static str) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_updates_render_only_the_visible_rows() {
     let mock = MockApi::serve(thousand(|_| "alive"));
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     let label = "document.querySelector('#ring canvas').ariaLabel";
     browser.wait_for(&format!("{label} === '1,000 members, 1000 alive'"));
     browser.visit("#/members");
@@ -139,13 +137,11 @@ fn churn(answers: &mut Answers, round: usize) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_work_of_an_update_is_bounded_in_every_view() {
     let mock = MockApi::serve(Vec::new());
     mock.change(|answers| churn(answers, 0));
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.wait_for_text("#problems", "197 more of the kind service-degraded");
     browser.wait_for_text("#problems", "247 more of the kind member-dead");
     browser.eval(RECORD_BURSTS);

@@ -8,12 +8,10 @@ use crate::scenes::{self, VIEWS};
 const FAULTS: &str = include_str!("layout.js");
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_nothing_overlaps_or_overflows_in_any_view() {
     let mock = scenes::troubled();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.prefer("light", "reduce");
     for view in VIEWS {
         view.show(&browser);
@@ -42,12 +40,10 @@ fn slow_nothing_overlaps_or_overflows_in_any_view() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_nine_members_fit_a_laptop_screen() {
     let mock = scenes::troubled();
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     browser.resize(1280, 720);
     browser.wait_for_text("#notice", "the disk is full");
     browser.wait_for(
@@ -59,12 +55,10 @@ fn slow_nine_members_fit_a_laptop_screen() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_layout_check_finds_each_kind_of_fault() {
     let mock = scenes::calm();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.wait_for_text("#verdict", "All is well");
     for (selector, style, fault) in [
         ("footer", "position: fixed; top: 100px", "overlaps <footer"),

@@ -5,13 +5,11 @@ use support::{Cluster, poll};
 use crate::browser::Browser;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_holders_and_a_lost_quorum_are_shown() {
     let cluster = Cluster::new(&[]).voters(3);
     let agent = cluster.launch(0, &[]);
-    let Some(browser) = Browser::open_at(&agent.http, "#/locks") else {
-        return;
-    };
+    let browser = Browser::open_at(&agent.http, "#/locks");
     let others = [1, 2].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
     for (path, body) in [
         ("/v1/voters/init", r#"{"voters": ["n1", "n2", "n3"]}"#),

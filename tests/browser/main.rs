@@ -1,7 +1,6 @@
 //! The web page in Chromium, controlled through chromedriver.
 //!
-//! Needs the Debian packages chromium and chromium-driver. Without them the tests are skipped;
-//! with `RUMORD_REQUIRE_TOOLS=1` they fail.
+//! Needs the Debian packages chromium and chromium-driver. Run the tests with `--ignored`.
 
 #![cfg(test)]
 

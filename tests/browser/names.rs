@@ -18,14 +18,12 @@ fn cloud_member((pool, number): (&str, u8)) -> Value {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_long_names_and_maintenance_are_visible_at_390_pixels() {
     let mut members = [("api", 2), ("api", 10), ("web", 2), ("web", 10)].map(cloud_member);
     members[1]["maintenance"] = json!({"until": AT, "reason": "new disk"});
     let mock = MockApi::serve(members.to_vec());
-    let Some(browser) = Browser::open_at(&mock.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/members");
     browser.resize(390, 844);
     browser.reload();
     browser.wait_for(&format!(

@@ -9,7 +9,7 @@ use crate::scenes;
 const CURRENT_TAB: &str = "#tabs [aria-current=page]";
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
     let name = "a/b?q=100% #c";
     let mock = scenes::calm();
@@ -19,9 +19,7 @@ fn slow_the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
             .problems
             .push(problem("service-down", name, name, ""));
     });
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.click("#problems a");
     browser.wait_for_texts("#instances-title", &[name]);
     browser.keys("/member:n7".chars());
@@ -48,16 +46,14 @@ fn slow_the_selection_and_the_filter_survive_a_reload_and_the_back_button() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_a_bare_name_opens_that_member_and_a_bad_link_is_harmless() {
     let mock = scenes::calm();
     mock.change(|answers| {
         answers.members[4]["name"] = "services".into();
         answers.members[5]["full_name"] = "n6.example.internal".into();
     });
-    let Some(browser) = Browser::open_at(&mock.address, "#n4") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#n4");
     browser.wait_for_text("#panel-title", "n4");
     for (fragment, place, text) in [
         ("#services", "#panel-title", "services"),
@@ -76,14 +72,12 @@ fn slow_a_bare_name_opens_that_member_and_a_bad_link_is_harmless() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_paused_events_hold_still_and_catch_up() {
     let event = |name| json!({"time": AT, "kind": "user", "uid": name, "name": name});
     let mock = scenes::calm();
     mock.change(|answers| answers.events.push(event("first")));
-    let Some(browser) = Browser::open_at(&mock.address, "#/events") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/events");
     browser.wait_for_texts("#tail b", &["first"]);
     browser.click("#events-pause");
     mock.change(|answers| answers.events.push(event("second")));

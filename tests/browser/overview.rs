@@ -7,12 +7,10 @@ use crate::mock::{AT, instance, problem};
 use crate::scenes;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_every_problem_is_listed_by_severity_with_a_link_to_its_view() {
     let mock = scenes::troubled();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     browser.wait_for_text("#verdict", "11 problems");
     let listed = browser.eval(
         "[...document.querySelectorAll('#problems li')]
@@ -44,12 +42,10 @@ fn slow_every_problem_is_listed_by_severity_with_a_link_to_its_view() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_only_the_agents_list_decides_whether_all_is_well() {
     let mock = scenes::calm();
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     let standing = "9 members alive · 3 services available · 2 locks held";
     browser.wait_for_texts("#verdict > *", &["All is well", standing]);
     let window = json!({"until": AT, "reason": "new disk"});
@@ -77,20 +73,18 @@ fn slow_only_the_agents_list_decides_whether_all_is_well() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_locks_that_cannot_be_loaded_are_not_reported_as_free() {
     let mock = scenes::calm();
     mock.change(|answers| answers.broken = Some("/v1/voters"));
-    let Some(browser) = Browser::open_at(&mock.address, "#/locks") else {
-        return;
-    };
+    let browser = Browser::open_at(&mock.address, "#/locks");
     browser.wait_for_text("#view-locks", "The holders cannot be loaded.");
     mock.change(|answers| answers.broken = None);
     browser.wait_for_text("#holders", "scheduler");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
     let mock = scenes::calm();
     mock.change(|answers| {
@@ -103,9 +97,7 @@ fn slow_an_error_is_a_problem_but_a_route_that_the_node_lacks_is_not() {
             "",
         )];
     });
-    let Some(browser) = Browser::open(&mock.address) else {
-        return;
-    };
+    let browser = Browser::open(&mock.address);
     let titles = [
         "This node has not joined a cluster",
         "The page cannot load the services data",

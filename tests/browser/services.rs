@@ -6,12 +6,10 @@ use support::tools::clean;
 use crate::browser::Browser;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_a_failing_instance_is_listed_first_with_its_reason_as_text() {
     let agent = Agent::start("n1", &["--service", "api=5001,api=5002"]);
-    let Some(browser) = Browser::open_at(&agent.http, "#/services") else {
-        return;
-    };
+    let browser = Browser::open_at(&agent.http, "#/services");
     browser.wait_for_texts("#service-list .quiet", &["2 of 2 healthy"]);
     let service =
         r#"{"port": 80, "tags": ["<i>/api"], "checks": [{"ttl": "1h", "status": "passing"}]}"#;
@@ -42,12 +40,10 @@ fn slow_a_failing_instance_is_listed_first_with_its_reason_as_text() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
     let agent = Agent::start("n1", &["--service", "web=5001"]);
-    let Some(browser) = Browser::open_at(&agent.http, "#/services") else {
-        return;
-    };
+    let browser = Browser::open_at(&agent.http, "#/services");
     let service = r#"{"name": "web", "port": 80, "meta": {"commit": "<b>4f2a"}, "checks": [
         {"id": "ready", "name": "Readiness", "notes": "<i>See the runbook", "ttl": "1h", "status": "passing"}
     ]}"#;

@@ -7,15 +7,13 @@ use crate::browser::Browser;
 const ENTER: char = '\u{e007}';
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     let dir = Dir::new();
     let file = dir.secret("tokens", "a:viewer read\nb:sender events\n");
     let flags = ["--http-token-file", &file, "--http-reads", "authenticated"];
     let agent = Agent::start("n1", &flags);
-    let Some(browser) = Browser::open_at(&agent.http, "#/events") else {
-        return;
-    };
+    let browser = Browser::open_at(&agent.http, "#/events");
     browser.wait_for("document.activeElement.id === 'token'");
     browser.keys("sender".chars().chain([ENTER]));
     browser.wait_for("document.getElementById('lost-what').textContent.includes('refused')");

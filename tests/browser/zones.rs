@@ -6,7 +6,7 @@ use crate::browser::Browser;
 use crate::mock::{MockApi, instance, member};
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs chromium"]
 fn slow_zones_show_their_counts_and_filter_both_lists() {
     let hosts = [
         ("n1", "eu", "a", "alive", "passing"),
@@ -27,9 +27,7 @@ fn slow_zones_show_their_counts_and_filter_both_lists() {
             .into();
         it.instances.push(instance("db", "n1", "passing"));
     });
-    let Some(browser) = Browser::open_at(&api.address, "#/members") else {
-        return;
-    };
+    let browser = Browser::open_at(&api.address, "#/members");
     browser.wait_for_texts(
         "#member-zones a",
         &[

@@ -1,6 +1,5 @@
 //! The HTTP and DNS interfaces of running agents.
 
-mod contract;
 pub mod discovery;
 mod idempotency;
 mod manual;

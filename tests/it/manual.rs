@@ -46,18 +46,10 @@ fn shape(output: &str) -> Vec<String> {
 }
 
 fn check(folder: &str, page: &str) {
-    let needed = [
-        ("curl", "curl"),
-        ("jq", "jq"),
-        ("dig", "bind9-dnsutils"),
-        ("python3", "python3"),
-    ];
-    if !needed
-        .iter()
-        .all(|(program, package)| tools::has(program, package))
-    {
-        return;
+    for program in ["curl", "jq", "dig", "python3"] {
+        tools::require(program);
     }
+
     namespace::isolate(|| {
         let manual = fs::read_to_string(repository(&format!("docs/{folder}/{page}.md"))).unwrap();
         let (examples, dir) = (examples(&manual), Dir::new());
@@ -88,6 +80,7 @@ macro_rules! pages {
     ($($(#[$condition:meta])? $folder:ident / $page:ident,)*) => {$(
         $(#[$condition])?
         #[test]
+        #[ignore = "needs curl, jq, dig, python3 and namespaces"]
         fn $page() {
             check(stringify!($folder), &stringify!($page).replace('_', "-"));
         }

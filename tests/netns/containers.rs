@@ -2,7 +2,7 @@
 
 use support::Dir;
 use support::netns::{Host, v4};
-use support::tools::{clean, has, repository};
+use support::tools::{clean, repository, require};
 
 use crate::docker_host::{DockerHost, GATEWAY, READ, REGISTER, status};
 use crate::name_server::NameServer;
@@ -140,9 +140,7 @@ pub fn the_network_of_a_named_bridge_is_imported() {
 }
 
 pub fn the_recipe_in_the_manual_works() {
-    if !has("curl", "curl") {
-        return;
-    }
+    require("curl");
     let site = DockerHost::new();
     let _upstream = upstream(&site);
     let manual = std::fs::read_to_string(repository("docs/recipes/containers.md")).unwrap();

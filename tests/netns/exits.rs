@@ -32,8 +32,8 @@ fn plain_and_encrypted(test: fn(Setup)) {
         test(setup);
     };
     thread::scope(|scope| {
-        scope.spawn(|| run(Cluster::new(&[])));
-        run(Cluster::new(&[]).encrypted());
+        scope.spawn(|| run(Cluster::new(&["--profile=lan"])));
+        run(Cluster::new(&["--profile=lan"]).encrypted());
     });
 }
 

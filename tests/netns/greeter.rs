@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem};
-use support::tools::{self, clean};
+use support::tools::clean;
 use support::{Dir, Process, binary, poll};
 
 use crate::cluster::all_alive;
@@ -83,11 +83,7 @@ impl Greeter {
 
 /// Runs `test` with the example's binary, which Cargo puts beside the agent's.
 fn with_program(test: impl FnOnce(&Path)) {
-    let program = Path::new(binary::path()).with_file_name("greeter");
-    match program.is_file() {
-        true => test(&program),
-        false => tools::skip("the example is not built; run `cargo build -p greeter`"),
-    }
+    test(binary::built("greeter", "greeter").as_ref());
 }
 
 fn start_agent(lab: &mut Lab, index: usize, extra: &[&str]) {

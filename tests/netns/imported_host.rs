@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use serde_json::Value;
 use support::http::Client;
 use support::netns::Host;
-use support::tools::{clean, failed, has, run};
+use support::tools::{clean, failed, require, run};
 use support::{Dir, poll};
 
 use crate::containers::{consul_directory, resolve, upstream};
@@ -14,10 +14,6 @@ use crate::docker_host::{DockerHost, GATEWAY, READ, REGISTER, status};
 const LOOPBACK: &str = "127.0.0.1:8500";
 const ADD_BRIDGE: &str =
     "link add br0 type bridge\naddr add 172.18.0.1/16 dev br0\nlink set br0 up\n";
-
-fn has_clients() -> bool {
-    has("curl", "curl") && has("dig", "bind9-dnsutils")
-}
 
 fn enable(host: &Host, sysctl: &str) {
     host.inside(|| std::fs::write(format!("/proc/sys/net/{sysctl}"), "1"))
@@ -71,9 +67,8 @@ fn problems(host: &Host, kind: &str) -> Vec<String> {
 }
 
 pub fn only_the_host_is_admitted_on_all_of_its_addresses() {
-    if !has_clients() {
-        return;
-    }
+    require("curl");
+    require("dig");
     let site = DockerHost::new();
     let _upstream = upstream(&site);
     let (host, neighbour) = (site.host(), site.neighbour());
@@ -126,9 +121,8 @@ pub fn only_the_host_is_admitted_on_all_of_its_addresses() {
 }
 
 pub fn an_address_counts_only_while_the_host_has_it() {
-    if !has_clients() {
-        return;
-    }
+    require("curl");
+    require("dig");
     let site = DockerHost::new();
     let _upstream = upstream(&site);
     let (host, neighbour) = (site.host(), site.neighbour());
@@ -265,9 +259,8 @@ pub fn https_is_served_once_its_only_address_appears() {
 }
 
 pub fn failing_recursors_are_a_problem_until_they_respond() {
-    if !has_clients() {
-        return;
-    }
+    require("curl");
+    require("dig");
     let site = DockerHost::new();
     let host = site.host();
     let _agent = site

@@ -27,7 +27,7 @@ impl Setup {
     fn new() -> Self {
         let mut setup = Setup {
             lab: Lab::new(4),
-            cluster: Cluster::new(&[]).voters(3).encrypted(),
+            cluster: Cluster::new(&["--profile=lan"]).voters(3).encrypted(),
         };
         (0..4).rev().for_each(|index| setup.start(index));
         setup.lab.hosts[3].ask(|agent| voters(agent, &["init", "n1", "n2", "n3"]));

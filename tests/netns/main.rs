@@ -3,7 +3,7 @@
 //! `scenarios/` is one more test.
 //!
 //! The tests run as root, or else in a user namespace of their own. They need `ip` (Debian package
-//! iproute2) and `nft` (nftables), and are skipped without them unless `RUMORD_REQUIRE_TOOLS=1`.
+//! iproute2) and `nft` (nftables). Run them with `--ignored`.
 
 #![cfg(test)]
 

@@ -121,9 +121,7 @@ pub fn an_isolated_agent_reports_no_remote_service_as_down() {
 
 /// Cuts the first `cut` of five hosts off. The first runs a service, and votes like the last two.
 fn a_partition_raises_one_alert(cut: usize) {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let (mut lab, seed, dir) = (Lab::new(5), v4(1).to_string(), Dir::new());
     let keys = key_file(&dir, "keys", &[&keygen()]);
     for (number, host) in (1..).zip(&mut lab.hosts) {
@@ -205,16 +203,14 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     assert!(problem["detail"].to_string().contains(&wrong), "{problem}");
     let is_listed = |agent: &Agent| has_problem(agent, "address-unreachable");
     assert!(!lab.hosts[0].ask(is_listed));
-    let mut recording = Recording::new();
+    let mut recording = Recording::start();
     let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
-    if let Some(recording) = &mut recording {
-        recording.outage(&scrapes(), r#"alertname="RumordAddressUnreachable""#, 1);
-    }
+
+    recording.outage(&scrapes(), r#"alertname="RumordAddressUnreachable""#, 1);
     lab.hosts[2].ip(&format!("address add {wrong}/32 dev eth0\n"));
     poll("the repair", || {
         (!lab.hosts[2].ask(is_listed)).then_some(())
     });
-    if let Some(recording) = recording {
-        recording.verify();
-    }
+
+    recording.verify();
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 use support::netns::{Host, Lab, status, v4};
-use support::{Cluster, poll, tools};
+use support::{Cluster, Release, poll};
 
 use crate::cluster::{all_alive, cluster, nobody_dies};
 
@@ -194,14 +194,12 @@ pub fn a_failure_is_detected_where_only_tcp_passes() {
     }
 }
 
-pub fn an_older_agent_is_not_asked_to_relay_over_tcp() {
-    let Ok(released) = std::env::var("RUMORD_RELEASE_0_6_BIN") else {
-        return tools::skip("RUMORD_RELEASE_0_6_BIN is not set");
-    };
+pub fn an_agent_of_0_6_is_not_asked_to_relay_over_tcp() {
+    let released = Release::V0_6.program();
     let mut lab = Lab::new(6);
     let seed = v4(1).to_string();
-    let older = Cluster::new(&[]).program(&released);
-    let current = Cluster::new(&[]);
+    let older = Cluster::new(&["--profile=lan"]).program(&released);
+    let current = Cluster::new(&["--profile=lan"]);
     for (index, host) in lab.hosts.iter_mut().enumerate() {
         let version = if index == 0 { &older } else { &current };
         let bind = v4(index + 1).to_string();

@@ -1,4 +1,4 @@
-//! Runs the tests concurrently, or reports them as skipped where namespaces are unavailable.
+//! Runs the tests concurrently.
 
 use std::fs::{self, File};
 use std::process::{Command, ExitCode};
@@ -6,13 +6,13 @@ use std::process::{Command, ExitCode};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use support::cpu::Slots;
 use support::watchdog::Watched;
-use support::{Dir, netns, tools};
+use support::{Dir, netns};
 
 /// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
 const THREADS: usize = 16;
 /// Concurrent tests with client load. Each takes about a third of a core and has tight deadlines.
 static LOADED: Slots = Slots::new(2);
-/// Concurrent tests beside those, in a run that includes slow tests.
+/// Concurrent tests beside those.
 static IDLE: Slots = Slots::new(4);
 
 /// A named test.
@@ -23,37 +23,36 @@ pub struct Case {
     pub run: Box<dyn Fn() + Send + Sync>,
 }
 
-/// Runs the tests that the command line selects. Those in `slow` and `loaded` need `--ignored`.
+/// Runs the tests that the command line selects. They are all ignored by default.
 pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
     let mut arguments = Arguments::from_args();
-    let runs_slow = arguments.ignored || arguments.include_ignored;
     arguments.test_threads.get_or_insert(THREADS);
-    let prepared = netns::prepare();
+    let runs_ignored = arguments.ignored || arguments.include_ignored;
+    let prepared = runs_ignored.then(netns::prepare);
     let captures = !arguments.nocapture;
-    let trial = |case: Case, slots: Option<&'static Slots>| {
+
+    let trial = |case: Case, slots: &'static Slots| {
         let prepared = prepared.clone();
-        Trial::ignorable_test(case.name.clone(), move || {
-            let _slot = slots.map(Slots::acquire);
+        let trial = Trial::ignorable_test(case.name.clone(), move || {
+            let _slot = slots.acquire();
             match prepared {
-                Ok(()) if captures => run_captured(&case.name),
-                Ok(()) => {
+                None => Ok(Completion::ignored_with("needs ip, nft and namespaces")),
+                Some(Err(reason)) => Err(reason.into()),
+                Some(Ok(())) if captures => run_captured(&case.name),
+                Some(Ok(())) => {
                     let _watched = Watched::new(&case.name);
                     (case.run)();
                     Ok(Completion::Completed)
                 }
-                Err(reason) if tools::are_required() => Err(reason.into()),
-                Err(reason) => Ok(Completion::ignored_with(format!("skipped: {reason}"))),
             }
-        })
+        });
+        // The harness prints a reason only for a test that ignores itself.
+        trial.with_ignored_flag(runs_ignored)
     };
+
     let mut trials = Vec::new();
-    for (cases, slots, is_ignored) in [
-        (loaded, Some(&LOADED), true),
-        (slow, Some(&IDLE), true),
-        (quick, runs_slow.then_some(&IDLE), false),
-    ] {
-        let group = cases.into_iter().map(|case| trial(case, slots));
-        trials.extend(group.map(|trial| trial.with_ignored_flag(is_ignored)));
+    for (cases, slots) in [(loaded, &LOADED), (slow, &IDLE), (quick, &IDLE)] {
+        trials.extend(cases.into_iter().map(|case| trial(case, slots)));
     }
     libtest_mimic::run(&arguments, trials).exit_code()
 }

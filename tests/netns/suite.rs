@@ -75,7 +75,7 @@ fn slow_cases() -> Vec<Case> {
         doctor::lost_segments_and_the_events_that_they_stall_are_found,
         losses::blocked_streams_show_and_kill_nobody,
         reachability::a_failure_is_detected_where_only_tcp_passes,
-        reachability::an_older_agent_is_not_asked_to_relay_over_tcp,
+        reachability::an_agent_of_0_6_is_not_asked_to_relay_over_tcp,
         reachability::blocked_streams_are_named,
         reachability::a_smaller_mtu_is_named,
         reachability::blocked_udp_is_reported_until_repaired,

@@ -1,21 +1,17 @@
 //! Runs Consul and then rumord with the import of its directory, and compares what clients can do.
 
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
 use support::http::Client;
-use support::tools::{command, find_with_hint};
+use support::tools::{command, require};
 use support::{Dir, Process, poll};
 
 use crate::docker_host::{DockerHost, GATEWAY, READ, REGISTER, status};
 
 const BIND: &str = "bind_addr = \"10.77.0.1\"";
-
-fn find_consul() -> Option<PathBuf> {
-    find_with_hint("consul", "run .ci/install-tools")
-}
 
 /// Starts a Consul server on the host, and waits until it leads.
 fn start_consul(site: &DockerHost, program: &Path, config: &Dir) -> (Process, Dir) {
@@ -73,7 +69,7 @@ fn abilities(site: &DockerHost, gossip_port: u16) -> Vec<String> {
 }
 
 pub fn an_import_allows_nothing_that_consul_refuses() {
-    let Some(consul) = find_consul() else { return };
+    let consul = require("consul");
     let site = DockerHost::new();
     let writers =
         r#"client_addr = "0.0.0.0" http_config { allow_write_http_from = ["10.77.0.0/24"] }"#;
@@ -132,7 +128,7 @@ fn definitions(site: &DockerHost) -> [Vec<Value>; 2] {
 }
 
 pub fn the_last_definition_of_an_id_wins_as_in_consul() {
-    let Some(consul) = find_consul() else { return };
+    let consul = require("consul");
     let (site, dir) = (DockerHost::new(), Dir::new());
     let check = |id: &str, notes: &str| json!({"id": id, "name": "c", "notes": notes, "ttl": "1h"});
     let inner = |notes: &str| json!({"notes": notes, "ttl": "1h"});

@@ -43,7 +43,11 @@ impl Proxy {
         [program, flag]: [&str; 2],
         settings: impl Fn(&str) -> String,
     ) -> Option<Self> {
-        tools::find_with_hint(program, "see .ci/install-tools")?;
+        if tools::find(program).is_none() {
+            eprintln!("{name} is left out: {program} is not installed (see .ci/install-tools)");
+            return None;
+        }
+
         let (dir, front) = (Dir::new(), address(FIRST_PORT + number));
         let mut command = tools::command(program);
         command

@@ -302,6 +302,7 @@ fn serfs_password_protects_reads_too() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_replaced_definition_is_named_with_both_files() {
     let files = [
         ("a.hcl", r#"service { name = "web" port = 81 }"#),

@@ -139,11 +139,8 @@ fn a_dead_member_is_named() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let n1 = Agent::start("n1", &["--profile", "local"]);
     let join = ["--profile", "local", "--join", n1.gossip.as_str()];
     let n2 = Agent::start("n2", &join);

@@ -106,14 +106,13 @@ fn an_id_that_names_something_else_is_resolved_or_explained() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn top_follows_the_health_of_a_service_in_80_columns() {
     let agent = Agent::start("n1", &[]);
     run(&agent, "service add db --port 5432 --check-ttl 1h");
     run(&agent, "service report db passing");
     let script = format!("{} top --http {}", binary::path(), agent.http);
-    let Some(terminal) = Terminal::open(&script, (80, 24)) else {
-        return;
-    };
+    let terminal = Terminal::open(&script, (80, 24));
     terminal.wait_for("the service", |screen| screen.contains("1 passing"));
     run(&agent, "service report db critical --reason disk-full");
     terminal.wait_for("the failure and its whole event", |screen| {

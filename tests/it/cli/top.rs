@@ -24,6 +24,7 @@ fn is_restored(screen: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn top_shows_a_failure_and_restores_the_terminal() {
     let dir = Dir::new();
     let pid_file = dir.path("pid");
@@ -31,9 +32,7 @@ fn top_shows_a_failure_and_restores_the_terminal() {
     let join = ["--profile", "local", "--join", n1.gossip.as_str()];
     let (n2, mut n3) = (Agent::start("n2", &join), Agent::start("n3", &join));
     n1.wait_for("three alive", |table| count(table, "alive") == 3);
-    let Some(terminal) = Terminal::open(&script(&n1.http, &pid_file), (120, 40)) else {
-        return;
-    };
+    let terminal = Terminal::open(&script(&n1.http, &pid_file), (120, 40));
     // A capture may show a partly drawn frame, so wait for all of it.
     terminal.wait_for("three alive", |screen| {
         let rows = ["n1", "n2", "n3"].map(|name| row(screen, name).contains("alive"));
@@ -86,14 +85,13 @@ fn top_shows_a_failure_and_restores_the_terminal() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn a_signal_or_an_unreachable_agent_leaves_the_terminal_usable() {
     let dir = Dir::new();
     let pid_file = dir.path("pid");
     let n1 = Agent::start("n1", &[]);
     let http = n1.http.clone();
-    let Some(terminal) = Terminal::open(&script(&http, &pid_file), (100, 30)) else {
-        return;
-    };
+    let terminal = Terminal::open(&script(&http, &pid_file), (100, 30));
     terminal.wait_for("the members", |screen| row(screen, "n1").contains("alive"));
     let pid = std::fs::read_to_string(&pid_file).unwrap();
     let pid = pid.trim().parse().ok().and_then(Pid::from_raw).unwrap();
@@ -104,7 +102,7 @@ fn a_signal_or_an_unreachable_agent_leaves_the_terminal_usable() {
     drop(terminal);
 
     drop(n1);
-    let terminal = Terminal::open(&script(&http, &pid_file), (90, 30)).unwrap();
+    let terminal = Terminal::open(&script(&http, &pid_file), (90, 30));
     terminal.wait_for("the end", |screen| {
         screen.contains("ended with 69")
             && is_restored(screen)

@@ -44,11 +44,9 @@ fn stop(agent: &mut Agent, signal: Signal) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs promtool"]
 fn slow_a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back() {
-    let Some(recording) = Recording::new() else {
-        return;
-    };
+    let recording = Recording::start();
     let (mut recording, agents) = (recording.under_operator(), Cluster::new(&[]).start::<3>());
     let check = json!({"ttl": "1h", "status": "passing", "deregister_after": "1m"});
     let register = || {
@@ -80,11 +78,9 @@ fn slow_a_service_that_is_deregistered_for_failing_stays_down_until_it_is_back()
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs promtool"]
 fn slow_a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let mut agents = Cluster::new(&[]).start::<3>();
     change(
         &agents[2],
@@ -117,10 +113,9 @@ fn slow_a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn a_job_that_stops_listening_just_before_its_removal_raises_nothing() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let mut agents = Cluster::new(&[]).start::<3>();
     for (agent, job) in agents[1..].iter().zip(["export", "backup"]) {
         run(agent, &format!("service add {job} --port 1 --check-ttl 1h"));
@@ -137,10 +132,9 @@ fn a_job_that_stops_listening_just_before_its_removal_raises_nothing() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn the_example_rule_fires_for_too_few_instances_and_for_none_among_many_services() {
-    let Some(recording) = Recording::new() else {
-        return;
-    };
+    let recording = Recording::start();
     let mut recording = recording
         .with_rules("config/prometheus/required-services.yml")
         .under_operator();
@@ -223,10 +217,9 @@ fn the_history_of_a_service_keeps_its_removed_instances() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn a_rotation_by_commands_alerts_until_the_key_files_follow() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let (dir, old, new) = (Dir::new(), keygen(), keygen());
     let keys = key_file(&dir, "keys", &[&old]);
     let agents = Cluster::new(&["--key-file", &keys])
@@ -287,10 +280,9 @@ fn any_edit_that_would_stop_the_next_start_is_listed_without_a_reload() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn a_flapping_service_alerts_until_it_is_steady() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let agents = Cluster::new(&[]).start::<2>();
     let flapping = r#"alertname="RumordServiceFlapping""#;
     change(&agents[1], "service add db --port 1 --check-ttl 1h");
@@ -308,10 +300,9 @@ fn a_flapping_service_alerts_until_it_is_steady() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn a_failing_scrape_of_a_running_agent_alerts_and_that_of_a_dead_one_does_not() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let mut agents = Cluster::new(&[]).start::<3>();
     let mut scrapes = scrape(&agents);
     recording.quiet(&scrapes, 5);
@@ -328,11 +319,9 @@ fn a_failing_scrape_of_a_running_agent_alerts_and_that_of_a_dead_one_does_not() 
 
 #[cfg(feature = "locks")]
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs promtool"]
 fn slow_stopping_all_voters_alerts_until_they_are_back() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let cluster = Cluster::new(&[]).voters(3);
     let mut agents = cluster.start::<5>();
     let await_quorum = |agents: &[Agent]| {
@@ -359,11 +348,9 @@ fn slow_stopping_all_voters_alerts_until_they_are_back() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs promtool"]
 fn slow_a_rolling_restart_a_deployment_and_a_scale_down_raise_nothing() {
-    let Some(mut recording) = Recording::new() else {
-        return;
-    };
+    let mut recording = Recording::start();
     let cluster = Cluster::new(&["--service", "web=80"]).persistent();
     let mut agents = cluster.start::<3>();
     for signal in [Signal::TERM, Signal::USR2] {

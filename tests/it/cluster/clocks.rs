@@ -15,11 +15,8 @@ fn wait_for_refusal(agent: &Agent) -> String {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_joiner_with_a_slow_clock_sees_the_cluster() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     for clock in ["FAKETIME=-2d", "FAKETIME=@1970-01-02 00:00:00"] {
         let dir = Dir::new();
         let seed = Agent::start("seed", &["--service", "web=8080"]);
@@ -56,11 +53,8 @@ fn a_joiner_with_a_slow_clock_sees_the_cluster() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn the_remedy_for_a_fast_clock_works() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let dir = Dir::new();
     let seed = Agent::start("seed", &[]);
     let flags = ["--join", &seed.gossip, "--data-dir", &dir.path("data")];
@@ -72,11 +66,8 @@ fn the_remedy_for_a_fast_clock_works() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_join_succeeds_once_the_seeds_clock_is_set() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let clock = tools::AdjustableClock::new("-3d");
     let seed = Starting::spawn_by(&clock.wrapper(), "seed", &[]).ready();
     let joiner = Agent::start("joiner", &["--join", &seed.gossip]);
@@ -86,11 +77,8 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_seed_that_its_peers_refuse_accepts_no_events() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let dir = Dir::new();
     for flags in [&[][..], &["--data-dir", &dir.path("data")]] {
         let mut seed = Agent::start("seed", flags);

@@ -13,7 +13,7 @@ const PATIENT: [&str; 2] = ["--pause-tolerance", "5m"];
 
 /// The agent `n1`, and its `peers`.
 fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
-    let mut agents = Cluster::new(flags).start_many(1 + peers);
+    let mut agents = Cluster::new(&[flags, &["--profile=lan"]].concat()).start_many(1 + peers);
     (agents.remove(0), agents)
 }
 
@@ -42,7 +42,7 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
             assert!(summary.contains("Its process exited"), "{summary}");
         }
         let again = ["--bind", &victim.gossip, "--join", &others[0].gossip];
-        let restarted = Agent::start("n1", &[&flags[..], &again].concat());
+        let restarted = Agent::start("n1", &[&flags[..], &again, &["--profile=lan"]].concat());
         for (agent, after) in others.iter().zip(logged) {
             await_kinds(agent, after, "n1", &["member-restarted"]);
         }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::tools::{clean, has, run};
+use support::tools::{clean, require, run};
 use support::{Agent, Dir, Process, own_address, poll};
 
 /// Saves its variables and input in a new `*.call` file. Logical times differ between the programs.
@@ -220,11 +220,9 @@ fn record_every_event<M: Member>(ips: [IpAddr; 3]) -> Vec<Call> {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs serf"]
 fn a_script_gets_the_same_variables_and_input_as_under_serf() {
-    if !has("serf", "serf") {
-        return;
-    }
+    require("serf");
     let ips = [(); 3].map(|()| own_address().ip());
     std::thread::scope(|scope| {
         let serf = scope.spawn(|| record_every_event::<Serf>(ips));

@@ -27,7 +27,7 @@ fn await_recovery(agent: &Agent) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_overdue_write_fails_and_its_retry_makes_one_event() {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     let mut agent = disk::start_on(&dir, &[]);
     let peer = Agent::start("n2", &["--join", &agent.gossip]);
     support::all_alive([&agent, &peer]);
@@ -90,7 +90,7 @@ fn an_overdue_write_fails_and_its_retry_makes_one_event() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_slow_write_succeeds_although_its_client_has_gone() {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     let agent = disk::start_on(&dir, &[]);
     let fault = dir.write("hanging", "");
     let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
@@ -106,7 +106,7 @@ fn a_slow_write_succeeds_although_its_client_has_gone() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_deregistration_outlasts_the_registration_that_its_client_gave_up() {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     let mut agent = disk::start_on(&dir, &[]);
     let fault = dir.write("hanging", "");
     let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
@@ -134,7 +134,7 @@ fn a_deregistration_outlasts_the_registration_that_its_client_gave_up() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn unwritable_services_are_a_problem_although_the_database_works() {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     let agent = disk::start_on(&dir, &[]);
     let register = || {
         agent
@@ -154,7 +154,7 @@ fn unwritable_services_are_a_problem_although_the_database_works() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_hang_uses_up_no_attempts_and_a_refused_discard_has_no_effect() {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     // The handler makes the disk hang before its first failure is recorded.
     let (runs, fault) = (dir.path("runs"), dir.path("hanging"));
     let script = format!("test -e {runs} || touch {fault}; echo >>{runs}; exit 1");

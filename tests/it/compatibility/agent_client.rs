@@ -8,8 +8,9 @@ use crate::library::agent_client::{check_isolation, client, run, web};
 use crate::library::fixtures::await_ports;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs released binaries"]
 async fn instances_are_registered_replaced_and_followed() {
-    for program in Release::V0_4.and_later().filter_map(Release::program) {
+    for program in Release::V0_4.and_later().filter_map(Release::selected) {
         let [agent] = Cluster::new(&[]).persistent().program(&program).start();
         let client = client(&agent);
         let register = async |port| {
@@ -39,8 +40,9 @@ async fn instances_are_registered_replaced_and_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs released binaries"]
 async fn an_isolated_agent_changes_only_its_own_instances() {
-    if let Some(program) = Release::V0_6.program() {
+    for program in Release::V0_6.and_later().filter_map(Release::selected) {
         check_isolation(&Cluster::new(&[]).program(&program)).await;
     }
 }

@@ -19,7 +19,7 @@ struct Instance {
 
 /// An agent, and what it has been told to publish.
 struct Owner {
-    name: &'static str,
+    name: String,
     agent: Agent,
     /// Whether it knows instances and checks, which 0.1.0 does not.
     has_checks: bool,
@@ -29,10 +29,10 @@ struct Owner {
 }
 
 impl Owner {
-    fn start(name: &'static str, program: &str, flags: &[&str]) -> Self {
+    fn start(name: &str, program: &str, flags: &[&str]) -> Self {
         let flags = [flags, &["--tag", "phase=started"]].concat();
         Owner {
-            name,
+            name: name.into(),
             agent: Starting::spawn_program(&[program], name, &flags).ready(),
             has_checks: true,
             instances: BTreeMap::new(),
@@ -47,7 +47,7 @@ impl Owner {
 
     fn register(&mut self, port: u16, revision: u8) {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
-        let [high, low] = [0, 1].map(|half| hasher.hash_one((self.name, port, revision, half)));
+        let [high, low] = [0, 1].map(|half| hasher.hash_one((&self.name, port, revision, half)));
         let build = format!("{high:016x}{low:016x}");
         let mut definition = json!({"port": port, "tags": {"build": build}});
         if self.has_checks {
@@ -87,7 +87,7 @@ impl Owner {
     /// Whether `reader` has this owner's tag and its summary of services, as every version does.
     fn is_in_table_of(&self, reader: &Agent) -> bool {
         let table = get_json(reader, "/v1/members");
-        let row = member(&table, self.name);
+        let row = member(&table, &self.name);
         let routable = self
             .instances
             .iter()
@@ -138,32 +138,21 @@ fn converge(owners: &mut [Owner], what: &str, change: impl Fn(&mut Owner) + Sync
 }
 
 fn change_everything(flags: &[&str]) {
-    let [
-        Some(first),
-        Some(second),
-        Some(third),
-        Some(fourth),
-        Some(fifth),
-        Some(sixth),
-    ] = Release::ALL.map(Release::program)
-    else {
-        return;
-    };
-    let mut seed = Owner::start("v1", &first, flags);
+    let mut seed = Owner::start("v1", &Release::V0_1.program(), flags);
     seed.has_checks = false;
     let address = seed.agent.gossip.clone();
     let flags = [flags, &["--join", &address]].concat();
     let owners = &mut vec![seed];
-    for (name, program) in [
-        ("v2", &*second),
-        ("v3", &*third),
-        ("v4", &*fourth),
-        ("v5", &*fifth),
-        ("v6", &*sixth),
-        ("new1", binary::path()),
-        ("new2", binary::path()),
-    ] {
+    let later = Vec::from_iter(
+        Release::V0_2
+            .and_later()
+            .filter_map(|release| Some((format!("v{}", release as u8), release.selected()?))),
+    );
+    for (name, program) in &later {
         owners.push(Owner::start(name, program, &flags));
+    }
+    for name in ["new1", "new2"] {
+        owners.push(Owner::start(name, binary::path(), &flags));
     }
     converge(owners, "the start", |_| {});
     converge(owners, "the registrations", |owner| {
@@ -190,7 +179,7 @@ fn change_everything(flags: &[&str]) {
             }
         }
     });
-    owners.push(Owner::start("late-v2", &second, &flags));
+    owners.push(Owner::start("late-old", &later[0].1, &flags));
     owners.push(Owner::start("late-new", binary::path(), &flags));
     converge(owners, "the change during joins", |owner| {
         owner.register(5, 3)
@@ -212,11 +201,13 @@ fn change_everything(flags: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn changes_converge_among_all_versions() {
     change_everything(&[]);
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn encrypted_changes_converge_among_all_versions() {
     let dir = Dir::new();
     change_everything(&["--key-file", &key_file(&dir, "key", &[&keygen()])]);

@@ -5,11 +5,12 @@ use support::{Cluster, binary, poll};
 use super::Release;
 
 #[test]
+#[ignore = "needs released binaries"]
 fn doctor_finds_a_dead_member_through_a_released_agent() {
     for program in [Release::V0_1]
         .into_iter()
         .chain(Release::V0_3.and_later())
-        .filter_map(Release::program)
+        .filter_map(Release::selected)
     {
         let [n1, _n2, n3] = Cluster::new(&["--profile", "local"])
             .program(&program)

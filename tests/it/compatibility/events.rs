@@ -15,10 +15,9 @@ fn stop(agent: &mut Agent) {
 
 /// The old release gives a joiner no starting point for an origin that its seed does not list.
 #[test]
-fn an_upgrade_replays_no_event_of_an_origin_that_left_before_a_member_joined() {
-    let Some(old) = Release::V0_2.program() else {
-        return;
-    };
+#[ignore = "needs released binaries"]
+fn an_upgrade_from_0_2_replays_no_event_of_an_origin_that_left_before_a_member_joined() {
+    let old = Release::V0_2.program();
     let (cluster, dir) = (Cluster::new(&[]).persistent(), Dir::new());
     let mut holder = cluster.launch_program(&old, 0, &[]);
     let mut origin = cluster.launch_program(&old, 1, &["--join", &holder.gossip]);
@@ -57,8 +56,9 @@ fn an_upgrade_replays_no_event_of_an_origin_that_left_before_a_member_joined() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_unknown_messages() {
-    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+    for old in Release::ALL.iter().filter_map(|it| it.selected()) {
         let cluster = Cluster::new(&[]).persistent();
         let mut origin = cluster.launch(0, &[]);
         let peer = cluster.launch_program(&old, 1, &["--join", &origin.gossip]);
@@ -86,8 +86,9 @@ fn a_release_gets_the_last_events_of_a_leaving_agent_and_no_unknown_messages() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_new_member_takes_the_events_that_a_release_supplies_without_ages() {
-    for old in Release::V0_3.and_earlier().filter_map(Release::program) {
+    for old in Release::V0_3.and_earlier().filter_map(Release::selected) {
         let cluster = Cluster::new(&[]).persistent();
         let origin = cluster.launch_program(&old, 0, &[]);
         assert!(origin.command(&["event", "deploy"]).status.success());
@@ -98,8 +99,9 @@ fn a_new_member_takes_the_events_that_a_release_supplies_without_ages() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_release_opens_and_extends_the_events_that_this_version_stored() {
-    for old in Release::ALL.iter().filter_map(|it| it.program()) {
+    for old in Release::ALL.iter().filter_map(|it| it.selected()) {
         let cluster = Cluster::new(&[]).persistent();
         for (earlier, program) in [binary::path(), &old, binary::path()].iter().enumerate() {
             let mut agent = cluster.launch_program(program, 0, &[]);

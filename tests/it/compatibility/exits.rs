@@ -9,13 +9,12 @@ use support::{Agent, Starting, all_alive, member, poll};
 use super::Release;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_released_agent_is_not_watched_but_witnesses_an_exit() {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
-    let old = Starting::spawn_program(&[&released], "old", &[]).ready();
-    let [new, victim] = ["new", "victim"].map(|name| Agent::start(name, &["--join", &old.gossip]));
+    let released = Release::V0_1.program();
+    let old = Starting::spawn_program(&[&released], "old", &["--profile=lan"]).ready();
+    let [new, victim] =
+        ["new", "victim"].map(|name| Agent::start(name, &["--profile=lan", "--join", &old.gossip]));
     let mut agents = [old, new, victim];
     all_alive(&agents);
     let [old, new, victim] = &mut agents;

@@ -7,6 +7,7 @@ use support::{Cluster, all_alive, count, member};
 use super::{Release, released_programs};
 
 #[test]
+#[ignore = "needs released binaries"]
 fn filters_work_with_released_agents() {
     for released in released_programs() {
         let cluster = Cluster::new(&[]);
@@ -28,8 +29,9 @@ fn filters_work_with_released_agents() {
 
 /// Release 0.1.0 has no `--force`.
 #[test]
+#[ignore = "needs released binaries"]
 fn a_running_member_that_a_released_agent_forgets_comes_back() {
-    for released in Release::V0_2.and_later().filter_map(Release::program) {
+    for released in Release::V0_2.and_later().filter_map(Release::selected) {
         let cluster = Cluster::new(&[]);
         let old = cluster.launch_program(&released, 0, &[]);
         let new = cluster.launch(1, &["--join", &old.gossip]);

@@ -94,11 +94,13 @@ fn items(array: &Value) -> impl Iterator<Item = &Value> {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn commands_and_flags_remain() {
     assert_nothing_removed(|program| flags(program, &[]));
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn routes_and_json_fields_remain() {
     assert_nothing_removed(|program| {
         let document = get_json(&start(program), "/openapi.json");
@@ -125,6 +127,7 @@ fn routes_and_json_fields_remain() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn metrics_remain() {
     assert_nothing_removed(|program| {
         let metrics = start(program).wait_for_status("/metrics", 200).body;
@@ -134,6 +137,7 @@ fn metrics_remain() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn the_released_settings_file_is_accepted() {
     for released in released_programs() {
         let dir = Dir::new();
@@ -145,6 +149,7 @@ fn the_released_settings_file_is_accepted() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn clients_and_agents_of_either_version_work_together() {
     for released in released_programs() {
         for (client, agent) in [
@@ -169,6 +174,7 @@ fn clients_and_agents_of_either_version_work_together() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn exit_codes_remain() {
     let commands = [
         "tags set a\x07b=1",

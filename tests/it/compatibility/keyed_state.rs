@@ -49,8 +49,9 @@ fn count(table: &Value, name: &str, field: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn an_older_agent_joins_members_whose_tags_exceed_a_record() {
-    for program in Release::V0_3.and_earlier().filter_map(Release::program) {
+    for program in Release::V0_3.and_earlier().filter_map(Release::selected) {
         let owner = Agent::start("owner", &[]);
         register(&owner, "web", 0);
         assert_eq!(put_tags(&owner, 1000, "a"), 200);
@@ -89,8 +90,9 @@ fn an_older_agent_joins_members_whose_tags_exceed_a_record() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn tags_beyond_a_record_and_patches_pass_in_both_directions() {
-    for program in Release::V0_4.and_later().filter_map(Release::program) {
+    for program in Release::V0_4.and_later().filter_map(Release::selected) {
         let new = Agent::start("new", &[]);
         let old = Starting::spawn_program(&[&program], "old", &["--join", &new.gossip]).ready();
         support::all_alive([&old, &new]);
@@ -147,10 +149,11 @@ fn offers_all(reader: &Agent, name: &str, has_catalog: bool) -> bool {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_and_a_rollback_under_load_keep_all_instances() {
     const NAMES: [&str; 2] = ["n1", "n2"];
     for release in Release::ALL {
-        let Some(old) = release.program() else {
+        let Some(old) = release.selected() else {
             continue;
         };
         let (dir, busy, has_checks) = (

@@ -7,11 +7,12 @@ use support::locks::{Api, Wrapper, voters};
 use super::Release;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn commands_take_turns_through_released_agents() {
-    let Some(program) = Release::V0_2.program() else {
-        return;
-    };
+    // Locks began with 0.2.0.
+    let program = Release::V0_2
+        .selected()
+        .unwrap_or_else(|| Release::LATEST.program());
     let agents: [_; 3] = Cluster::new(&[]).program(&program).voters(3).start();
     voters(&agents[0], &["init", "n1", "n2", "n3"]);
     let http = &agents[0].http;

@@ -7,39 +7,43 @@ use support::{Agent, Cluster, binary};
 use super::Release;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_from_0_2_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_2);
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_from_0_3_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_3);
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_from_0_4_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_4);
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_from_0_5_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_5);
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_from_0_6_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_6);
 }
 
+#[test]
+#[ignore = "needs released binaries"]
+fn a_rolling_upgrade_from_0_7_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_7);
+}
+
 fn upgrade_and_roll_back(release: Release) {
-    let Some(released) = release.program() else {
-        return;
-    };
+    let released = release.program();
     let cluster = Cluster::new(&[]).voters(3);
     let gateway = Agent::start("gateway", &[]);
     let start = |index: usize, program: &str, flags: &[&str]| {

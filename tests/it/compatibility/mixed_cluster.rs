@@ -104,7 +104,7 @@ impl Upgrade {
 }
 
 fn upgrade_under_traffic(release: Release, cluster: Cluster) {
-    let Some(released) = release.program() else {
+    let Some(released) = release.selected() else {
         return;
     };
     let cluster = Upgrade::start(cluster.persistent().program(&released));
@@ -126,6 +126,7 @@ fn upgrade_under_traffic(release: Release, cluster: Cluster) {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_rolling_upgrade_and_a_rollback_lose_no_event() {
     for release in Release::ALL {
         upgrade_under_traffic(release, Cluster::new(&[]));
@@ -133,6 +134,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_no_event() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn an_encrypted_rolling_upgrade_and_a_rollback_lose_no_event() {
     for release in Release::ALL {
         upgrade_under_traffic(release, Cluster::new(&[]).encrypted());
@@ -140,10 +142,9 @@ fn an_encrypted_rolling_upgrade_and_a_rollback_lose_no_event() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn attributes_and_capabilities_pass_through_a_released_agent() {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
+    let released = Release::V0_1.program();
     let full_name = "gke-production-europe-west1-default-pool-4f9c2a1b-x7kq.c.example.internal";
     let short_name = rumord::member::NodeName::shorten(full_name).unwrap();
     // The origin must not be declared dead while it is stopped.
@@ -165,10 +166,9 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
 /// An agent of 0.1.0 knows only an origin's last four generations and forwards no links to earlier
 /// ones. Current agents must not lose events by catching up from it.
 #[test]
+#[ignore = "needs released binaries"]
 fn a_released_seed_does_not_hide_early_generations() {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
+    let released = Release::V0_1.program();
     let dir = Dir::new();
     let seed = Starting::spawn_program(&[&released], "n1", &[]).ready();
     let start = |name: &str, flags: &[&str]| {

@@ -6,18 +6,17 @@ use support::{Agent, Cluster, poll};
 use super::Release;
 
 /// A released agent in zone a and a current one in zone b, which both offer `web`.
-fn pair() -> Option<[Agent; 2]> {
+fn pair() -> [Agent; 2] {
     let cluster = Cluster::new(&["--service", "web=80"]);
-    let old = cluster.launch_program(&Release::V0_5.program()?, 0, &["--tag", "zone=a"]);
+    let old = cluster.launch_program(&Release::V0_5.program(), 0, &["--tag", "zone=a"]);
     let new = cluster.launch(1, &["--tag", "zone=b", "--join", &old.gossip]);
-    Some([old, new])
+    [old, new]
 }
 
 #[test]
-fn only_the_agent_that_is_asked_needs_the_upgrade() {
-    let Some([old, new]) = pair() else {
-        return;
-    };
+#[ignore = "needs released binaries"]
+fn only_the_agent_that_is_asked_needs_the_upgrade_from_0_5() {
+    let [old, new] = pair();
     let error = failed(&old.command_line("service list --nearby"), 1);
     assert!(error.contains("upgrade it, or omit --nearby"), "{error}");
     assert!(old.command_line("service list").status.success());
@@ -31,9 +30,10 @@ fn only_the_agent_that_is_asked_needs_the_upgrade() {
 
 #[cfg(feature = "follower")]
 #[tokio::test]
-async fn a_follower_starts_from_the_zone_of_an_agent_of_either_version() {
+#[ignore = "needs released binaries"]
+async fn a_follower_starts_from_the_zone_of_an_agent_of_0_5_or_this_version() {
     let web = rumord::Selection::all().with_service("web");
-    for (agent, name) in pair().iter().flatten().zip(["n1", "n2"]) {
+    for (agent, name) in pair().iter().zip(["n1", "n2"]) {
         let follower = rumord::follower::Follower::start([&agent.http]).unwrap();
         let both = follower.wait_until(|view| view.instances(&web).len() == 2);
         let view = tokio::time::timeout(support::BOUND, both)

@@ -15,10 +15,9 @@ fn assert_fails_with(output: Output, expected: &str) {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_released_member_is_unsupported_and_receives_no_unknown_message() {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
+    let released = Release::V0_1.program();
     let new = Agent::start("new", &[]);
     let old = Starting::spawn_program(&[&released], "old", &["--join", &new.gossip]).ready();
     let agents = [new, old];

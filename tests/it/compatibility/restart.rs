@@ -7,10 +7,10 @@ use support::{Cluster, all_alive, binary, member, own_address, poll};
 use super::Release;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs released binaries"]
 fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
     for release in Release::ALL {
-        let Some(released) = release.program() else {
+        let Some(released) = release.selected() else {
             continue;
         };
         let cluster = Cluster::new(&["--pause-tolerance", "30s"]).persistent();
@@ -41,12 +41,13 @@ fn released_agents_acknowledge_a_restart_and_accept_the_next_generation() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn an_upgrade_and_a_rollback_resume_an_announced_restart() {
     Release::V0_3.and_later().for_each(assert_restart_resumed);
 }
 
 fn assert_restart_resumed(release: Release) {
-    let Some(released) = release.program() else {
+    let Some(released) = release.selected() else {
         return;
     };
     let cluster = Cluster::new(&[]).persistent().program(&released);
@@ -78,10 +79,11 @@ fn assert_restart_resumed(release: Release) {
 
 /// These releases leave `restart.json` in place.
 #[test]
+#[ignore = "needs released binaries"]
 fn a_run_of_an_older_release_outdates_the_state_from_a_restart() {
     for released in [Release::V0_1, Release::V0_2]
         .into_iter()
-        .filter_map(Release::program)
+        .filter_map(Release::selected)
     {
         let cluster = Cluster::new(&[]).persistent();
         let mut agent = cluster.launch(0, &[]);
@@ -95,8 +97,9 @@ fn a_run_of_an_older_release_outdates_the_state_from_a_restart() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_rollback_is_refused_while_the_settings_need_this_version() {
-    for released in Release::V0_3.and_earlier().filter_map(Release::program) {
+    for released in Release::V0_3.and_earlier().filter_map(Release::selected) {
         let cluster = Cluster::new(&[]).persistent();
         let (link, config) = (
             cluster.dir.path("link"),

@@ -6,9 +6,7 @@ use super::Release;
 
 /// Rolls the seed back at the same address. It has no join address with which to announce itself.
 fn roll_back_seed(flags: &[&str], wait_until_dead: bool) {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
+    let released = Release::V0_1.program();
     let seed = Agent::start("n1", flags);
     let peer = Agent::start("n2", &["--join", &seed.gossip]);
     let mut agents = [seed, peer];
@@ -30,12 +28,14 @@ fn roll_back_seed(flags: &[&str], wait_until_dead: bool) {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_rolled_back_seed_with_data_rejoins() {
     let dir = Dir::new();
     roll_back_seed(&["--data-dir", &dir.path("n1")], false);
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_rolled_back_seed_without_data_is_found() {
     roll_back_seed(&[], true);
 }

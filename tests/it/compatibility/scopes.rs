@@ -7,10 +7,11 @@ use support::{Dir, Process};
 use super::Release;
 
 #[test]
-fn releases_before_0_3_refuse_a_token_file_with_scopes() {
+#[ignore = "needs released binaries"]
+fn releases_without_scopes_refuse_a_token_file_with_them() {
     let dir = Dir::new();
     let releases = [Release::V0_1, Release::V0_2];
-    for program in releases.into_iter().filter_map(Release::program) {
+    for program in releases.into_iter().filter_map(Release::selected) {
         for line in [
             "app:0123456789abcdef read",
             "app:0123456789abcdef\tservices:web",

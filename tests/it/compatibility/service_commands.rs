@@ -8,9 +8,10 @@ use support::{Lines, Process, Starting, binary};
 use super::Release;
 
 #[test]
+#[ignore = "needs released binaries"]
 fn a_released_agent_can_be_watched_and_awaited() {
     for release in Release::ALL {
-        let Some(program) = release.program() else {
+        let Some(program) = release.selected() else {
             continue;
         };
         let agent = Starting::spawn_program(&[&program], "n1", &["--service=web=80"]).ready();

@@ -6,10 +6,9 @@ use support::{Agent, Dir, Starting, member, poll};
 use super::{Release, get_json};
 
 #[test]
+#[ignore = "needs released binaries"]
 fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
-    let Some(released) = Release::V0_1.program() else {
-        return;
-    };
+    let released = Release::V0_1.program();
     let dir = Dir::new();
     let service = |port| {
         format!(
@@ -64,10 +63,9 @@ fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
 }
 
 #[test]
-fn saved_checks_that_exceed_the_current_limits_open_whole() {
-    let Some(released) = Release::V0_2.program() else {
-        return;
-    };
+#[ignore = "needs released binaries"]
+fn saved_checks_of_0_2_that_exceed_the_current_limits_open_whole() {
+    let released = Release::V0_2.program();
     let dir = Dir::new();
     let flags = ["--data-dir", &dir.path("data")];
     let register = |agent: &Agent, id: usize, bytes: usize| {
@@ -88,9 +86,10 @@ fn saved_checks_that_exceed_the_current_limits_open_whole() {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn an_address_that_is_only_text_hides_no_other_instance_and_misleads_no_released_agent() {
     for release in Release::V0_2.and_later() {
-        let Some(released) = release.program() else {
+        let Some(released) = release.selected() else {
             continue;
         };
         let dir = Dir::new();

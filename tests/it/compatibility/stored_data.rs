@@ -46,22 +46,17 @@ fn start_as(name: &str, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
     Starting::spawn_by(wrapper, name, &[common.as_flattened(), flags].concat()).ready()
 }
 
-/// The clock setting for shortly after the recording, for records that expire. Returns `None` if
-/// the test is to be skipped.
-fn clock_after_recording(release: Release) -> Option<String> {
-    tools::find("faketime", "faketime")?;
+/// The clock setting for shortly after the recording, for records that expire.
+fn clock_after_recording(release: Release) -> String {
     let recorded_at = recorded(release, "recorded-at").as_i64().unwrap();
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
-    Some(format!(
-        "FAKETIME={:+}",
-        recorded_at + 5 - now.cast_signed()
-    ))
+    format!("FAKETIME={:+}", recorded_at + 5 - now.cast_signed())
 }
 
 /// Like [`start`], with the clock of [`clock_after_recording`].
-fn start_after_recording(release: Release, dir: &Dir) -> Option<Agent> {
-    let clock = clock_after_recording(release)?;
-    Some(start(dir, &tools::with_fake_clock(&clock), &[]))
+fn start_after_recording(release: Release, dir: &Dir) -> Agent {
+    let clock = clock_after_recording(release);
+    start(dir, &tools::with_fake_clock(&clock), &[])
 }
 
 /// Asserts that `now` has every field and list item of `before`. It may have more.
@@ -102,13 +97,11 @@ fn identity_and_keyring_are_kept() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn events_deliveries_idempotency_keys_and_peers_are_kept() {
     for release in Release::ALL {
         let dir = copy(release);
-        let Some(agent) = start_after_recording(release, &dir) else {
-            return;
-        };
+        let agent = start_after_recording(release, &dir);
 
         let log = get_json(&agent, "/v1/events?after=0");
         assert_contains(
@@ -133,7 +126,7 @@ fn events_deliveries_idempotency_keys_and_peers_are_kept() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn registrations_checks_and_saved_tags_are_kept() {
     Release::V0_2
         .and_later()
@@ -143,9 +136,7 @@ fn registrations_checks_and_saved_tags_are_kept() {
 /// From 0.3.0, the latest TTL report is only in `services.reports.json`.
 fn assert_registrations_kept(release: Release) {
     let dir = copy(release);
-    let Some(agent) = start_after_recording(release, &dir) else {
-        return;
-    };
+    let agent = start_after_recording(release, &dir);
     let registrations = get_json(&agent, "/v1/agent/services");
     assert_contains(
         &registrations,
@@ -174,13 +165,11 @@ fn assert_registrations_kept(release: Release) {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn an_announced_restart_is_resumed() {
     for release in Release::V0_3.and_later() {
         let dir = copy(release);
-        let Some(clock) = clock_after_recording(release) else {
-            return;
-        };
+        let clock = clock_after_recording(release);
         let agent = start_as("n2", &dir, &tools::with_fake_clock(&clock), &[]);
         for (path, file) in [
             ("/v1/agent/services", "n2-registrations.json"),
@@ -196,13 +185,11 @@ fn an_announced_restart_is_resumed() {
 
 /// `n1` retains an event from before the first start of `n2`, and others that `n2` already has.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
     for release in Release::V0_3.and_later() {
         let dir = copy(release);
-        let Some(clock) = clock_after_recording(release) else {
-            return;
-        };
+        let clock = clock_after_recording(release);
         let wrapper = tools::with_fake_clock(&clock);
         let first = start(&dir, &wrapper, &[]);
         let second = start_as("n2", &dir, &wrapper, &["--join", &first.gossip]);
@@ -228,13 +215,11 @@ fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
 
 /// `n1` rejected an event of `n2`, whose idempotency key belonged to an earlier event.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_rejected_event_stays_a_conflict_and_is_reported_as_missed() {
     for release in Release::V0_5.and_later() {
         let dir = copy(release);
-        let Some(clock) = clock_after_recording(release) else {
-            return;
-        };
+        let clock = clock_after_recording(release);
         let wrapper = tools::with_fake_clock(&clock);
         let first = start(&dir, &wrapper, &[]);
         let second = start_as("n2", &dir, &wrapper, &["--join", &first.gossip]);
@@ -256,11 +241,8 @@ fn a_rejected_event_stays_a_conflict_and_is_reported_as_missed() {
 
 /// `n4` published three events within seconds, while its wall clock stepped by months.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn events_and_keys_keep_their_age_on_the_expiry_clock() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     for release in Release::V0_5.and_later() {
         let dir = copy(release);
         let agent = start_as("n4", &dir, &tools::with_fake_clock("FAKETIME=+1y"), &[]);
@@ -313,15 +295,53 @@ fn the_time_limits_of_saved_peers_are_kept() {
     }
 }
 
+#[test]
+fn the_maintenance_window_of_a_saved_peer_is_kept() {
+    for release in Release::V0_7.and_later() {
+        let dir = copy(release);
+        let data = dir.path("copy/data-n11");
+        let now = UNIX_EPOCH.elapsed().unwrap();
+        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
+        let view = store.load_last_run().view.unwrap();
+
+        let [(member, remaining)] = &view.in_maintenance[..] else {
+            panic!("{view:?}");
+        };
+        assert_eq!(member.as_str(), "n12");
+        assert!(
+            (3500..=3600).contains(&remaining.as_secs()),
+            "{remaining:?}"
+        );
+    }
+}
+
+#[test]
+fn a_linked_import_keeps_its_services_and_script_checks() {
+    for release in Release::V0_7.and_later() {
+        let dir = copy(release);
+        let settings = fs::read_to_string(release.fixture("linked.toml")).unwrap();
+        let file = dir.write(
+            "linked.toml",
+            &settings.replace("FIXTURE", &dir.path("copy")),
+        );
+        let agent = start_as("n11", &dir, &[], &["--config", &file, "--dns", "off"]);
+
+        let before = recorded(release, "n11-registrations.json");
+        assert_eq!(before["web"]["Port"], 80);
+        assert_contains(&get_json(&agent, "/v1/agent/services"), &before, "services");
+        poll("the script check", || {
+            (get_json(&agent, "/v1/agent/checks")["disk"]["Status"] == "passing").then_some(())
+        });
+    }
+}
+
 /// Other members have all events of `n1` but the last.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn history_notes_and_the_handover_are_kept() {
     for release in Release::V0_4.and_later() {
         let dir = copy(release);
-        let Some(agent) = start_after_recording(release, &dir) else {
-            return;
-        };
+        let agent = start_after_recording(release, &dir);
         let notes = recorded(release, "history.json")["events"].take();
         assert!(notes[0].is_object(), "{notes}");
         let history = get_json(&agent, "/v1/history?kind=api-change");

@@ -23,8 +23,9 @@ fn change_tags(agents: &[(&str, &Agent)], revision: &str) {
 }
 
 #[test]
+#[ignore = "needs released binaries"]
 fn tagged_agents_send_an_older_member_only_patches_that_it_understands() {
-    for program in Release::V0_5.and_later().filter_map(Release::program) {
+    for program in Release::V0_5.and_later().filter_map(Release::selected) {
         assert_patches_understood(&program);
     }
 }

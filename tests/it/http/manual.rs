@@ -1,15 +1,15 @@
 //! Runs the examples in `docs/reference/http-api.md` and compares their output.
 
 use support::Agent;
-use support::tools::{clean, has, repository, run};
+use support::tools::{clean, repository, require, run};
 
 use crate::manual::examples;
 
 #[test]
+#[ignore = "needs curl and jq"]
 fn the_curl_examples_print_what_the_manual_shows() {
-    if !has("curl", "curl") || !has("jq", "jq") {
-        return;
-    }
+    require("curl");
+    require("jq");
     let n1 = Agent::start("n1", &["--tag", "zone=a"]);
     let n2 = Agent::start("n2", &["--tag", "zone=b"]);
     let manual = std::fs::read_to_string(repository("docs/reference/http-api.md"))

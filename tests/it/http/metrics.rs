@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use support::tools::{clean, has, run};
+use support::tools::{clean, require, run};
 use support::{Agent, BOUND, count, cpu};
 
 /// Number of random requests, none of which may create a series.
@@ -222,10 +222,9 @@ fn request(random: &mut Random, address: &str, last: bool) -> String {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn metrics_pass_promtool() {
-    if !has("promtool", "prometheus") {
-        return;
-    }
+    require("promtool");
     let agent = Agent::start("n1", &[]);
     let said = clean(&run("promtool", &["check", "metrics"], &metrics(&agent)));
     assert_eq!(said, "");

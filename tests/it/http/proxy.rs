@@ -7,10 +7,9 @@ use std::process::Command;
 use support::{Agent, BOUND, Dir, Process, poll, tools};
 
 #[test]
+#[ignore = "needs nginx"]
 fn an_event_stream_passes_through_nginx() {
-    let Some(nginx) = tools::find("nginx", "nginx-light") else {
-        return;
-    };
+    let nginx = tools::require("nginx");
     let (agent, dir) = (Agent::start("n1", &[]), Dir::new());
     let (socket, http) = (dir.path("socket"), &agent.http);
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];

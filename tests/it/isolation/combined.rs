@@ -50,7 +50,7 @@ fn all_loads_disturb_nothing_at_the_default_thread_priorities() {
 /// Three hosts and all clients share these processors. In an unoptimised build, a protocol thread that
 /// had to wait for the loaded agent's workers would send its acks late, and be rightly suspected.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs namespaces"]
 fn slow_a_minute_of_all_loads_disturbs_nothing() {
     assert_undisturbed(cpu::background_workers);
 }
@@ -61,11 +61,17 @@ fn assert_undisturbed(prepare: fn(&Agent)) {
         let dir = Dir::new();
         let (keys, data) = (key_file(&dir, "keys", &[&keygen()]), dir.path("data"));
         let limited = ["sh", "-c", r#"ulimit -S -n 1024 && exec "$@""#, "sh"];
-        let flags = ["--key-file", &keys, "--data-dir", &data];
+        let flags = ["--profile=lan", "--key-file", &keys, "--data-dir", &data];
         let agent = Starting::spawn_by(&limited, "n1", &flags).ready();
         prepare(&agent);
         http::store_large_events(&agent);
-        let flags = ["--key-file", &keys, "--join", &agent.gossip];
+        let flags = [
+            "--profile=lan",
+            "--key-file",
+            &keys,
+            "--join",
+            &agent.gossip,
+        ];
         let peers = ["n2", "n3"].map(|name| Agent::start(name, &flags));
         all_alive(peers.iter().chain([&agent]));
         cpu::background();

@@ -160,12 +160,10 @@ fn slow_tls_connections_that_open_together_stay_open_for_their_first_request() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs nft and namespaces"]
 fn slow_streams_of_vanished_clients_end_and_those_of_quiet_ones_stay() {
     namespace::isolate(|| {
-        if !tools::has("nft", "nftables") {
-            return;
-        }
+        tools::require("nft");
         let agent = Agent::start("n1", &[]);
         let open = || {
             let mut stream = connect(&agent);

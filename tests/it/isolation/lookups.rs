@@ -42,7 +42,7 @@ fn routable(agent: &Agent, service: &str) -> usize {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs namespaces"]
 fn a_silent_resolver_stops_neither_local_checks_nor_registrations() {
     with_silent_resolver(|| {
         let dir = Dir::new();

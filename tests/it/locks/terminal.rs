@@ -57,9 +57,7 @@ fn run_session(session: Session, lock: &str, suspension: Duration) {
          bash --norc -i",
         dir.path("")
     );
-    let Some(terminal) = Terminal::open(&shell, (120, 50)) else {
-        return;
-    };
+    let terminal = Terminal::open(&shell, (120, 50));
     let mut expected = String::new();
     for (keys, lines) in session {
         if !keys.is_empty() {
@@ -78,9 +76,9 @@ fn run_session(session: Session, lock: &str, suspension: Duration) {
 }
 
 fn compare_with_flock(session: Session) {
-    if tools::has("flock", "util-linux") {
-        run_session(session, "flock file", Duration::ZERO);
-    }
+    tools::require("flock");
+    run_session(session, "flock file", Duration::ZERO);
+
     let (_, agents) = start_group();
     let (program, http, ttl) = (binary::path(), &agents[3].http, TTL.as_secs());
     run_session(
@@ -91,16 +89,19 @@ fn compare_with_flock(session: Session) {
 }
 
 #[test]
+#[ignore = "needs flock and tmux"]
 fn input_suspension_and_interrupts_work_as_with_flock() {
     compare_with_flock(SESSION);
 }
 
 #[test]
+#[ignore = "needs flock and tmux"]
 fn a_suspended_job_keeps_the_lock_while_its_command_runs_on() {
     compare_with_flock(UNSTOPPED);
 }
 
 #[test]
+#[ignore = "needs flock and tmux"]
 fn a_suspended_job_keeps_the_lock_when_its_command_stops_itself() {
     compare_with_flock(SELF_STOPPED);
 }

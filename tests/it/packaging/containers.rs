@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use support::tools::{clean, has, has_namespaces, repository, run};
+use support::tools::{clean, repository, require, run};
 use support::{Dir, Starting, binary, key_file, keygen, poll};
 
 /// Runs a command as PID 1 of a new namespace, all of whose processes end with `unshare`.
@@ -33,10 +33,9 @@ const POD: &str = r#"
 "#;
 
 #[test]
+#[ignore = "needs ip and namespaces"]
 fn manifest_arguments_work_on_ipv4_and_ipv6() {
-    if !has_namespaces() || !has("ip", "iproute2") {
-        return;
-    }
+    require("ip");
     for (manifest, port_forward) in [("statefulset", true), ("daemonset", false)] {
         for (ip, host) in [("10.244.0.7", "10.244.0.7"), ("fd00:10::7", "[fd00:10::7]")] {
             let dir = Dir::new();
@@ -141,9 +140,6 @@ fn children(parent: u32) -> Vec<u32> {
 
 #[test]
 fn agent_as_pid_1_reaps_orphans_and_keeps_handler_exit_statuses() {
-    if !has_namespaces() {
-        return;
-    }
     const EVENTS: usize = 10;
     let dir = Dir::new();
     let config = dir.path("rumord.toml");

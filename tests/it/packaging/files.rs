@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use support::tools::{clean, has, repository, run};
+use support::tools::{clean, repository, require, run};
 use support::{Dir, binary};
 
 const MANIFESTS: [&str; 3] = ["statefulset.yaml", "daemonset.yaml", "sweep-job.yaml"];
@@ -93,10 +93,9 @@ fn manifests_use_valid_flags_and_probes() {
 }
 
 #[test]
+#[ignore = "needs kubernetes-validate"]
 fn manifests_match_the_kubernetes_schemas() {
-    if !has("kubernetes-validate", "none; on PyPI") {
-        return;
-    }
+    require("kubernetes-validate");
     for name in MANIFESTS {
         clean(&run(
             "kubernetes-validate",

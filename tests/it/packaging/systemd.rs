@@ -5,7 +5,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use support::tools::{clean, has, repository, run};
+use support::tools::{clean, repository, require, run};
 use support::{Agent, BOUND, Dir, Starting, binary, count, poll};
 
 const UNIT: &str = "config/systemd/rumord.service";
@@ -196,10 +196,9 @@ fn unit(dir: &Dir) -> String {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn unit_passes_systemd_verification() {
-    if !has("systemd-analyze", "systemd") {
-        return;
-    }
+    require("systemd-analyze");
     let dir = Dir::new();
     let arguments = ["verify", "--man=no", &unit(&dir)];
     let verified = run("systemd-analyze", &arguments, "");
@@ -213,10 +212,9 @@ fn unit_passes_systemd_verification() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn unit_has_a_low_exposure_score() {
-    if !has("systemd-analyze", "systemd") {
-        return;
-    }
+    require("systemd-analyze");
     let dir = Dir::new();
     let arguments = ["security", "--offline=yes", "--no-pager", &unit(&dir)];
     let output = clean(&run("systemd-analyze", &arguments, ""));

@@ -7,7 +7,7 @@ mod recipes;
 mod sampler;
 mod sites;
 
-use support::{Lines, binary, tools};
+use support::{Lines, Release, binary};
 
 use super::observer::Exception::{
     EventsOfMovedHost, IncompleteView, JointRestart, OffInMaintenance,
@@ -16,8 +16,6 @@ use fleet::{Fleet, routine};
 
 const HOSTS: [&str; 3] = ["n1", "n2", "n3"];
 const EPHEMERAL: [&str; 2] = ["--ephemeral", "10s"];
-/// The variable that names the binary of the previous release.
-const PREVIOUS_RELEASE: &str = "RUMORD_RELEASE_0_6_BIN";
 
 /// Starts three hosts. All offer `web`, and n3 has the only instance of `db`.
 fn form(fleet: &mut Fleet, seeds: &[&str]) {
@@ -219,13 +217,9 @@ fn slow_restart_while_a_silent_peer_is_owed_an_event() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs released binaries"]
 fn slow_upgrade_and_rollback() {
-    let Ok(previous) = std::env::var(PREVIOUS_RELEASE) else {
-        return tools::skip(&format!(
-            "{PREVIOUS_RELEASE} is not set (.ci/build-release builds the binary)"
-        ));
-    };
+    let previous = Release::LATEST.program();
     routine(|fleet| {
         for host in HOSTS {
             fleet.set_program(host, &previous);

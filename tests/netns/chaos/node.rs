@@ -121,6 +121,12 @@ impl<'a> Node<'a> {
             arguments.extend(["--key-file", &self.key_file]);
         }
         arguments.extend(self.arguments.iter().map(String::as_str));
+        if !arguments
+            .iter()
+            .any(|argument| argument.starts_with("--profile"))
+        {
+            arguments.push("--profile=lan");
+        }
         if self.memory {
             lock(&self.tail).reset();
         }

@@ -31,6 +31,11 @@ pub struct Agent {
 /// An address with no listener.
 pub const NOBODY: &str = "127.0.0.1:1";
 
+/// Probe timeouts that an unoptimised agent meets beside a dozen other tests.
+const PATIENT: [&str; 2] = ["--ack-timeout=250ms", "--relay-timeout=500ms"];
+/// The flags with which a test chooses its own timeouts. `--profile=lan` selects the defaults.
+const TIMING: [&str; 4] = ["--profile", "--config", "--probe-period", "--ack-timeout"];
+
 /// Port 0 on a unique loopback address. A restarted agent finds its ports free, and probes for a
 /// stopped agent never reach another test. Where only 127.0.0.1 exists, all tests share that.
 pub fn own_address() -> SocketAddr {
@@ -58,9 +63,15 @@ impl Starting {
         Self::spawn_program(&[wrapper, &[binary::path()]].concat(), name, arguments)
     }
 
-    /// Starts an agent by appending `agent` and its flags to the command line `program`.
+    /// Starts an agent by appending `agent` and its flags to the command line `program`. In a debug build,
+    /// it gets long probe timeouts unless `arguments` choose others.
     pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
-        Self::launch(program, name, arguments, &["--http", "--bind"])
+        let sets_timing = |argument: &&str| TIMING.iter().any(|flag| argument.starts_with(flag));
+        let mut arguments = arguments.to_vec();
+        if cfg!(debug_assertions) && !arguments.iter().any(sets_timing) {
+            arguments.extend(PATIENT);
+        }
+        Self::launch(program, name, &arguments, &["--http", "--bind"])
     }
 
     /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.

@@ -26,9 +26,9 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Returns `None` without `promtool`.
-    pub fn new() -> Option<Self> {
-        tools::find("promtool", "prometheus")?;
+    /// Starts an empty timeline. It needs `promtool`.
+    pub fn start() -> Self {
+        tools::require("promtool");
         let empty = Recording {
             files: Vec::new(),
             rules: String::new(),
@@ -36,7 +36,7 @@ impl Recording {
             minutes: Vec::new(),
             expectations: Vec::new(),
         };
-        Some(empty.with_rules(RULES))
+        empty.with_rules(RULES)
     }
 
     /// Adds the rules in a `file` of the repository.

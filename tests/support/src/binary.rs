@@ -12,13 +12,23 @@ pub fn path() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         // Older versions of Cargo set the variable only at compile time.
         let named = env::var("RUMORD_TEST_BIN").or_else(|_| env::var("CARGO_BIN_EXE_rumord"));
-        named.unwrap_or_else(|_| {
-            let test = env::current_exe().expect("find the test executable");
-            let profile = test.ancestors().nth(2).expect("tests run from `deps`");
-            format!("{}/rumord", profile.display())
-        })
+        named.unwrap_or_else(|_| built("rumord", "rumord"))
     });
     &PATH
+}
+
+/// The path of a `program` of the workspace's `package`, which must have been built with the
+/// running test's profile.
+pub fn built(program: &str, package: &str) -> String {
+    let test = env::current_exe().expect("find the test executable");
+    let profile = test.ancestors().nth(2).expect("tests run from `deps`");
+
+    let path = profile.join(program);
+    assert!(
+        path.is_file(),
+        "{program} is not built; run `cargo build --all-features -p {package}`"
+    );
+    path.display().to_string()
 }
 
 /// A command for the binary, with no input and no inherited `RUMORD_` variables.

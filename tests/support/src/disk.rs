@@ -16,13 +16,11 @@ int fdatasync(int fd) { return fsync(fd); }
 "#;
 
 /// A directory for an agent whose disk hangs or is full while it has a file `hanging` or `full`.
-/// `None` without a C compiler.
-pub fn faulty() -> Option<Dir> {
-    tools::find("cc", "gcc")?;
+pub fn faulty() -> Dir {
     let dir = Dir::new();
     let compile = ["-shared", "-fPIC", "-xc", "-", "-o", &dir.path("fsync.so")];
     tools::clean(&tools::run("cc", &compile, FAULTY_FSYNC));
-    Some(dir)
+    dir
 }
 
 /// Starts n1 with its data in `dir`, which comes from [`faulty`]. It logs to the file `log`.

@@ -1,16 +1,15 @@
-//! Records lock operations and checks them with the linearizability checker Porcupine.
-//!
-//! The model shares no code with the product, and has no clock.
+//! Records lock operations, and passes them to the linearizability checker in `tests/checkers`.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
-use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
+use serde::{Deserialize, Serialize};
+
+use crate::{binary, tools};
 
 /// An operation on one lock.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug)]
 #[expect(missing_docs, reason = "the names are those of the lock API")]
 pub enum Call {
     Acquire {
@@ -33,7 +32,7 @@ pub enum Call {
 }
 
 /// A held lock.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug)]
 pub struct View {
     /// The holder.
     pub holder: u64,
@@ -44,7 +43,7 @@ pub struct View {
 }
 
 /// The outcome of a call.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug)]
 pub enum Answer {
     /// The lock was acquired or renewed.
     Granted(View),
@@ -58,94 +57,24 @@ pub enum Answer {
     Unknown,
 }
 
-/// One lock. Numbers are `None` while only an unanswered call knows them.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
-struct State {
-    holder: Option<u64>,
-    token: Option<u64>,
-    revision: Option<u64>,
-    /// The largest number seen so far.
-    floor: u64,
-    has_ended: bool,
-}
-
-impl State {
-    fn allows(self, known: Option<u64>, number: u64) -> bool {
-        known.map_or(number > self.floor, |known| known == number)
-    }
-
-    fn observe(self, view: View) -> Option<Self> {
-        let matches = self.holder == Some(view.holder)
-            && self.allows(self.token, view.token)
-            && self.allows(self.revision, view.revision);
-        matches.then_some(State {
-            token: Some(view.token),
-            revision: Some(view.revision),
-            floor: view.revision,
-            ..self
-        })
-    }
-
-    /// The state after `call`, or `None` if it must be refused.
-    fn execute(self, call: Call) -> Option<Self> {
-        let renewed = |holder| State {
-            holder: Some(holder),
-            revision: None,
-            ..self
-        };
-        let freed = |floor| State {
-            floor,
-            ..State::default()
-        };
-        let owns = |holder, token| self.holder == Some(holder) && self.token == Some(token);
-        match call {
-            Call::Acquire { holder } => self
-                .holder
-                .is_none_or(|it| it == holder)
-                .then(|| renewed(holder)),
-            Call::Renew { holder, token } => owns(holder, token).then(|| renewed(holder)),
-            Call::Release { holder, token } => owns(holder, token).then(|| freed(self.floor)),
-            Call::Expire { revision } => (self.holder.is_some()
-                && self.allows(self.revision, revision))
-            .then(|| freed(revision)),
-            Call::Read => Some(self),
-            Call::End => Some(State {
-                has_ended: true,
-                ..self
-            }),
-        }
-    }
-}
-
-impl Model for State {
-    type State = Self;
-    type Op = (Call, Answer);
-    type Metadata = ();
-
-    fn init() -> Self {
-        Self::default()
-    }
-
-    fn step(&state: &Self, &(call, answer): &(Call, Answer)) -> (bool, Self) {
-        let executed = state.execute(call);
-        let next = match answer {
-            Answer::Granted(view) => executed.and_then(|next| next.observe(view)),
-            Answer::Done => executed,
-            Answer::Refused => executed.is_none().then_some(state),
-            Answer::Saw(Some(view)) => state.observe(view),
-            Answer::Saw(None) => state.holder.is_none().then_some(state),
-            Answer::Unknown if state.has_ended => Some(state),
-            Answer::Unknown => executed.filter(|next| *next != state),
-        };
-        (next.is_some(), next.unwrap_or(state))
-    }
+/// A call with its outcome, and the logical times between which it took effect.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct Record {
+    /// The time before the call was sent.
+    pub sent: i64,
+    /// The time after its answer, or the largest time if there was none.
+    pub answered: i64,
+    /// The operation.
+    pub call: Call,
+    /// Its outcome.
+    pub answer: Answer,
 }
 
 /// The calls of all clients, by lock.
 #[derive(Default, Debug)]
 pub struct History {
     clock: AtomicI64,
-    by_name: Mutex<BTreeMap<String, Vec<Operation<State>>>>,
+    by_name: Mutex<BTreeMap<String, Vec<Record>>>,
 }
 
 impl History {
@@ -161,28 +90,30 @@ impl History {
         by_name.entry(name.into()).or_default().push(operation);
     }
 
-    fn operation(&self, sent: i64, call: Call, answer: Answer) -> Operation<State> {
-        Operation {
-            client_id: None,
-            call_time: sent,
-            return_time: if answer == Answer::Unknown {
+    fn operation(&self, sent: i64, call: Call, answer: Answer) -> Record {
+        Record {
+            sent,
+            answered: if answer == Answer::Unknown {
                 i64::MAX
             } else {
                 self.now()
             },
-            op: (call, answer),
-            metadata: None,
+            call,
+            answer,
         }
     }
 
     /// Panics if the checker does not reach a verdict.
     pub fn is_linearizable(&self) -> bool {
         let by_name = self.by_name.lock().expect("a client panicked").clone();
-        by_name.into_values().all(|mut operations| {
-            operations.push(self.operation(self.now(), Call::End, Answer::Done));
-            let result = check_operations_timeout(&operations, Duration::from_secs(120));
-            assert_ne!(result, CheckResult::Unknown, "the checker timed out");
-            result == CheckResult::Ok
-        })
+        let mut histories = Vec::from_iter(by_name.into_values());
+        for history in &mut histories {
+            history.push(self.operation(self.now(), Call::End, Answer::Done));
+        }
+
+        let checker = binary::built("check-history", "rumord-checkers");
+        let input = serde_json::to_string(&histories).expect("encode the histories");
+        let verdict = tools::clean(&tools::run(&checker, &[], &input));
+        verdict.trim().parse().expect("the checker's verdict")
     }
 }

@@ -38,9 +38,8 @@ pub fn isolate(test: impl FnOnce()) {
     if env::var_os(INSIDE).is_some() {
         return test();
     }
-    if !tools::has_namespaces() || !tools::has("ip", "iproute2") {
-        return;
-    }
+    tools::require("ip");
+
     let dir = Dir::new();
     let settings = dir.write("resolv.conf", "nameserver 127.0.0.1\n");
     let script = r#"ip link set lo up && mount --bind "$0" /etc/resolv.conf && "$@""#;

@@ -13,9 +13,9 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Runs `script` on a terminal of this size. Returns `None` if the test is skipped.
-    pub fn open(script: &str, (width, height): (u16, u16)) -> Option<Self> {
-        tools::find("tmux", "tmux")?;
+    /// Runs `script` on a terminal of this size. It needs `tmux`.
+    pub fn open(script: &str, (width, height): (u16, u16)) -> Self {
+        tools::require("tmux");
         let terminal = Terminal { dir: Dir::new() };
         let (width, height) = (width.to_string(), height.to_string());
         let new = [
@@ -30,7 +30,7 @@ impl Terminal {
             script,
         ];
         terminal.tmux(&new);
-        Some(terminal)
+        terminal
     }
 
     /// Runs a tmux command and returns its output.

@@ -1,13 +1,9 @@
 //! Finds and runs the external programs that tests use.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::Run;
-
-/// Set to 1 to fail a test instead of skipping it.
-const REQUIRE: &str = "RUMORD_REQUIRE_TOOLS";
 
 /// A file of the repository.
 pub fn repository(path: &str) -> String {
@@ -16,26 +12,20 @@ pub fn repository(path: &str) -> String {
     root.join(path).display().to_string()
 }
 
-/// Whether [`find`] finds `program`.
-pub fn has(program: &str, package: &str) -> bool {
-    find(program, package).is_some()
+/// The path of `program`, if it is installed.
+pub fn find(program: &str) -> Option<PathBuf> {
+    std::env::split_paths(&search_path())
+        .map(|dir| dir.join(program))
+        .find(|file| file.is_file())
 }
 
-/// The path of `program`. If it is missing, [`skip`] names the Debian `package` to install.
-pub fn find(program: &str, package: &str) -> Option<PathBuf> {
-    find_with_hint(program, &format!("apt-get install {package}"))
-}
-
-/// Like [`find`], with a `hint` on how to install the program.
-pub fn find_with_hint(program: &str, hint: &str) -> Option<PathBuf> {
-    let found = std::env::split_paths(&search_path()).find_map(|dir| {
-        let file = dir.join(program);
-        file.is_file().then_some(file)
-    });
-    if found.is_none() {
-        skip(&format!("{program} is not installed ({hint})"));
-    }
-    found
+/// The path of `program`, which must be installed. Mark the test with `#[ignore = "needs PROGRAM"]`.
+#[track_caller]
+pub fn require(program: &str) -> PathBuf {
+    let Some(path) = find(program) else {
+        panic!("{program} is not on the PATH; `.ci/run` installs it");
+    };
+    path
 }
 
 /// `PATH` and the directories of daemons, which ordinary users do not have on it.
@@ -50,35 +40,12 @@ pub fn command(program: &str) -> Command {
     command
 }
 
-/// Whether a test must fail instead of being skipped.
-pub fn are_required() -> bool {
-    std::env::var_os(REQUIRE).is_some_and(|value| value == "1")
-}
-
-/// Whether this user can create user, network and PID namespaces. If not, calls [`skip`].
-pub fn has_namespaces() -> bool {
-    let arguments = ["--map-root-user", "--net", "--pid", "--fork", "true"];
-    let available = Command::new("unshare").args(arguments).succeeds();
-    if !available {
-        skip("cannot create namespaces with unshare");
-    }
-    available
-}
-
-/// Reports that the current test is skipped, or fails it if `RUMORD_REQUIRE_TOOLS=1`.
-pub fn skip(reason: &str) {
-    assert!(!are_required(), "{reason}, and {REQUIRE}=1");
-    let thread = std::thread::current();
-    let test = thread.name().unwrap_or_default();
-    // The harness would capture the output of `eprintln!`.
-    let _ = writeln!(std::io::stderr(), "skipped {test}: {reason}");
-}
-
 /// A command prefix that shifts only the wall clock, by a setting such as `FAKETIME=+5m`.
 ///
 /// The library is preloaded directly because the `faketime` program refuses to start if a killed
 /// process with the same PID used it before.
 pub fn with_fake_clock(setting: &str) -> [&str; 4] {
+    require("faketime");
     [
         "env",
         "LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1",

@@ -16,24 +16,20 @@ fn settings(text: &str) -> toml::Table {
 }
 
 /// The agent that `cargo test --all-features` or `cargo build` left in the target directory.
-fn agent() -> Option<PathBuf> {
+fn agent() -> PathBuf {
     let target = Path::new(env!("CARGO_BIN_EXE_rumord-sim"))
         .ancestors()
-        .nth(2)?;
+        .nth(2)
+        .unwrap();
     let paths = ["debug", "release"].map(|profile| target.join(profile).join("rumord"));
     let found = paths.into_iter().find(|path| path.is_file());
-    if found.is_none() {
-        let reason = "rumord is not built; run `cargo build`";
-        let required = std::env::var_os("RUMORD_REQUIRE_TOOLS").is_some_and(|it| it == "1");
-        assert!(!required, "{reason}");
-        eprintln!("skipped: {reason}");
-    }
-    found
+    found.expect("rumord is not built; run `cargo build --all-features`")
 }
 
 #[test]
+#[ignore = "needs the agent's binary"]
 fn the_output_passes_the_config_check_of_the_agent() {
-    let Some(agent) = agent() else { return };
+    let agent = agent();
     let space = Workspace::new("tune-check");
     let member = |index: usize| {
         json!({

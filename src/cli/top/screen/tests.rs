@@ -17,6 +17,7 @@ fn panics_on_a_terminal() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn a_panic_restores_the_terminal_and_stays_readable() {
     let program = std::env::current_exe().expect("it has a path");
     let test = "cli::top::screen::tests::panics_on_a_terminal";
@@ -25,9 +26,7 @@ fn a_panic_restores_the_terminal_and_stays_readable() {
          echo ended with $?; stty -a; exec cat",
         program.display()
     );
-    let Some(terminal) = Terminal::open(&script, (100, 40)) else {
-        return;
-    };
+    let terminal = Terminal::open(&script, (100, 40));
     terminal.wait_for("its end", |screen| {
         screen.contains("ended with 101")
             && screen.contains("as it may happen")

@@ -104,7 +104,7 @@ fn slow_one_seed_gives_one_history() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs tests/checkers"]
 fn slow_histories_are_linearizable_and_leases_never_overlap() {
     let seeds = std::env::var("LOCK_SEEDS").unwrap_or("0..3".into());
     let (first, end) = seeds.split_once("..").unwrap();

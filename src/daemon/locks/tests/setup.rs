@@ -82,7 +82,7 @@ async fn init_can_be_repeated_after_a_crash_at_any_step() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow"]
+#[ignore = "slow, and needs tests/checkers"]
 async fn slow_replace_can_be_repeated_after_a_crash_at_any_step() {
     // An offset of 0 replaces the leader.
     for (crash, offset) in (0..180)

@@ -90,6 +90,7 @@ async fn a_voter_that_lost_the_end_of_its_wal_gets_a_new_id() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "needs tests/checkers"]
 async fn a_leader_with_a_full_disk_stops_voting() {
     let world = World::with_group(0, 3).await;
     let leader = world.leader(3).await;

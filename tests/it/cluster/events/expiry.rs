@@ -45,20 +45,18 @@ fn step_the_clock(before: &str, after: &str) {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_step_of_the_clock_expires_no_event_and_no_key() {
-    if tools::has("faketime", "faketime") {
-        thread::scope(|scope| {
-            for (before, after) in [
-                ("+0", "+25h"),
-                ("+0", "+30d"),
-                ("-10y", "+0"),
-                ("+0", "-30d"),
-            ] {
-                scope.spawn(move || step_the_clock(before, after));
-            }
-        });
-    }
+    thread::scope(|scope| {
+        for (before, after) in [
+            ("+0", "+25h"),
+            ("+0", "+30d"),
+            ("-10y", "+0"),
+            ("+0", "-30d"),
+        ] {
+            scope.spawn(move || step_the_clock(before, after));
+        }
+    });
 }
 
 #[test]

@@ -113,11 +113,8 @@ fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let behind = tools::with_fake_clock("FAKETIME=-1h");
     for is_seed in [true, false] {
         let (dir, mut origin) = (Dir::new(), Starting::spawn_by(&behind, "n1", &[]).ready());
@@ -137,11 +134,8 @@ fn a_young_member_that_returns_gets_the_events_of_an_origin_with_a_slow_clock() 
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_events() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     for (offset, restarts) in [("+2h", false), ("+2h", true), ("+3s", true), ("-2h", true)] {
         let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
         publish_old(&origin);
@@ -167,11 +161,8 @@ fn a_member_whose_clock_was_wrong_at_its_first_start_gets_exactly_the_later_even
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn an_event_outlives_an_origin_that_returns_empty_with_an_earlier_clock() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let dir = Dir::new();
     let holder = Member::new("n1", &dir, &[]);
     let mut seed = holder.start();
@@ -199,11 +190,8 @@ fn an_event_outlives_an_origin_that_returns_empty_with_an_earlier_clock() {
 
 /// A peer states for how long it has known a member, which must not grow when its clock is set.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs faketime"]
 fn a_peer_that_restarts_with_a_later_clock_causes_no_replay() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
     let (dir, origin) = (Dir::new(), Agent::start("n1", &[]));
     publish_old(&origin);
     let member = Agent::start("n2", &[]);

@@ -13,7 +13,7 @@ fn start(dir: &Dir) -> Agent {
 }
 
 fn drains_apply_at_once_and_are_saved_later(fault: &str) {
-    let Some(dir) = disk::faulty() else { return };
+    let dir = disk::faulty();
     settings(&dir, "n1", "[[service]]\nname = 'configured'\nport = 1");
     let mut agent = start(&dir);
     let peer = Agent::start("n2", &["--join", &agent.gossip]);

@@ -16,15 +16,8 @@ mod proxies;
 mod registration;
 mod watches;
 
-use std::path::PathBuf;
-
 use serde_json::Value;
 use support::{Agent, all_alive, own_address, tools};
-
-/// Finds a program that Debian does not package.
-fn find(program: &str) -> Option<PathBuf> {
-    tools::find_with_hint(program, "see .ci/install-tools")
-}
 
 /// Two agents: one to register with, and one to discover through.
 fn pair() -> [Agent; 2] {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use support::tools::find;
+use support::tools::require;
 use support::{NOBODY, Run, poll};
 
 use super::{Agent, endpoints, offering};
@@ -94,11 +94,9 @@ fn await_answer(question: &str, ask: impl Fn(&str) -> Shown, wanted: impl Fn(&Sh
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs dig"]
 fn members_and_services_resolve() {
-    let Some(program) = find("dig", "bind9-dnsutils") else {
-        return;
-    };
+    let program = require("dig");
     let agents = offering(3, &[]);
     let ask = |question: &str| dig(&program, &agents[1], question);
     let address = ask("N1.node.rumord A");
@@ -151,10 +149,9 @@ fn address_of(agent: &Agent) -> String {
 
 /// The host needs no IPv6 address to advertise one.
 #[test]
+#[ignore = "needs dig"]
 fn ipv6_members_get_aaaa_records_and_bracketed_targets() {
-    let Some(program) = find("dig", "bind9-dnsutils") else {
-        return;
-    };
+    let program = require("dig");
     let advertised = ["--advertise", "[2001:db8::7]:7480", "--service", "db=5432"];
     let agent = super::offer("n1", None, &advertised);
     let ask = |question: &str| dig(&program, &agent, question);
@@ -173,10 +170,9 @@ fn ipv6_members_get_aaaa_records_and_bracketed_targets() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn maintenance_death_and_return_show_in_every_nodes_answers() {
-    let Some(program) = find("dig", "bind9-dnsutils") else {
-        return;
-    };
+    let program = require("dig");
     let mut agents = offering(4, &[]);
     let wait = |agents: &[Agent], what: &str, expected: Vec<String>| {
         for agent in agents {
@@ -212,10 +208,9 @@ fn maintenance_death_and_return_show_in_every_nodes_answers() {
 
 /// A truncated response must have records and the TC bit (hashicorp/consul#1931, #788).
 #[test]
+#[ignore = "needs dig"]
 fn a_large_answer_is_truncated_over_udp_and_complete_over_tcp() {
-    let Some(program) = find("dig", "bind9-dnsutils") else {
-        return;
-    };
+    let program = require("dig");
     let first = super::offer("n1", None, &[]);
     let mut agents = vec![first];
     for number in 2..=8 {
@@ -243,10 +238,9 @@ fn a_large_answer_is_truncated_over_udp_and_complete_over_tcp() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn an_agent_that_has_not_joined_returns_servfail() {
-    let Some(program) = find("dig", "bind9-dnsutils") else {
-        return;
-    };
+    let program = require("dig");
     let agent = Agent::start("n1", &["--dns", "127.0.0.1:0", "--join", NOBODY]);
     let shown = dig(&program, &agent, "n1.node.rumord A");
     assert_eq!(shown.status(), "SERVFAIL");

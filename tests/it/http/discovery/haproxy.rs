@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use support::http::Client;
-use support::tools::find;
+use support::tools::require;
 use support::{BOUND, Dir, Run, poll};
 
 use super::programs::{Program, free};
@@ -68,10 +68,9 @@ fn version(program: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
-    let Some(program) = find("haproxy", "haproxy") else {
-        return;
-    };
+    let program = require("haproxy");
     let mut agents = offering(4, &[]);
     let dir = Dir::new();
     let (front, socket) = (free(), dir.path("socket"));
@@ -100,10 +99,9 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn all_of_130_instances_become_servers() {
-    let Some(program) = find("haproxy", "haproxy") else {
-        return;
-    };
+    let program = require("haproxy");
     let services = Vec::from_iter((1..=130).map(|port| format!("web={port}"))).join(",");
     let agents = [Agent::start(
         "a-long-name",

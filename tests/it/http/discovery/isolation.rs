@@ -1,11 +1,12 @@
 //! Discovery on an agent that has lost all its peers.
 
 use rustix::process::Signal;
-use support::tools::{clean, has, run};
+use support::tools::{clean, require, run};
 
 use super::{offer, offering};
 
 #[test]
+#[ignore = "needs dig"]
 fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
     let mut agents = offering(3, &[]);
     let agent = agents.remove(0);
@@ -25,12 +26,12 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
         (&own["complete"], &own["instances"][0]["member"]),
         (&false.into(), &"n1".into())
     );
-    if has("dig", "bind9-dnsutils") {
-        let (ip, port) = agent.dns.rsplit_once(':').unwrap();
-        let query = [&format!("@{ip}"), "-p", port, "green.web.service.rumord."];
-        let response = clean(&run("dig", &query, ""));
-        assert!(response.contains("status: SERVFAIL"), "{response}");
-    }
+
+    require("dig");
+    let (ip, port) = agent.dns.rsplit_once(':').unwrap();
+    let query = [&format!("@{ip}"), "-p", port, "green.web.service.rumord."];
+    let response = clean(&run("dig", &query, ""));
+    assert!(response.contains("status: SERVFAIL"), "{response}");
 
     let _peer = offer("n4", Some(&agent.gossip), &[]);
     agent.wait_for_status(passing, 200);

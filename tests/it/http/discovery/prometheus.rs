@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use support::http::Client;
-use support::tools::find;
+use support::tools::require;
 use support::{Dir, poll};
 
 use super::programs::{Program, free};
@@ -23,10 +23,9 @@ pub fn scraped(answer: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn targets_come_and_go_with_members_and_are_up() {
-    let Some(program) = find("prometheus", "prometheus") else {
-        return;
-    };
+    let program = require("prometheus");
     let mut agents = offering(4, &[]);
     let dir = Dir::new();
     let sd = &agents[0].http;

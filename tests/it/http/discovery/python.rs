@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use support::tools::{clean, find, find_with_hint, repository};
+use support::tools::{clean, repository, require};
 use support::{Agent, Dir, Process, Run, all_alive, cpu, poll};
 
 /// Registers and discovers an instance with the generated package `rumord`.
@@ -26,10 +26,9 @@ print(found.instances[0].port)
 "#;
 
 #[test]
+#[ignore = "needs openapi-python"]
 fn a_generated_client_has_every_operation() {
-    let Some(python) = find_with_hint("openapi-python", "see .ci/install-tools") else {
-        return;
-    };
+    let python = require("openapi-python");
     let (agent, dir) = (Agent::start("n1", &[]), Dir::new());
     let document = agent.json("/openapi.json");
     dir.write("openapi.json", &document.to_string());
@@ -64,10 +63,9 @@ fn a_generated_client_has_every_operation() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn the_example_registers_heartbeats_and_follows() {
-    let Some(python) = find("python3", "python3") else {
-        return;
-    };
+    let python = require("python3");
     let first = Agent::start("n1", &[]);
     let second = Agent::start("n2", &["--join", &first.gossip]);
     let (agents, dir) = ([first, second], Dir::new());

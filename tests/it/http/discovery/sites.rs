@@ -3,7 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-use support::tools::{clean, failed, find, has, repository, run};
+use support::tools::{clean, failed, repository, require, run};
 use support::{Agent, Cluster, Dir, all_alive, member, poll};
 
 use super::programs::{Program, free};
@@ -57,11 +57,10 @@ fn the_command_explains_an_empty_list_and_refuses_a_bad_count() {
 
 /// Both clusters have a member n1, so a target without the cluster would lead to the wrong host.
 #[test]
+#[ignore = "needs dnsmasq and dig"]
 fn the_manuals_resolver_finds_the_instances_of_another_cluster() {
-    let Some(program) = find("dnsmasq", "dnsmasq-base").filter(|_| has("dig", "bind9-dnsutils"))
-    else {
-        return;
-    };
+    let program = require("dnsmasq");
+    require("dig");
     let [dc1, dc2] = ["dc1", "dc2"].map(|cluster| {
         let flags =
             format!("--cluster {cluster} --dns 127.0.0.1:0 --dns-zone consul --service web=80");

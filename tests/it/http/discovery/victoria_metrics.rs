@@ -1,7 +1,7 @@
 //! VictoriaMetrics finds targets as it does with Consul, and scrapes them.
 
 use support::http::Client;
-use support::tools::find;
+use support::tools::require;
 use support::{Dir, poll};
 
 use super::programs::{Program, free};
@@ -9,10 +9,9 @@ use super::prometheus::scraped;
 use super::{endpoints, offering};
 
 #[test]
+#[ignore = "needs victoria-metrics"]
 fn targets_come_and_go_with_members_and_are_up() {
-    let Some(program) = find("victoria-metrics", "victoria-metrics") else {
-        return;
-    };
+    let program = require("victoria-metrics");
     let mut agents = offering(4, &[]);
     let dir = Dir::new();
     let consul = &agents[0].http;

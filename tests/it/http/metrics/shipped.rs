@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
-use support::tools::{clean, has, repository, run};
+use support::tools::{clean, repository, require, run};
 use support::{Agent, Dir};
 
 use super::{metrics, series};
@@ -110,10 +110,9 @@ fn the_dashboard_can_be_imported() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn promtool_understands_every_query_of_the_dashboard() {
-    if !has("promtool", "prometheus") {
-        return;
-    }
+    require("promtool");
     let dashboard = dashboard();
     let mut rules = String::from("groups:\n  - name: dashboard\n    rules:\n");
     for (number, (_, query)) in queries(&dashboard).into_iter().enumerate() {
@@ -128,11 +127,9 @@ fn promtool_understands_every_query_of_the_dashboard() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs promtool"]
 fn slow_alerts_pass_promtool_checks_and_tests() {
-    if !has("promtool", "prometheus") {
-        return;
-    }
+    require("promtool");
     clean(&run(
         "promtool",
         &["check", "rules", &repository(ALERTS)],

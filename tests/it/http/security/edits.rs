@@ -100,10 +100,14 @@ fn a_named_socket_serves_only_commands_for_its_own_files() {
 }
 
 #[test]
+#[ignore = "needs python3 and root"]
 fn another_user_gets_nothing_from_the_socket() {
-    if !rustix::process::geteuid().is_root() || !tools::has("python3", "python3") {
-        return;
-    }
+    assert!(
+        rustix::process::geteuid().is_root(),
+        "run this test as root"
+    );
+    tools::require("python3");
+
     let host = Host::start(|dir| vec![("RUMORD_RELOAD_SOCKET", dir.path("socket"))]);
     for path in [host.dir.path(""), host.dir.path("socket")] {
         fs::set_permissions(path, fs::Permissions::from_mode(0o777)).unwrap();

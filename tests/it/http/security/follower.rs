@@ -80,11 +80,9 @@ fn a_follower_verifies_the_agent_and_proves_itself() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl"]
 fn a_follower_trusts_a_certificate_as_openssl_makes_it() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _context = runtime.enter();
     let dir = Dir::new();

@@ -2,7 +2,7 @@
 //!
 //! Clients take their place in a network by connecting from a loopback address in it.
 
-use support::tools::{clean, failed, has, run};
+use support::tools::{clean, failed, require, run};
 use support::{Agent, Dir, binary, own_address, poll, unstartable};
 
 const REGISTER: &str = "/v1/agent/service/register";
@@ -31,11 +31,9 @@ fn assert_answer(answer: &str, status: &str, cause: &str) {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs curl"]
 fn only_listed_peers_write_and_only_within_their_scopes() {
-    if !has("curl", "curl") {
-        return;
-    }
+    require("curl");
     let agent = Agent::start("n1", &["--http-write-from", NETWORKS]);
     assert_answer(&register(&agent, "127.9.0.2", &[]), "200", "");
     let other = put(&agent, "127.9.0.2", REGISTER, r#"{"Name": "db"}"#, &[]);
@@ -57,11 +55,9 @@ fn only_listed_peers_write_and_only_within_their_scopes() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs curl"]
 fn a_token_takes_precedence_and_reads_stay_protected() {
-    if !has("curl", "curl") {
-        return;
-    }
+    require("curl");
     let dir = Dir::new();
     let tokens = dir.secret("tokens", &format!("ops:{TOKEN}\n"));
     let flags = [
@@ -84,11 +80,9 @@ fn a_token_takes_precedence_and_reads_stay_protected() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs curl"]
 fn a_health_check_does_not_borrow_the_rights_of_the_agents_host() {
-    if !has("curl", "curl") {
-        return;
-    }
+    require("curl");
     let agent = Agent::start(
         "n1",
         &["--http-write-from", "127.0.0.0/8, 127.9.0.0/16 services"],
@@ -157,10 +151,9 @@ fn overlapping_addresses_are_a_conflict() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn loopback_accepts_a_name_only_if_it_is_listed() {
-    if !has("curl", "curl") {
-        return;
-    }
+    require("curl");
     let host = "Host: consul.service.consul";
     let agent = Agent::start("n1", &["--http-host", "consul.service.consul"]);
     assert_answer(&register(&agent, "127.0.0.1", &[host]), "200", "");

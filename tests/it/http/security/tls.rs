@@ -109,11 +109,9 @@ fn mismatched_tls_files_are_named() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl"]
 fn a_listed_client_certificate_admits_only_itself() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let dir = Dir::new();
     let script = r#"cd "$0" && make() {
             name=$1 && shift
@@ -148,11 +146,9 @@ fn a_listed_client_certificate_admits_only_itself() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl"]
 fn only_a_ca_signs_for_others_whatever_its_path_length() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let dir = Dir::new();
     let script = r#"cd "$0" && make() {
             name=$1 constraints=$2 && shift 2

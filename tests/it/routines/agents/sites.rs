@@ -63,11 +63,9 @@ impl Proxy {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs haproxy"]
 fn slow_traffic_leaves_the_zone_only_while_it_has_no_healthy_instance() {
-    let Some(haproxy) = tools::find("haproxy", "haproxy") else {
-        return;
-    };
+    let haproxy = tools::require("haproxy");
     routine(|fleet| {
         fleet.set_seeds(&["proxy", "regional", "remote"]);
         let hosts = [

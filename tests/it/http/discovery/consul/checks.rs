@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::http::Client;
-use support::{Agent, BOUND, Dir, Starting, own_address, poll};
+use support::tools::require;
+use support::{Agent, BOUND, Dir, own_address, poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 
 use super::comparison::Pair;
-use super::find;
 
 const OK: &str = "200 OK\r\nContent-Length: 0\r\n\r\n";
 const UNAVAILABLE: &str = "503 Unavailable\r\nContent-Length: 0\r\n\r\n";
@@ -63,9 +63,7 @@ fn with_both(case: impl Fn(&Api) + Sync) {
 /// Starts the agents through `wrapper`.
 fn with_both_by(wrapper: &[&str], case: impl Fn(&Api) + Sync) {
     let definitions = Dir::new();
-    let Some(program) = find("consul") else {
-        return case(&Api::of(&Starting::spawn_by(wrapper, "n1", &[]).ready()));
-    };
+    let program = require("consul");
     let pair = Pair::start_by(wrapper, &program, &definitions);
     thread::scope(|scope| {
         for (name, server) in ["Consul", "rumord"].into_iter().zip(&pair.servers) {
@@ -129,6 +127,7 @@ impl Backend {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn unusual_urls_and_responses_pass() {
     with_both(|api| {
         let backend = Backend::start(|request| match request.split(' ').nth(1) {
@@ -165,6 +164,7 @@ fn unusual_urls_and_responses_pass() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_header_line_without_a_colon_is_critical() {
     with_both(|api| {
         let backend = Backend::start(|_| "200 OK\r\nno colon\r\nContent-Length: 0\r\n\r\n");
@@ -175,6 +175,7 @@ fn a_header_line_without_a_colon_is_critical() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn checks_of_one_backend_are_spread() {
     with_both(|api| {
         let (served, requests) = mpsc::channel();
@@ -200,6 +201,7 @@ fn checks_of_one_backend_are_spread() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_service_with_an_explicit_status_may_listen_late() {
     with_both(|api| {
         let (backend, is_up) = Backend::starting();
@@ -240,6 +242,7 @@ fn assert_three_results_change_a_status(api: &Api, agreeing: usize) {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_status_changes_after_the_counts() {
     with_both(|api| assert_three_results_change_a_status(api, 1));
 }
@@ -263,6 +266,7 @@ fn registering_again_runs_a_failing_check_at_once() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn registering_again_restarts_a_ttl() {
     with_both(|api| {
         let check = json!({"TTL": "4s", "Status": "passing"});
@@ -276,7 +280,7 @@ fn registering_again_restarts_a_ttl() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs consul"]
 fn slow_registering_again_restarts_the_time_until_deregistration() {
     with_both(|api| {
         let backend = Backend::start(|_| UNAVAILABLE);
@@ -295,7 +299,7 @@ fn slow_registering_again_restarts_the_time_until_deregistration() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs consul"]
 fn deregistering_works_when_no_file_can_be_written() {
     with_both_by(&["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"], |api| {
         api.register("web", &json!({"TTL": "1h", "Status": "passing"}));
@@ -313,6 +317,7 @@ fn deregistering_works_when_no_file_can_be_written() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_reload_restores_configured_services_and_checks() {
     let definitions = json!({
         "services": [
@@ -336,11 +341,10 @@ fn a_reload_restores_configured_services_and_checks() {
     let agent = Agent::start("n1", &["--config", &file]);
     assert_restored(&Api::of(&agent), &|| agent.signal(Signal::HUP));
 
-    if let Some(program) = find("consul") {
-        let pair = Pair::start(&program, &dir);
-        let api = Api(Client::new(&pair.servers[0].http), pair.servers[0].pid);
-        assert_restored(&api, &|| api.put("reload", &json!({})));
-    }
+    let program = require("consul");
+    let pair = Pair::start(&program, &dir);
+    let api = Api(Client::new(&pair.servers[0].http), pair.servers[0].pid);
+    assert_restored(&api, &|| api.put("reload", &json!({})));
 }
 
 #[test]

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
-use support::tools::{clean, has};
+use support::tools::{clean, require};
 use support::{Agent, Dir, Run, poll};
 
 use super::backend::{Backend, assert_failover};
-use super::{dig, find, get, pair, put};
+use super::{dig, get, pair, put};
 
 /// Runs a client with an environment that names only `agent`.
 pub(super) fn run<'a>(
@@ -52,10 +52,9 @@ fn addresses(entries: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn consul_command_registers_and_discovers() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let consul = |agent, line: &str| clean(&run(&program, agent, line.split(' ')));
     let ([owner, reader], backends, dir) = (pair(), Backend::pair(), Dir::new());
     let services = json!({"services": backends.each_ref().map(Backend::definition)});
@@ -93,11 +92,10 @@ fn consul_command_registers_and_discovers() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn consul_command_needs_the_token_to_register() {
     const TOKEN: &str = "0123456789abcdef0123";
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let dir = Dir::new();
     let tokens = dir.write("tokens", &format!("deploy:{TOKEN}\n"));
     fs::set_permissions(&tokens, fs::Permissions::from_mode(0o600)).unwrap();
@@ -122,10 +120,9 @@ fn consul_command_needs_the_token_to_register() {
 }
 
 #[test]
+#[ignore = "needs py-consul-python"]
 fn py_consul_registers_and_discovers() {
-    let Some(program) = find("py-consul-python") else {
-        return;
-    };
+    let program = require("py-consul-python");
     let python = |agent, code: &str| {
         let script = format!("import json\nfrom consul import Check, Consul\nc = Consul()\n{code}");
         clean(&run(&program, agent, ["-c", &script]))
@@ -150,10 +147,9 @@ fn py_consul_registers_and_discovers() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn dig_resolves_only_healthy_instances() {
-    if !has("dig", "bind9-dnsutils") {
-        return;
-    }
+    require("dig");
     let ([owner, reader], backends) = (pair(), Backend::pair());
     for backend in &backends {
         put(&owner, "service/register", &backend.definition());

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use support::http::Client;
-use support::tools::{clean, has};
+use support::tools::{clean, require};
 use support::{Agent, Answer, BOUND, Dir, Starting, binary, own_address, poll};
 
-use super::{dig, find};
+use super::dig;
 use crate::http::discovery::programs::Program;
 
 /// Fields that depend on the implementation, and Consul's entries about itself.
@@ -234,10 +234,10 @@ pub(super) fn compare(line: &str, servers: &[Server; 2]) {
 }
 
 #[test]
+#[ignore = "needs consul and dig"]
 fn answers_match_a_real_consul_agent() {
-    let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
-        return;
-    };
+    let program = require("consul");
+    require("dig");
     let definitions = Dir::new();
     let pair = Pair::start(&program, &definitions);
     let requests = include_str!("requests.txt").replace("IP", &pair.address.ip().to_string());

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use support::Dir;
-use support::tools::{clean, has, run};
+use support::tools::{clean, require, run};
 
 use super::comparison::{Pair, Server, compare};
-use super::{dig, find};
+use super::dig;
 
 /// The output of dig for one UDP exchange.
 fn exchange(server: &Server, question: &str) -> String {
@@ -15,10 +15,10 @@ fn exchange(server: &Server, question: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs consul and dig"]
 fn large_answers_warnings_and_ttls_match_a_real_consul_agent() {
-    let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
-        return;
-    };
+    let program = require("consul");
+    require("dig");
     let dir = Dir::new();
     let web = |n| json!({"name": "web", "id": format!("w{n}"), "address": format!("10.0.0.{n}"), "port": 80});
     let config = json!({
@@ -56,10 +56,10 @@ fn large_answers_warnings_and_ttls_match_a_real_consul_agent() {
 }
 
 #[test]
+#[ignore = "needs consul and dig"]
 fn a_dotted_name_cannot_take_the_answer_for_another_services_tag() {
-    let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
-        return;
-    };
+    let program = require("consul");
+    require("dig");
     let dir = Dir::new();
     let services = json!({"services": [
         {"name": "shop-eu.db", "address": "10.0.0.1"},

@@ -1,11 +1,11 @@
 //! Definition files give the same services and checks in Consul and in rumord.
 
 use serde_json::{Value, json};
-use support::tools::{clean, failed};
+use support::tools::{clean, failed, require};
 use support::{Agent, Dir, binary};
 
 use super::comparison::{Pair, compare};
-use super::{find, get, put};
+use super::{get, put};
 
 const WEB: &str = r#"
 # Blocks, with and without commas.
@@ -66,10 +66,9 @@ const LISTS: &str = r#"{
 }"#;
 
 #[test]
+#[ignore = "needs consul"]
 fn definition_files_match_a_real_consul_agent() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let dir = Dir::new();
     dir.write("web.hcl", WEB);
     dir.write("workers.hcl", &WORKERS.replace('\n', "\r\n"));

@@ -114,10 +114,9 @@ fn reads_are_current_and_watchers_miss_no_change() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_handler_reads_the_change_that_started_it() {
-    if !tools::has("curl", "curl") {
-        return;
-    }
+    tools::require("curl");
     let dir = Dir::new();
     let (url, seen) = (dir.path("url"), dir.path("seen"));
     let script = format!("curl -s --noproxy '*' $(cat {url}) >{seen}.new && mv {seen}.new {seen}");

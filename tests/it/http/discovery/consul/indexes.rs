@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use support::http::Client;
+use support::tools::require;
 use support::{BOUND, Dir};
 
 use super::comparison::{Pair, Server};
-use super::find;
 
 fn response(server: &Server, path: &str) -> String {
     let (mut stream, mut text) = (TcpStream::connect(&server.http).unwrap(), String::new());
@@ -35,10 +35,9 @@ fn index(server: &Server, path: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_watcher_of_the_service_list_learns_of_every_registration() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let pair = Pair::start(&program, &Dir::new());
     for server in &pair.servers {
         let mut known = index(server, "catalog/services");

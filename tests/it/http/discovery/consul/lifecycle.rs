@@ -1,17 +1,16 @@
 //! The `consul` commands that unit files and playbooks run.
 
 use support::problems::history;
-use support::tools::{clean, failed};
+use support::tools::{clean, failed, require};
 use support::{Agent, Dir, all_alive, member, poll};
 
 use super::clients::run;
-use super::{find, get};
+use super::get;
 
 #[test]
+#[ignore = "needs consul"]
 fn the_consul_command_joins_removes_and_leaves() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let consul = |agent: &Agent, line: &str| run(&program, agent, line.split(' '));
     let mut agents = ["n1", "n2", "n3", "n4"].map(|name| Agent::start(name, &[]));
     let all = agents.each_ref().map(|it| it.gossip.as_str()).join(" ");
@@ -60,10 +59,9 @@ fn the_consul_command_joins_removes_and_leaves() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn the_consul_command_reloads_and_needs_the_scope_admin() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let dir = Dir::new();
     let tokens = dir.secret(
         "tokens",

@@ -4,12 +4,12 @@ use std::fs;
 
 use serde_json::{Value, json};
 use support::problems::problems;
-use support::tools::{clean, failed};
+use support::tools::{clean, failed, require};
 use support::{Agent, Dir, binary, poll, unstartable};
 
 use super::clients::run_at;
 use super::comparison::{Pair, compare};
-use super::{find, get, put};
+use super::{get, put};
 
 const WEB: &str = r#"service { name = "web" port = 80 }"#;
 const WEB_CHECK: &str = r#"check { name = "beat" service_id = "Web" ttl = "1h" }"#;
@@ -52,10 +52,9 @@ impl Host {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn edits_and_reloads_have_the_same_effect_as_in_consul() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let dir = Dir::new();
     dir.write("agent.json", r#"{"disable_update_check": true}"#);
     dir.write("web.hcl", WEB);

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use serde_json::json;
 use support::http::Client;
+use support::tools::require;
 use support::{Agent, Dir, namespace, poll};
 
-use super::{find, get};
+use super::get;
 use crate::http::discovery::programs::Program;
 
 /// Starts a development agent that has no privileges, and so leaves the host's cgroups alone.
@@ -38,10 +39,9 @@ fn start(nomad: &Path, agent: &Agent, dir: &Dir) -> Program {
 }
 
 #[test]
+#[ignore = "needs nomad and namespaces"]
 fn nomad_deploys_and_stops_a_job_with_a_service() {
-    let Some(program) = find("nomad") else {
-        return;
-    };
+    let program = require("nomad");
     namespace::isolate(|| {
         let (agent, dir) = (Agent::start("n1", &["--cluster", "dc1"]), Dir::new());
         let (mut nomad, api) = (start(&program, &agent, &dir), Client::new("127.0.0.1:4646"));

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use support::http::Client;
-use support::{Agent, Dir, tools};
+use support::tools::require;
+use support::{Agent, Dir};
 
 use super::backend::{Backend, assert_failover};
-use super::{find, pair, put};
+use super::{pair, put};
 use crate::http::discovery::programs::{Program, free};
 
 /// Runs `program` with `flag` and a file made by `settings` from an agent and a listen address.
@@ -34,10 +35,9 @@ fn assert_proxy_follows(program: &Path, flag: &str, settings: impl Fn(&Agent, &s
 }
 
 #[test]
+#[ignore = "needs traefik"]
 fn traefik_routes_only_to_healthy_instances() {
-    let Some(program) = find("traefik") else {
-        return;
-    };
+    let program = require("traefik");
     assert_proxy_follows(&program, "--configfile", |agent, front| {
         let catalog = json!({"endpoint": {"address": agent.http}, "watch": true});
         let settings = json!({
@@ -50,10 +50,9 @@ fn traefik_routes_only_to_healthy_instances() {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn haproxy_routes_only_to_healthy_instances() {
-    let Some(program) = tools::find("haproxy", "haproxy") else {
-        return;
-    };
+    let program = require("haproxy");
     assert_proxy_follows(&program, "-f", |agent, front| {
         format!(
             "global

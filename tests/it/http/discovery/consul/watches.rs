@@ -5,9 +5,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use support::tools::require;
 use support::{Agent, BOUND, Dir, Starting, cpu, poll};
 
-use super::{find, get, pair, put};
+use super::{get, pair, put};
 use crate::http::discovery::programs::Program;
 
 /// A query for the passing instances of a service, on a connection of its own.
@@ -157,10 +158,9 @@ fn a_watcher_that_needs_higher_indexes_follows_changes_across_agents() {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn consul_watch_runs_its_handler_only_for_its_own_service() {
-    let Some(program) = find("consul") else {
-        return;
-    };
+    let program = require("consul");
     let ([owner, reader], dir) = (pair(), Dir::new());
     register(&owner, "web");
     await_passing(&reader, "web", 1);

@@ -2,11 +2,11 @@
 
 use std::process::Output;
 
-use support::tools::{clean, has};
+use support::tools::{clean, require};
 use support::{Agent, Cluster, Dir, Run};
 
 use super::backend::Backend;
-use super::nginx::{Nginx, has_tools};
+use super::nginx::Nginx;
 use super::{blocks, install, relocate, shell};
 
 const PAGE: &str = "rolling-deployment";
@@ -25,10 +25,11 @@ struct Site {
 }
 
 impl Site {
-    fn start() -> Option<Self> {
-        if !has_tools() || !has("jq", "jq") || !has("curl", "curl") {
-            return None;
-        }
+    fn start() -> Self {
+        require("nginx");
+        require("python3");
+        require("jq");
+        require("curl");
         let (agents, dir) = (
             Cluster::new(&[]).encrypted().persistent().start(),
             Dir::new(),
@@ -49,12 +50,12 @@ impl Site {
         }
         let nginx = Nginx::start(&agents[3].http);
         nginx.expect(&["n1 v1", "n2 v1", "n3 v1"]);
-        Some(Site {
+        Site {
             nginx,
             _backends: backends,
             _agents: agents,
             dir,
-        })
+        }
     }
 
     fn deploy(&self) -> Output {
@@ -63,11 +64,9 @@ impl Site {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs nginx, python3, jq and curl"]
 fn slow_a_rolling_deployment_fails_no_request_and_a_plain_restart_does() {
-    let Some(site) = Site::start() else {
-        return;
-    };
+    let site = Site::start();
     site.dir.write("release", "v2");
     let failures = site.nginx.failures_during(|| {
         clean(&site.deploy());
@@ -82,11 +81,9 @@ fn slow_a_rolling_deployment_fails_no_request_and_a_plain_restart_does() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs nginx, python3, jq and curl"]
 fn slow_a_release_that_cannot_start_stops_at_the_first_host() {
-    let Some(site) = Site::start() else {
-        return;
-    };
+    let site = Site::start();
     let failures = site.nginx.failures_during(|| {
         assert!(!site.deploy().status.success());
         site.nginx.expect(&["n2 v1", "n3 v1"]);

@@ -22,18 +22,11 @@ pub struct Nginx {
     pub dir: Dir,
 }
 
-pub fn has_tools() -> bool {
-    tools::has("nginx", "nginx-light") && tools::has("python3", "python3")
-}
-
 impl Nginx {
     /// Starts nginx, and a watch of the agent whose API is at `agent`.
     pub fn start(agent: &str) -> Self {
         let (dir, address) = (Dir::new(), free());
-        let (prefix, program) = (
-            dir.path(""),
-            tools::find("nginx", "nginx-light").expect("nginx"),
-        );
+        let (prefix, program) = (dir.path(""), tools::require("nginx"));
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let paths = paths.map(|it| format!("{it}_temp_path temp;")).concat();
         // A user namespace has no other user. Without retries, nginx cannot hide a wrong server.

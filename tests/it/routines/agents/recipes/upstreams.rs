@@ -5,11 +5,11 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use support::http::Client;
-use support::tools::{clean, failed};
+use support::tools::{clean, failed, require};
 use support::{Agent, Dir, Run, namespace, poll};
 
 use super::backend::Backend;
-use super::nginx::{Nginx, has_tools};
+use super::nginx::Nginx;
 use super::shell;
 use crate::routines::agents::fleet::{Fleet, routine};
 
@@ -37,11 +37,10 @@ fn expect(fleet: &mut Fleet, nginx: &Nginx, backends: &[&str]) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow, and needs nginx and python3"]
 fn slow_the_upstream_equals_discovery_after_every_change() {
-    if !has_tools() {
-        return;
-    }
+    require("nginx");
+    require("python3");
     routine(|fleet| {
         fleet.set_seeds(&HOSTS);
         fleet.set_services("proxy", &[]);
@@ -110,10 +109,10 @@ fn register(agent: &Agent, id: &str, address: &str, port: u16, weight: u16) {
 }
 
 #[test]
+#[ignore = "needs nginx, python3 and namespaces"]
 fn the_text_of_instances_reaches_neither_nginx_nor_a_shell() {
-    if !has_tools() {
-        return;
-    }
+    require("nginx");
+    require("python3");
     // No name server can be reached from the namespace.
     namespace::isolate(|| {
         let agent = Agent::start("n1", &[]);
@@ -147,10 +146,10 @@ fn the_text_of_instances_reaches_neither_nginx_nor_a_shell() {
 }
 
 #[test]
+#[ignore = "needs nginx, python3 and namespaces"]
 fn the_script_handles_host_names_zero_weights_and_an_empty_list() {
-    if !has_tools() {
-        return;
-    }
+    require("nginx");
+    require("python3");
     namespace::isolate(|| {
         let agent = Agent::start("n1", &[]);
         let nginx = Nginx::start(&agent.http);

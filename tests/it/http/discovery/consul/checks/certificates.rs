@@ -80,11 +80,9 @@ fn trusting<'a>(servers: impl Iterator<Item = &'a Server>, dir: &Dir) -> Agent {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl and consul"]
 fn any_certificate_passes_if_verification_is_skipped() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let servers = [
         Server::start(&plain(RSA, "-signkey key"), ""),
         Server::start(&plain(P256, "-signkey key"), "-tls1_2"),
@@ -103,11 +101,9 @@ fn any_certificate_passes_if_verification_is_skipped() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl and consul"]
 fn a_self_signed_certificate_passes_only_if_trusted() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let script = self_signed(&format!("{RSA} -addext subjectAltName=IP:$IP"));
     let [trusted, unknown] = [(); 2].map(|()| Server::start(&script, ""));
     let trust = format!("SSL_CERT_FILE={}", trusted.dir.path("ca"));
@@ -120,11 +116,9 @@ fn a_self_signed_certificate_passes_only_if_trusted() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl"]
 fn a_trusted_certificate_passes_for_its_own_name() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let alternative = format!("{P256} -addext subjectAltName=DNS:shop");
     let servers = [
         Server::start(&plain(RSA, "-signkey key"), ""),
@@ -148,11 +142,9 @@ fn a_trusted_certificate_passes_for_its_own_name() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl"]
 fn a_rejected_certificate_has_its_cause_named() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let other_name = format!("{P256} -addext subjectAltName=DNS:other");
     let cases = [
         (self_signed(P256), "self-signed"),
@@ -178,11 +170,9 @@ fn a_rejected_certificate_has_its_cause_named() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "needs openssl and consul"]
 fn only_a_ca_vouches_for_other_certificates() {
-    if !tools::has("openssl", "openssl") {
-        return;
-    }
+    tools::require("openssl");
     let [by_ca, by_server] = ["TRUE", "FALSE"].map(|is_ca| {
         let issuer = format!("/CN={is_ca} -config /dev/null -addext basicConstraints=CA:{is_ca}");
         let script = issued("").replace("/CN=ca", &issuer);

@@ -29,6 +29,7 @@ fn serve<T: Send + 'static>(
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn a_page_that_is_written_in_pieces_is_read_to_its_end() {
     with_both(|api| {
         let cases = [

@@ -1,9 +1,12 @@
 //! Checks the OpenAPI document against live agents: every route, every status that a client can
 //! provoke, each response's media type and schema, and the examples.
+//!
+//! Build the agent first, with `cargo build --all-features`.
+
+#![cfg(test)]
 
 mod consul;
 mod document;
-#[cfg(feature = "locks")]
 mod locks;
 mod wire;
 
@@ -411,7 +414,6 @@ fn every_response_matches_the_openapi_document() {
     walk.consul_agent();
     walk.control(&other.gossip);
     walk.restart(&dir);
-    #[cfg(feature = "locks")]
     walk.locks();
     walk.assert_complete();
 }

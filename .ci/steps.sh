@@ -1,0 +1,156 @@
+# The steps of .ci/run. Each builds what it needs, so that it can run alone.
+
+usual_steps=(lint docs licences api releases build tests agents network simulator contract)
+full_steps=(swarm features oldest-rust platforms packages systemd embedding install readme)
+
+# Prints why a run of all steps leaves this one out, if it does.
+reason_to_omit() {
+    case $1 in
+    api)
+        # The checker takes ten minutes to compile, which a run with an empty cache cannot spare.
+        [[ -n $full ]] || command -v cargo-semver-checks >/dev/null || echo "run \`.ci/run api\` once"
+        ;;
+    oldest-rust | platforms) command -v micromamba >/dev/null || echo "needs micromamba" ;;
+    systemd | readme) ((EUID == 0)) || echo "needs root" ;;
+    esac
+}
+
+step_lint() {
+    lint
+    actionlint
+
+    crates() { cargo tree --locked --all-features --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)$//'; }
+    if crates no-dev | grep -Fxvf <(crates normal,build,dev); then
+        echo "the tests build these crates again with more features; add those to _dev in Cargo.toml" >&2
+        return 1
+    fi
+}
+
+step_docs() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --all-features
+}
+
+step_licences() {
+    .ci/install-cargo-tools cargo-deny
+    cargo deny --workspace --log-level error check licenses bans sources
+}
+
+step_api() {
+    .ci/install-cargo-tools cargo-semver-checks
+    .ci/check-api $full
+}
+
+step_releases() {
+    if [[ -n $full ]]; then
+        use_releases "${versions[@]}"
+    else
+        use_releases "${versions[0]}" "${versions[-1]}"
+    fi
+}
+
+step_build() {
+    cargo test --locked --all-features --no-run
+}
+
+# This is the README's command, with an ordinary user's limit on open files.
+step_tests() {
+    ulimit -Sn 1024
+    cargo test --all-features --no-fail-fast
+}
+
+step_contract() {
+    build_agent
+    cargo test --locked --package rumord-checkers
+    # This is the only test of the simulator that needs the agent.
+    cargo test --locked --package rumord-sim --profile sim --test scenarios -- \
+        --ignored the_output_passes_the_config_check_of_the_agent
+}
+
+step_agents() {
+    step_releases
+    tests/run-slow --agents
+}
+
+step_network() {
+    step_releases
+    tests/run-slow --network
+}
+
+# The compiler often uses only one core, and many tests wait. The simulator's tests fill those gaps from
+# the idle scheduling class. Job control gives them a process group that can be stopped as a whole.
+start_simulator() {
+    simulator_dir=$(mktemp -d)
+    set -m
+    { chrt --idle 0 tests/run-slow --simulator && touch "$simulator_dir/passed"; } </dev/null &>"$simulator_dir/log" &
+    simulator=$!
+    set +m
+    trap 'kill -- "-$simulator" 2>/dev/null || true; rm -rf "$simulator_dir"' EXIT
+}
+
+step_simulator() {
+    if [[ -z ${simulator:-} ]]; then
+        tests/run-slow --simulator
+    else
+        tail --lines=+1 --follow --pid="$simulator" "$simulator_dir/log"
+        [[ -e $simulator_dir/passed ]]
+    fi
+}
+
+step_swarm() {
+    build_simulator
+    "$target/sim/rumord-sim" swarm | grep -E 'FAILED|rumord-sim replay|runs, '
+}
+
+step_features() {
+    .ci/check-features
+}
+
+step_oldest-rust() {
+    .ci/install-tools --full
+    export PATH=$oldest_bin:$PATH CARGO_TARGET_DIR=$target/oldest
+    clean_workspace
+    "$oldest_bin/cargo" check --locked --workspace --lib --bins --all-features \
+        --config profile.dev.package.libsqlite3-sys.opt-level=0
+}
+
+step_platforms() {
+    .ci/check-platforms --compile
+}
+
+# These packages hold the tested binaries. config/release/build makes those of a release.
+step_packages() {
+    .ci/install-tools --full
+    .ci/install-cargo-tools cargo-deb
+    build_agent
+    build_simulator
+    install "$target/sim/rumord-sim" "$target/debug"
+    config/debian/build dev --fast
+}
+
+step_systemd() {
+    step_packages
+    .ci/check-systemd "$(ls -t "$target"/debian/rumord_*.deb | sed -n 1p)"
+}
+
+step_embedding() {
+    build_agent
+    .ci/check-embedding
+}
+
+step_install() {
+    .ci/check-install
+}
+
+step_readme() {
+    .ci/install-tools --full
+    .ci/check-readme --no-fail-fast
+}
+
+build_agent() {
+    cargo build --locked --all-features
+}
+
+# `cargo build` would compile it again, without the features of its dev-dependencies.
+build_simulator() {
+    cargo test --locked --package rumord-sim --profile sim --no-run
+}
