@@ -110,7 +110,7 @@ struct Task {
 
 #[derive(Debug)]
 struct Shared {
-    view: ArcSwap<View>,
+    table: ArcSwap<table::Table>,
     current: AtomicBool,
     error: ArcSwapOption<AgentError>,
 }
@@ -153,7 +153,7 @@ impl Follower {
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| FollowError::NoRuntime)?;
 
         let shared = Arc::new(Shared {
-            view: ArcSwap::from_pointee(View::default()),
+            table: ArcSwap::default(),
             current: AtomicBool::new(false),
             error: ArcSwapOption::empty(),
         });
@@ -169,7 +169,7 @@ impl Follower {
     /// The latest table. Never blocks.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
-        self.0.shared.view.load_full()
+        Arc::clone(&self.0.shared.table.load().view)
     }
 
     /// Whether the follower is connected to an agent. If not, the view may be stale.
@@ -230,11 +230,8 @@ impl Follower {
         make: M,
     ) -> crate::node::Endpoints<M> {
         let shared = Arc::clone(&self.0.shared);
-        let mut tracker = crate::node::Tracker::new(selection.for_endpoints());
-        let shown = move || {
-            let observation = shared.view.load().observe(tracker.selection());
-            crate::node::Endpoint::keyed(&tracker.update(observation))
-        };
+        let selection = selection.for_endpoints();
+        let shown = move || crate::node::Endpoint::keyed(&shared.table.load().offered(&selection));
         crate::node::Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }
@@ -249,10 +246,10 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
         let mut received = false;
         // An isolated agent reports all other members as dead, so its table is the last resort.
         let is_last_resort = failed >= agents.len() || agents.len() == 1;
-        let publish = |view: View| {
-            let isolated = view.is_of_an_isolated_agent();
+        let publish = |table: table::Table| {
+            let isolated = table.view.is_of_an_isolated_agent();
             if !isolated || is_last_resort {
-                shared.view.store(Arc::new(view));
+                shared.table.store(Arc::new(table));
                 changed.send_modify(|count| *count += 1);
             }
             if isolated {

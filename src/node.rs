@@ -74,16 +74,19 @@ pub use options::Observer;
 pub use queries::query::Query;
 pub use queries::replies::QueryReplies;
 pub use queries::responder::{IncomingQuery, Responder};
+#[cfg(feature = "daemon")]
+pub(crate) use snapshot::doubts::DOUBT_TIMEOUT;
 pub use snapshot::instances::DiscoveredInstance;
 pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
-#[cfg(all(feature = "follower", feature = "tower"))]
-pub(crate) use snapshot::tracker::Tracker;
+#[cfg(any(feature = "status", feature = "follower"))]
+pub(crate) use snapshot::tier::Tier;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
     authority::Authority,
+    doubts::Doubts,
     interests::{Interest, InterestGuard, Interests, ServiceKey},
     loopback::LOOPBACK_REMEDY,
     outages::Loss,

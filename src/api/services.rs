@@ -46,8 +46,14 @@ shared_with_followers! {
         pub(crate) health: Cow<'static, str>,
         /// The cause of a state other than passing.
         pub(crate) reason: String,
-        /// Whether discovery sends traffic to the instance.
+        /// Whether discovery sends traffic to the instance, other than as a last resort; see `doubt`.
         pub(crate) routable: bool,
+        /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
+        /// value is `unreachable` if this node has lost its member together with most of the cluster, or
+        /// `leaving` if this node's own leave has withdrawn it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) doubt: Option<Cow<'static, str>>,
         /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
         /// then critical.
         #[serde(default)]
@@ -95,4 +101,9 @@ shared_with_followers! {
         pub(crate) output: Cow<'a, str>,
         pub(crate) notes: Cow<'a, str>,
     }
+}
+
+impl ServiceInstance<'_> {
+    /// The `doubt` of an instance that its agent's own leave has withdrawn.
+    pub(crate) const LEAVING: &'static str = "leaving";
 }

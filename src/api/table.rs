@@ -14,7 +14,7 @@ shared_with_followers! {
         /// This node's name.
         pub(crate) local: Cow<'a, str>,
         /// Increases with every change to a name, address, status, generation, incarnation, tag,
-        /// service or maintenance window.
+        /// service or maintenance window, and to `in_doubt`.
         pub(crate) index: u64,
         /// A hash of the table. Nodes with the same table have the same fingerprint.
         #[schema(pattern = "^[0-9a-f]{16}$")]
@@ -27,6 +27,10 @@ shared_with_followers! {
         /// is reconnecting.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub(crate) incomplete: bool,
+        /// The members that this node has lost together with most of its cluster, ignoring the filter.
+        /// Lookups offer their instances if a service has no others. Present only if there are any.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub(crate) in_doubt: Vec<String>,
         pub(crate) members: Vec<Member<'a>>,
     }
 

@@ -136,6 +136,7 @@ pub(crate) async fn run_configured(
     let serving = Serving {
         server,
         names,
+        views,
         registry,
         restarter,
         store,
@@ -339,6 +340,7 @@ async fn start_node(
         observer,
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
+        doubt_timeout: settings.doubt_timeout,
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,
         maintenance: restored.window.as_ref().map(|window| Lease {

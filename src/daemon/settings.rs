@@ -116,6 +116,7 @@ pub(crate) struct AgentConfig {
     pub(crate) link: Link,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
+    pub(crate) doubt_timeout: Duration,
     /// Whether SIGTERM announces a restart instead of a leave.
     pub(crate) restart_on_sigterm: bool,
     /// Whether SIGTERM otherwise leaves, or only stops the agent.
@@ -199,6 +200,7 @@ impl AgentConfig {
             definitions: Definitions::default(),
             link: Link::default(),
             keep_suspects: false,
+            doubt_timeout: crate::node::DOUBT_TIMEOUT,
             restart_on_sigterm: false,
             leave_on_sigterm: true,
             http_reads: HttpReads::Open,

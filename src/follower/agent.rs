@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use super::FollowError;
 use super::credentials::Access;
-use super::table::{View, read};
+use super::table::{Table, read};
 use crate::connector::{self, Connection, Encryption, Endpoint, within};
 
 /// Long-poll timeout.
@@ -136,7 +136,7 @@ impl Agent {
     pub(super) async fn follow(
         &self,
         access: &Access,
-        mut publish: impl FnMut(View) -> Result<(), AgentError>,
+        mut publish: impl FnMut(Table) -> Result<(), AgentError>,
     ) -> AgentError {
         let mut connection = match self.connect(access).await {
             Ok(connection) => connection,
@@ -145,10 +145,10 @@ impl Agent {
         let mut shown = 0;
         loop {
             let received = match self.fetch(&mut connection, access, shown).await {
-                Ok(view) => view,
+                Ok(table) => table,
                 Err(error) => return error,
             };
-            let index = received.index;
+            let index = received.view.index;
             // The wait may end without a change.
             if index != shown
                 && let Err(error) = publish(received)
@@ -165,7 +165,7 @@ impl Agent {
         connection: &mut Connection,
         access: &Access,
         shown: u64,
-    ) -> Result<View, AgentError> {
+    ) -> Result<Table, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
         let response = self
             .exchange(connection, access, Request::get(path), Bytes::new(), WAIT)

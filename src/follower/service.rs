@@ -15,9 +15,9 @@ use super::client::{RETRY_PAUSE, escape, random};
 use super::table::name;
 use super::{AgentClient, AgentError};
 use crate::api;
-use crate::member::{Availability, Check, Distance, Generation, Health, ServiceInstance};
+use crate::member::{Check, Distance, Generation, Health, ServiceInstance};
 use crate::node::{
-    Candidate, Coverage, DiscoveredInstance, Feed, FollowedService, Observation, Selection,
+    Candidate, Coverage, DiscoveredInstance, Feed, FollowedService, Observation, Selection, Tier,
 };
 
 /// The time for which the agent holds a query. It then sends the unchanged list.
@@ -158,9 +158,13 @@ impl Poller {
 
 fn observe(listing: api::ServiceInstances<'_>) -> Result<Observation, String> {
     let coverage = coverage(&listing)?;
+    let has_doubts = listing
+        .instances
+        .iter()
+        .any(|listed| listed.doubt.is_some());
     let usable = listing.instances.into_iter().filter_map(|listed| {
-        let availability = availability(&listed);
-        (availability != Availability::Unavailable).then(|| candidate(listed, availability))
+        let tier = tier(&listed, has_doubts)?;
+        Some(candidate(listed, tier))
     });
     Ok(Observation {
         candidates: usable.collect::<Result<_, _>>()?,
@@ -191,16 +195,19 @@ fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
     known.map(Coverage::Only)
 }
 
-fn availability(listed: &api::ServiceInstance<'_>) -> Availability {
+fn tier(listed: &api::ServiceInstance<'_>, has_doubts: bool) -> Option<Tier> {
     let is_hidden = listed
         .details
         .as_ref()
         .is_some_and(|details| details.hidden_by_isolation);
-    match health(&listed.health) {
-        _ if listed.routable || is_hidden => Availability::Available,
-        Health::Critical => Availability::Unavailable,
-        // Only a suspicion keeps such an instance from being routable.
-        Health::Passing | Health::Warning => Availability::Fallback,
+    match listed.doubt.as_deref() {
+        Some(api::ServiceInstance::LEAVING) => Some(Tier::Withdrawn),
+        Some(_) => Some(Tier::InDoubt),
+        // The agent is older than 0.8.0, or its `doubt_timeout` has passed.
+        None if is_hidden && !has_doubts => Some(Tier::InDoubt),
+        None if listed.routable => Some(Tier::Confirmed),
+        // Only a suspicion keeps a healthy instance from being routable.
+        None => (health(&listed.health) != Health::Critical).then_some(Tier::Suspect),
     }
 }
 
@@ -215,10 +222,7 @@ fn check_health(listed: &api::ServiceInstance<'_>) -> Health {
     states.max().unwrap_or(Health::Passing)
 }
 
-fn candidate(
-    listed: api::ServiceInstance<'_>,
-    availability: Availability,
-) -> Result<Candidate, String> {
+fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, String> {
     let health = check_health(&listed);
     let ip: Option<IpAddr> = listed.address.parse().ok();
     let details = listed.details.unwrap_or(api::InstanceDetails {
@@ -260,7 +264,7 @@ fn candidate(
     };
     Ok(Candidate {
         found,
-        availability,
+        tier,
         distance,
     })
 }

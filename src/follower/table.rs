@@ -1,14 +1,14 @@
 //! The member table as reported by an agent.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Site, Status, Tags};
-use crate::node::{Candidate, DiscoveredInstance, Provider, Selection, serving};
-#[cfg(feature = "tower")]
-use crate::node::{Coverage, Observation};
+use crate::node::{Candidate, DiscoveredInstance, Provider, Selection, Tier, serving};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -107,27 +107,13 @@ impl View {
     /// selection starts from the zone of this view's agent.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        selection.choose(self.candidates(selection, |member| member.status))
-    }
-
-    /// The selected service, without the verdicts of an isolated agent.
-    #[cfg(feature = "tower")]
-    pub(super) fn observe(&self, selection: &Selection) -> Observation {
-        let status_of = |member: &FollowedMember| match member.isolated_verdict {
-            true => Status::Alive,
-            false => member.status,
-        };
-        let hidden = self.members.iter().filter(|member| member.isolated_verdict);
-        Observation {
-            candidates: self.candidates(selection, status_of),
-            coverage: Coverage::Except(hidden.map(|member| member.name.clone()).collect()),
-        }
+        selection.choose(self.candidates(selection, |_| false))
     }
 
     fn candidates(
         &self,
         selection: &Selection,
-        status_of: fn(&FollowedMember) -> Status,
+        is_in_doubt: impl Fn(&FollowedMember) -> bool,
     ) -> Vec<Candidate> {
         let agent = self
             .agent
@@ -139,8 +125,7 @@ impl View {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                status: status_of(member),
-                in_maintenance: member.in_maintenance,
+                tier: Tier::of(member.status, member.in_maintenance, is_in_doubt(member))?,
                 tags: &member.tags,
                 serving: move |name: &str| serving(&member.service_set(), name),
             })
@@ -149,14 +134,39 @@ impl View {
     }
 }
 
+/// An agent's response. [`View`] is public and exhaustive, so the doubts are kept beside it.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub(super) view: Arc<View>,
+    #[cfg_attr(not(feature = "tower"), expect(dead_code))]
+    in_doubt: BTreeSet<String>,
+}
+
+#[cfg(feature = "tower")]
+impl Table {
+    /// The instances that should receive traffic, which may be in doubt.
+    pub(super) fn offered(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        let is_in_doubt = |member: &FollowedMember| match self.in_doubt.is_empty() {
+            // The agent may be older than 0.8.0, or its `doubt_timeout` may have passed.
+            true => member.isolated_verdict,
+            false => self.in_doubt.contains(member.name.as_str()),
+        };
+        selection.choose(self.view.candidates(selection, is_in_doubt))
+    }
+}
+
 /// Parses a response from the agent at `source`.
-pub(super) fn read(body: &[u8], source: &str) -> Result<View, AgentError> {
-    let received: api::Table<'_> =
+pub(super) fn read(body: &[u8], source: &str) -> Result<Table, AgentError> {
+    let mut received: api::Table<'_> =
         serde_json::from_slice(body).map_err(|error| AgentError::Table(error.to_string()))?;
     if received.incomplete {
         return Err(AgentError::Incomplete);
     }
-    view(received, source).map_err(AgentError::Table)
+
+    Ok(Table {
+        in_doubt: received.in_doubt.drain(..).collect(),
+        view: view(received, source).map_err(AgentError::Table)?.into(),
+    })
 }
 
 fn view(received: api::Table<'_>, source: &str) -> Result<View, String> {
@@ -217,7 +227,7 @@ mod tests {
 
     #[test]
     fn unknown_fields_are_ignored() {
-        let view = read(BODY.as_bytes(), "here").expect("a table");
+        let view = read(BODY.as_bytes(), "here").expect("a table").view;
         assert_eq!((view.index, view.fingerprint), (42, 0x9f86_d081_884c));
         let web = Selection::all().with_service("WEB").with_tag("zone", "a");
         let found: Vec<_> = view
@@ -236,7 +246,7 @@ mod tests {
     fn an_isolated_agent_keeps_a_member_in_the_ring_if_it_has_its_metadata() {
         for (address, members) in [("null", 1), ("\"127.0.0.2:7480\"", 2)] {
             let body = BODY.replace("\"address\": null", &format!("\"address\": {address}"));
-            let view = read(body.as_bytes(), "here").expect("a table");
+            let view = read(body.as_bytes(), "here").expect("a table").view;
             assert_eq!(view.ring(&Selection::all()).len(), members);
         }
     }
@@ -245,14 +255,13 @@ mod tests {
     #[test]
     fn endpoints_ignore_only_the_verdicts_of_an_isolated_agent() {
         let web = Selection::all().with_service("web");
-        let mut tracker = crate::node::Tracker::new(web.clone());
-        let mut view = read(BODY.as_bytes(), "here").expect("a table");
-        view.members[0].status = Status::Dead;
+        let mut table = read(BODY.as_bytes(), "here").unwrap();
+        Arc::make_mut(&mut table.view).members[0].status = Status::Dead;
 
         for (is_isolated, count) in [(true, 1), (false, 0)] {
-            view.members[0].isolated_verdict = is_isolated;
-            assert_eq!(tracker.update(view.observe(&web)).len(), count);
-            assert_eq!(view.instances(&web), []);
+            Arc::make_mut(&mut table.view).members[0].isolated_verdict = is_isolated;
+            assert_eq!(table.offered(&web).len(), count);
+            assert_eq!(table.view.instances(&web), []);
         }
     }
 
@@ -260,13 +269,12 @@ mod tests {
     #[test]
     fn endpoints_drop_a_member_that_an_isolated_agent_has_forgotten() {
         let web = Selection::all().with_service("web");
-        let mut tracker = crate::node::Tracker::new(web.clone());
-        let mut view = read(BODY.as_bytes(), "here").expect("a table");
-        assert_eq!(tracker.update(view.observe(&web)).len(), 1);
+        let mut table = read(BODY.as_bytes(), "here").unwrap();
+        assert_eq!(table.offered(&web).len(), 1);
 
-        view.members.remove(0);
-        assert!(view.is_of_an_isolated_agent());
-        assert_eq!(tracker.update(view.observe(&web)), []);
+        Arc::make_mut(&mut table.view).members.remove(0);
+        assert!(table.view.is_of_an_isolated_agent());
+        assert_eq!(table.offered(&web), []);
     }
 
     #[test]

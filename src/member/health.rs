@@ -58,7 +58,8 @@ impl FromStr for Health {
     }
 }
 
-/// Whether an instance may receive traffic. Every discovery interface decides with this type.
+/// Whether an instance may receive traffic. A lookup that finds none falls back on the instances of
+/// members that were lost together with most of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Availability {

@@ -35,6 +35,8 @@ pub(crate) struct NodeConfig {
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) addresses: GossipAddresses,
     pub(crate) exit_detection: bool,
+    /// The limit on a lost member's time in doubt.
+    pub(crate) doubt_timeout: Duration,
     /// Whether members announce a restart even when they are removed for good.
     pub(crate) expects_scale_downs: bool,
     pub(crate) dedicated_thread: bool,

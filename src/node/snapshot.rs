@@ -1,6 +1,7 @@
 //! Immutable snapshots of the node's state.
 
 pub(super) mod authority;
+pub(super) mod doubts;
 pub(super) mod instances;
 pub(super) mod interests;
 pub(super) mod loopback;
@@ -11,6 +12,7 @@ pub(super) mod rings;
 pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;
+pub(super) mod tier;
 pub(super) mod tracker;
 
 use std::collections::BTreeMap;
@@ -34,8 +36,8 @@ pub struct Snapshot {
     pub cluster: String,
     /// This node's name.
     pub local: NodeName,
-    /// Counts changes of name, address, status, generation, incarnation, tags, services and
-    /// maintenance. It never decreases, even across restarts. Each node counts in its own range, so
+    /// Counts changes of name, address, status, generation, incarnation, tags, services, maintenance
+    /// and doubt. It never decreases, even across restarts. Each node counts in its own range, so
     /// indexes from different nodes are not comparable.
     pub index: u64,
     /// Equal on two nodes exactly when their tables are equal (suspect counted as alive).

@@ -132,6 +132,12 @@ impl Membership {
         self.isolated
     }
 
+    /// The time of the first missed probe, if this node has an open suspicion of `member`.
+    #[cfg(feature = "runtime")]
+    pub fn suspicion_start(&self, member: NameHash) -> Option<Instant> {
+        Some(self.suspicions.get(&member)?.began)
+    }
+
     /// The time of the latest reply from any member.
     pub fn last_contact(&self) -> Instant {
         self.contact_at

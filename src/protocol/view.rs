@@ -466,6 +466,24 @@ impl Node {
             .filter_map(|it| self.cx.name_of(it))
     }
 
+    /// Whether the process of `member` has exited or announced a restart, which explains its silence.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn has_stopped(&self, member: NameHash) -> bool {
+        self.cx.has_exited(member)
+            || self.cx.has_announced_restart(member)
+            || self
+                .subsystems
+                .membership
+                .is_refused_after_exit(&self.cx, member)
+    }
+
+    /// Whether `member` has answered none of this node's probes for a probe period, whatever its status.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn is_silent(&self, member: NameHash) -> bool {
+        let began = self.subsystems.membership.suspicion_start(member);
+        began.is_some_and(|began| self.cx.now.since(began) >= self.cx.config.probe_period)
+    }
+
     /// The members whose exit this node would notice at once.
     pub fn watched(&self) -> impl Iterator<Item = NodeName> + '_ {
         let members = self.subsystems.watches.outgoing.established();

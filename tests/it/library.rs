@@ -3,6 +3,7 @@
 #[cfg(feature = "follower")]
 pub mod agent_client;
 mod consumer;
+mod doubt;
 mod embedded_agent;
 mod embedding;
 mod examples;

@@ -12,7 +12,7 @@ use support::problems::{await_problem, failed_checks, has_problem};
 use support::tools::clean;
 use support::{Dir, Process, binary, poll};
 
-use crate::cluster::all_alive;
+use crate::cluster::{alive, all_alive};
 
 const AGENT: &str = "127.0.0.1:7481";
 const BLOCKED_TIME: Duration = Duration::from_secs(30);
@@ -182,6 +182,38 @@ pub fn members_fail_no_request() {
 
         client.await_replies(&servers);
         assert_calls_fail_only_after_the_last_stop(&client, servers);
+    });
+}
+
+/// Two servers and a client use their agents. The third server and another client are members.
+pub fn blocked_gossip_on_all_hosts_fails_no_request() {
+    with_program(|program| {
+        let mut lab = Lab::new(5);
+        (0..3).for_each(|index| start_agent(&mut lab, index, &[]));
+        let start = |index: usize, role| {
+            let flags = match lab.hosts[index].runs() {
+                true => format!("--agent {AGENT} {role}"),
+                false => format!("--member m{index} --cluster lab --join {} {role}", v4(1)),
+            };
+            Greeter::start(program, &lab.hosts[index], &flags)
+        };
+        let servers = [0, 1, 3].map(|index| start(index, "serve"));
+        let clients = [2, 4].map(|index| start(index, "call"));
+        let await_replies = || {
+            clients
+                .iter()
+                .for_each(|client| client.await_replies(&servers))
+        };
+        await_replies();
+
+        lab.on_all(|host| host.filter("th dport 7480 drop\nth sport 7480 drop"));
+        thread::sleep(Duration::from_secs(60));
+        await_replies();
+
+        lab.on_all(Host::clear_filter);
+        alive(&lab, 5);
+        await_replies();
+        clients.iter().for_each(Greeter::assert_no_failure);
     });
 }
 

@@ -10,6 +10,8 @@ mod corruption;
 mod cuts;
 pub mod docker_host;
 mod doctor;
+#[cfg(all(feature = "follower", feature = "tower"))]
+mod doubt;
 mod exits;
 mod fault_injection;
 mod greeter;
@@ -59,7 +61,12 @@ fn loaded_cases() -> Vec<Case> {
 
 /// Other tests that take half a minute or more, longest first.
 fn slow_cases() -> Vec<Case> {
-    let mut all = cases![cuts::a_partition_of_120_s_heals];
+    let mut all = cases![
+        cuts::a_partition_of_120_s_heals,
+        greeter::blocked_gossip_on_all_hosts_fails_no_request
+    ];
+    #[cfg(all(feature = "follower", feature = "tower"))]
+    all.extend(doubt::cases());
     #[cfg(feature = "locks")]
     all.extend(cases![
         locks::a_job_outlasts_a_leader_that_cannot_be_reached,

@@ -95,7 +95,7 @@ impl Condition {
         let absent = absent_members(client)?;
         let healthy = offered
             .iter()
-            .filter(|instance| !absent.contains_key(&*instance.member))
+            .filter(|instance| instance.doubt.is_none() && !absent.contains_key(&*instance.member))
             .count();
         tally.healthy = Some(healthy);
         tally.offers_suspects = healthy < offered.len();
@@ -175,6 +175,7 @@ fn absent_members(client: &Client) -> Result<Absent, Failure> {
 fn failure(instance: &Instance, absent: &Absent) -> Option<String> {
     let reason = match absent.get(&*instance.member) {
         Some(status) => format!("the member is {status}"),
+        None if instance.doubt.is_some() => "the agent cannot reach the member".into(),
         None if instance.severity() != Health::Critical => return None,
         None => failing_checks(instance).unwrap_or_else(|| instance.reason.clone()),
     };

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::restart::Restarter;
 use super::{RunError, Server};
+use crate::daemon::catalog::Views;
 use crate::daemon::http::RestartReply;
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
@@ -18,6 +20,8 @@ use crate::node::{LeaveReport, Node, StopCause, Stopped};
 
 /// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
+/// The time that a proxy gets to read the catalog again, after a leave has woken its blocking query.
+const REREAD_TIME: Duration = Duration::from_secs(1);
 /// How long a forced shutdown waits for the node's tasks to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -26,6 +30,7 @@ pub(super) struct Serving {
     pub(super) server: Option<Server>,
     /// The DNS server.
     pub(super) names: Option<JoinSet<()>>,
+    pub(super) views: Arc<Views>,
     pub(super) registry: Registry,
     pub(super) restarter: Restarter,
     pub(super) store: Arc<SqliteStore>,
@@ -93,16 +98,18 @@ impl Serving {
         }
 
         let store = Arc::clone(&self.store);
-        let ending = tokio::select! {
-            outcome = self.end(node, cause) => outcome?,
-            second = requests.forced() => {
-                store.give_up();
-                // Tasks that are still running when the runtime shuts down would report their
-                // cancellation as errors.
-                let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;
-                return Err(RunError::Cut { cause: second.as_str(), code: second.exit_code() });
-            }
-        };
+        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
+            || (self.on_sigterm == OnSigterm::Restart
+                && matches!(cause, Cause::Signal(Request::Terminate)));
+
+        let departure = self.depart(node, cause, is_restart);
+        let outcome = unless_forced(departure, node, &store, requests).await?;
+        if let Some(end) = self.reread_deadline(node) {
+            // The leave is complete, so a second signal ends only this wait.
+            let _ = tokio::time::timeout_at(end, requests.forced()).await;
+        }
+        unless_forced(self.close(node, is_restart), node, &store, requests).await?;
+        let ending = outcome?;
 
         // Whoever sent a signal waits for the process to exit.
         Ok(if requests.has_asked() {
@@ -112,13 +119,15 @@ impl Serving {
         })
     }
 
-    /// Notifies the cluster, stops the servers and flushes the registry and the store.
-    async fn end(self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
+    /// Notifies the cluster.
+    async fn depart(
+        &self,
+        node: &Node,
+        cause: Cause,
+        is_restart: bool,
+    ) -> Result<Ending, RunError> {
         let limit = self.leave_timeout + LEAVE_MARGIN;
         let mut outcome = Ok(Ending::Exit);
-        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
-            || (self.on_sigterm == OnSigterm::Restart
-                && matches!(cause, Cause::Signal(Request::Terminate)));
 
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
@@ -144,7 +153,21 @@ impl Serving {
                 }
             }
         }
+        outcome
+    }
 
+    /// The time until which the agent keeps answering, if its leave has woken a blocking query.
+    fn reread_deadline(&self, node: &Node) -> Option<Instant> {
+        let began = node.authority.leaving_since()?;
+        let woken = self
+            .views
+            .woken_at(|| node.snapshot())
+            .filter(|&at| at >= began)?;
+        Some((woken + REREAD_TIME).min(began + self.leave_timeout))
+    }
+
+    /// Stops the servers, and flushes the registry and the store.
+    async fn close(self, node: &Node, is_restart: bool) {
         if let Some(server) = self.server {
             server.stop().await;
         }
@@ -157,8 +180,28 @@ impl Serving {
         let store = self.store;
         // Closing blocks on the disk. A panic has already been printed by its thread.
         let _ = tokio::task::spawn_blocking(move || store.close()).await;
-        outcome
     }
+}
+
+/// Runs a `step` of the shutdown, or abandons the shutdown at a second signal.
+async fn unless_forced<T>(
+    step: impl Future<Output = T>,
+    node: &Node,
+    store: &SqliteStore,
+    requests: &mut Requests,
+) -> Result<T, RunError> {
+    let second = tokio::select! {
+        outcome = step => return Ok(outcome),
+        second = requests.forced() => second,
+    };
+
+    store.give_up();
+    // Tasks that are still running when the runtime shuts down would report their cancellation as errors.
+    let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;
+    Err(RunError::Cut {
+        cause: second.as_str(),
+        code: second.exit_code(),
+    })
 }
 
 fn has_stopped_gracefully(node: &Node) -> Result<(), RunError> {

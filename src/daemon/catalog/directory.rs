@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use self::row::Difference;
 pub(super) use self::row::Row;
+use self::row::{Difference, Standing};
 pub(crate) use self::topic::Topic;
 use crate::member::{Distance, NodeName, Site, Status, Tags};
-use crate::node::{MemberView, ServiceCache};
+use crate::node::{Doubts, MemberView, ServiceCache, Tier};
 
 /// The number of removed services and members whose index is remembered.
 const REMOVED_SCOPES_MAX: usize = 1024;
@@ -30,6 +30,9 @@ pub(crate) struct Directory {
     pub(super) withdrawn: Option<Arc<Withdrawn>>,
     /// The members that are known to be gone although the table is partial.
     pub(super) forgotten: Arc<[NodeName]>,
+    pub(super) doubts: Doubts,
+    /// Whether this is the directory of a [`Withdrawn`] table.
+    is_withdrawn: bool,
     cache: ServiceCache,
     /// This node's tags as of its last move. The rows' distances are measured from their site.
     origin: Tags,
@@ -105,11 +108,11 @@ impl Directory {
         for position in replaced.unwrap_or_else(|| (0..members.len()).collect()) {
             let member = &members[position];
             let old = &self.rows[position];
-            let status = self.status(member);
-            if has_moved || !old.describes(member, status) {
+            let standing = self.standing(member);
+            if has_moved || !old.describes(member, standing) {
                 let (new, keys) = Row::new(
                     member,
-                    status,
+                    standing,
                     self.distance(member),
                     Some(old),
                     &self.cache,
@@ -140,7 +143,10 @@ impl Directory {
     pub(super) fn set_withdrawn(&mut self, own: MemberView) {
         self.withdrawn.get_or_insert_with(|| {
             let members = [own];
-            let mut directory = Directory::default();
+            let mut directory = Directory {
+                is_withdrawn: true,
+                ..Directory::default()
+            };
             directory.update(&members, None, 0);
             Arc::new(Withdrawn { members, directory })
         });
@@ -163,10 +169,26 @@ impl Directory {
         Site::of(&self.origin).distance(member.site())
     }
 
-    fn status(&self, member: &MemberView) -> Status {
-        match member.status {
+    fn standing(&self, member: &MemberView) -> Standing {
+        let status = match member.status {
             Status::Suspect if self.keep_suspects => Status::Alive,
             status => status,
+        };
+        let tier = Tier::of(
+            status,
+            member.maintenance_until.is_some(),
+            self.doubts.contains(&member.name),
+        );
+        Standing {
+            status,
+            isolated_verdict: member.isolated_verdict,
+            tier: tier.map(|tier| {
+                if self.is_withdrawn {
+                    Tier::Withdrawn
+                } else {
+                    tier
+                }
+            }),
         }
     }
 
@@ -194,7 +216,7 @@ impl Directory {
             let row = row.unwrap_or_else(|| {
                 let (row, _) = Row::new(
                     member,
-                    self.status(member),
+                    self.standing(member),
                     self.distance(member),
                     None,
                     &self.cache,

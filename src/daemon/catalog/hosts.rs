@@ -86,21 +86,24 @@ impl<'a> Catalog<'a> {
             .find(|host| host.member.name.hash() == name.hash())
     }
 
-    /// The services of the instances that `keeps` selects, with all of their tags. Names
+    /// The services of the candidates that `keeps` selects, with all of their tags. Names
     /// that differ only in case are merged under the first spelling.
     pub(crate) fn services(
         self,
         mut keeps: impl FnMut(Instance<'a>) -> bool,
     ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
         let service = |name| {
-            let mut instances = self.instances(name).filter(|one| keeps(*one)).peekable();
+            let mut instances = self.candidates(name).filter(|one| keeps(*one)).peekable();
             let name = instances.peek()?.indexed.name();
             Some((
                 name,
                 instances.flat_map(|one| one.service().tags()).collect(),
             ))
         };
-        self.names().filter_map(service).collect()
+        self.candidate_names()
+            .into_iter()
+            .filter_map(service)
+            .collect()
     }
 }
 

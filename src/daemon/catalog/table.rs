@@ -3,12 +3,13 @@
 //! The native routes, Prometheus discovery, the Consul routes and DNS all read them here, so they
 //! agree.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::directory::{Directory, Row};
 use super::{View, address};
 use crate::member::{Availability, Check, Distance, Health, IndexedInstance, InstanceRef, Status};
-use crate::node::MemberView;
+use crate::node::{MemberView, Tier};
 
 /// The instances on the members that have not left, by service.
 #[derive(Clone, Copy)]
@@ -60,8 +61,8 @@ impl<'a> ServiceTable<'a> {
 
     /// The part of the table that this node's own leave removes, once that has begun.
     ///
-    /// A result that is empty only without this part must be answered with an error. Local clients keep
-    /// their last result while the agent is away, and the instances may well keep running.
+    /// No result may be empty only for lack of this part. Local clients keep their last
+    /// result while the agent is away, and the instances may well keep running.
     pub(crate) fn withdrawn(self) -> Option<Self> {
         let withdrawn = self.directory.withdrawn.as_deref()?;
         Some(ServiceTable {
@@ -70,20 +71,33 @@ impl<'a> ServiceTable<'a> {
         })
     }
 
-    /// Whether this node's leave has taken the last `wanted` instance of any service, or the last of them
-    /// that is available. A client must not be left with only a suspect one while the agent is away.
-    pub(crate) fn has_withdrawn_last(self, wanted: impl Fn(&Instance<'a>) -> bool) -> bool {
-        let best = |table: Self, name| {
-            let instances = table.instances(name).filter(&wanted);
-            instances
-                .map(|one| one.availability() == Availability::Available)
-                .max()
-        };
-        self.withdrawn().is_some_and(|withdrawn| {
-            withdrawn
-                .names()
-                .any(|name| best(withdrawn, name) > best(self, name))
-        })
+    /// The instances of the service `name`, and the healthy ones that this node's leave has withdrawn.
+    pub(crate) fn candidates(self, name: &str) -> impl Iterator<Item = Instance<'a>> + use<'a> {
+        let withdrawn = self.withdrawn().map(|table| table.instances(name));
+        let is_leaving = withdrawn.is_some();
+        let listed = self
+            .instances(name)
+            .filter(move |one| !(is_leaving && one.host.member.local));
+        listed.chain(withdrawn.into_iter().flatten().filter(Instance::is_usable))
+    }
+
+    /// The lower-case names of the services that may have [`candidates`](Self::candidates).
+    pub(crate) fn candidate_names(self) -> BTreeSet<&'a str> {
+        self.names()
+            .chain(self.withdrawn().into_iter().flat_map(Self::names))
+            .collect()
+    }
+
+    /// The withdrawn instances that are still offered, because their services have no other `wanted` ones.
+    pub(crate) fn last_withdrawn(
+        self,
+        wanted: impl Fn(&Instance<'a>) -> bool,
+    ) -> Vec<Instance<'a>> {
+        let names = self.withdrawn().into_iter().flat_map(Self::names);
+        names
+            .flat_map(|name| offered(self.candidates(name).filter(&wanted)))
+            .filter(Instance::is_withdrawn)
+            .collect()
     }
 
     pub(super) fn host_at(self, position: usize) -> Option<Host<'a>> {
@@ -91,7 +105,7 @@ impl<'a> ServiceTable<'a> {
         Some(Host {
             member,
             ip: member.address?.ip().to_canonical(),
-            status: Some(row.status).filter(|&status| status != Status::Left)?,
+            status: Some(row.standing.status).filter(|&status| status != Status::Left)?,
             row,
         })
     }
@@ -134,7 +148,29 @@ pub(crate) fn routable<'a>(
     Availability::select(candidates.into_iter().map(|one| (one.availability(), one)))
 }
 
+/// Like [`routable`], but falls back on the instances in doubt. Lookups use this, and monitoring does not.
+pub(crate) fn offered<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
+    let mut candidates = Vec::from_iter(candidates);
+    Tier::select(&mut candidates, Instance::tier);
+    candidates
+}
+
+/// Removes the withdrawn instances from the `candidates` of one service, unless they are offered.
+pub(crate) fn drop_replaced(candidates: &mut Vec<Instance<'_>>) {
+    if candidates
+        .iter()
+        .any(|one| one.tier() == Some(Tier::Confirmed))
+    {
+        candidates.retain(|one| !one.is_withdrawn());
+    }
+}
+
 impl<'a> Host<'a> {
+    /// The tier of its healthy instances.
+    pub(crate) fn tier(self) -> Option<Tier> {
+        self.row.standing.tier
+    }
+
     /// The health of the member itself, without its checks.
     pub(crate) fn health(self) -> Health {
         match Availability::of(self.status, self.is_in_maintenance(), Health::Passing) {
@@ -224,6 +260,17 @@ impl<'a> Instance<'a> {
     /// Whether the instance can receive traffic, if only for lack of others.
     pub(crate) fn is_usable(&self) -> bool {
         self.availability() != Availability::Unavailable
+    }
+
+    /// `None` if no lookup offers the instance.
+    pub(crate) fn tier(&self) -> Option<Tier> {
+        self.host
+            .tier()
+            .filter(|_| self.check_health() != Health::Critical)
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.host.tier() == Some(Tier::Withdrawn)
     }
 
     pub(crate) fn availability(&self) -> Availability {

@@ -6,10 +6,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use super::directory::{Directory, Topic};
 use crate::member::{NodeName, ServiceIndex, Tags};
-use crate::node::{Authority, Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
+use crate::node::{
+    Authority, Doubts, Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot,
+};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -33,7 +36,7 @@ pub(crate) struct Views {
     pub(crate) consul_indexes: super::indexes::Indexes,
     /// `None` if the snapshots do not come from a [`Node`].
     interests: Option<Interests>,
-    authority: Authority,
+    pub(crate) authority: Authority,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
     used: Notify,
@@ -47,6 +50,8 @@ struct State {
     directory: Arc<Directory>,
     watchers: HashMap<Topic, watch::Sender<()>>,
     has_stopped: bool,
+    /// The last time that a watcher was woken.
+    woken_at: Option<Instant>,
 }
 
 impl Views {
@@ -70,7 +75,7 @@ impl Views {
     /// directory never goes back to an older snapshot.
     pub(crate) fn latest(&self, load: impl FnOnce() -> Arc<Snapshot>) -> View {
         let mut state = self.lock();
-        let snapshot = load();
+        let (snapshot, doubts) = self.authority.read(load);
         let is_serving = self.authority.may_answer(&snapshot);
 
         if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
@@ -80,12 +85,17 @@ impl Views {
             if let Some(own) = self.authority.withdrawn() {
                 directory.set_withdrawn(own);
             }
+            directory.doubts = doubts;
             directory.forgotten = self.authority.forgotten();
             let changed = directory.update(&snapshot.members, replaced, snapshot.index);
             let is_same_view =
                 directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);
 
-            let wake = |watchers: &watch::Sender<()>| watchers.send_replace(());
+            let mut has_woken = false;
+            let wake = |watchers: &watch::Sender<()>| {
+                watchers.send_replace(());
+                has_woken = true;
+            };
             if is_serving && is_same_view {
                 changed
                     .iter()
@@ -93,6 +103,9 @@ impl Views {
                     .for_each(wake);
             } else {
                 state.watchers.values().for_each(wake);
+            }
+            if has_woken {
+                state.woken_at = Some(Instant::now());
             }
 
             if !state.has_stopped {
@@ -115,6 +128,10 @@ impl Views {
 }
 
 impl View {
+    pub(crate) fn doubts(&self) -> &Doubts {
+        &self.directory.doubts
+    }
+
     /// See [`Snapshot::known_members`].
     pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
         self.snapshot.known_members(&self.directory.forgotten)

@@ -9,7 +9,7 @@ use super::consul_service::{self, CONSUL};
 use super::context::Context;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, replace_label};
 use super::{cluster_label, reverse};
-use crate::daemon::catalog::{Catalog, Host, Instance, address, routable};
+use crate::daemon::catalog::{Catalog, Host, Instance, address, offered};
 use crate::daemon::json::full_name;
 use crate::member::{Health, Nearby, Tags};
 
@@ -103,39 +103,25 @@ enum Location {
     Name(DnsName),
 }
 
-/// Looks `name` up, but does not deny what only this node's own leave has removed.
+/// Looks `name` up in the catalog.
 pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
-    let Some(withdrawn) = catalog.withdrawn() else {
-        return look_up_in(cx, catalog, name, kind);
-    };
-
-    // A name that still has other records may lack this type, and NXDOMAIN would deny all types.
-    let has_records = |catalog| {
-        [kind, Rtype::A, Rtype::AAAA, Rtype::SRV]
-            .into_iter()
-            .any(|kind| match look_up_in(cx, catalog, name, kind) {
-                Entry::Found(found) => matches!(found, Found::Data(_)),
-                Entry::Aliases(_) | Entry::Mixed(..) => true,
-            })
-    };
-    match has_records(withdrawn) && !has_records(catalog) {
-        true => Entry::Found(Found::Isolated),
-        false => look_up_in(cx, catalog, name, kind),
-    }
-}
-
-/// Looks `name` up in one table.
-fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
     let zone = cx.zone;
     let policy = cx.policy;
     let Some(labels) = zone.below(name) else {
-        let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
+        let owner = reverse::address(name, kind).and_then(|ip| {
+            name_of(zone, catalog, ip).or_else(|| name_of(zone, catalog.withdrawn()?, ip))
+        });
         let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
         return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
 
     let relative = cluster_label::strip(&labels, catalog.cluster).unwrap_or(&labels);
-    let target = match target(catalog, relative) {
+    let target = match (target(catalog, relative), catalog.withdrawn()) {
+        // The instances that a leaver still offers refer to its own names.
+        (Target::Unknown, Some(withdrawn)) => target(withdrawn, relative),
+        (target, _) => target,
+    };
+    let target = match target {
         // The cluster's name alone is not the apex.
         Target::Apex if !labels.is_empty() => Target::Empty,
         vacant @ (Target::Unknown | Target::Empty) => {
@@ -170,7 +156,7 @@ fn look_up_in(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
             found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
-            let mut found = routable(found);
+            let mut found = offered(found);
 
             let mut plain = None;
             if relative
@@ -208,7 +194,10 @@ fn at_apex(catalog: Catalog<'_>, kind: Rtype) -> Vec<Data> {
 }
 
 fn own_address(catalog: Catalog<'_>) -> Option<IpAddr> {
-    let own = catalog.host(catalog.local.as_str());
+    let own = catalog
+        .withdrawn()
+        .unwrap_or(catalog)
+        .host(catalog.local.as_str());
     own.map(|host| host.ip)
 }
 
@@ -442,7 +431,7 @@ fn by_port<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Option<Vec<Instance<'a>
 /// The instances of `name`, with the tag `wanted` unless that is empty.
 fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance<'a>> {
     let tagged = |one: &Instance<'_>| wanted.is_empty() || has_tag(one, |text| text == wanted);
-    catalog.instances(name).filter(tagged).collect()
+    catalog.candidates(name).filter(tagged).collect()
 }
 
 /// Whether `fits` accepts any lower-case spelling of one of the service's tags.

@@ -187,6 +187,10 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
         ("http_hosts", !config.http_hosts.is_empty()),
         ("recursors", !config.recursors.is_empty()),
         ("keep_suspects", config.keep_suspects),
+        (
+            "doubt_timeout",
+            config.doubt_timeout != crate::node::DOUBT_TIMEOUT,
+        ),
         ("consul_config", !config.link.paths.is_empty()),
         ("leave_on_sigterm", !config.leave_on_sigterm),
         ("voter", config.voter),

@@ -207,6 +207,13 @@ impl Builder {
         self
     }
 
+    /// Sets how long [`Node::follow_service`] falls back on the instances of dead members after this node has
+    /// lost most of its cluster. The default is an hour. An isolated node falls back on them without a limit.
+    pub fn doubt_timeout(mut self, timeout: Duration) -> Self {
+        self.options.doubt_timeout = timeout;
+        self
+    }
+
     /// Sets an observer of all core events, for example for metrics. It runs on the node's task and
     /// must not block.
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {

@@ -10,6 +10,7 @@ use crate::node::error::StartError;
 use crate::node::events::memory_store::MemoryStore;
 use crate::node::events::store::Store;
 use crate::node::options::{GossipAddresses, NodeConfig, Observer};
+use crate::node::snapshot::doubts::DOUBT_TIMEOUT;
 use crate::protocol::Config;
 use crate::wire::SealingMode;
 
@@ -92,6 +93,7 @@ impl From<Options> for NodeConfig {
             observer: options.observer,
             addresses: GossipAddresses::literal(options.bind, options.advertise),
             exit_detection: true,
+            doubt_timeout: DOUBT_TIMEOUT,
             dedicated_thread: false,
             maintenance: None,
             join_command: None,

@@ -17,6 +17,7 @@ use crate::node::snapshot::tracker::{Coverage, Observation, Tracker};
 const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const INCOMPLETE: &str = "the node is joining, isolated or waiting for other members";
+const IN_DOUBT: &str = "most members are unreachable; these are their last known instances";
 const NO_SERVICE: &str = "the selection names no service; use `Selection::with_service`";
 
 /// The instances of a service that should receive traffic. Cheap to clone.
@@ -25,7 +26,8 @@ const NO_SERVICE: &str = "the selection names no service; use `Selection::with_s
 /// `follower::AgentClient::follow_service`.
 ///
 /// Additions, drains, leaves and confirmed failures apply at once. If the node or the agent loses
-/// contact with its cluster, or the agent is away, the list keeps the instances that are out of sight.
+/// most of its cluster, the list keeps the instances that are out of sight, unless others are in sight.
+/// It stays as it is while the agent is away.
 /// A member of a cluster of two cannot tell that it is isolated, and drops the other's instances.
 ///
 /// ```
@@ -160,10 +162,15 @@ impl Feed {
     pub(crate) fn update(&mut self, observation: Observation) {
         let is_incomplete = observation.coverage != Coverage::All;
         let instances = self.tracker.update(observation);
+        let stale_reason = match is_incomplete {
+            true => Some(INCOMPLETE),
+            false => self.tracker.offers_doubtful().then_some(IN_DOUBT),
+        };
+
         self.publish(List {
             cumulative_weights: cumulative_weights(&instances),
             instances: instances.into_iter().map(Arc::new).collect(),
-            stale_reason: is_incomplete.then(|| INCOMPLETE.into()),
+            stale_reason: stale_reason.map(Into::into),
         });
     }
 
@@ -273,6 +280,9 @@ impl Node {
         let snapshot = Arc::clone(&self.snapshot);
         let authority = self.authority.clone();
         let cache = self.services.clone();
-        move |selection| snapshot.load().observe(selection, &authority, &cache)
+        move |selection| {
+            let (snapshot, doubts) = authority.read(|| snapshot.load_full());
+            snapshot.observe(selection, &doubts, &authority, &cache)
+        }
     }
 }

@@ -24,6 +24,7 @@ use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
 use crate::node::snapshot::authority::Authority;
+use crate::node::snapshot::doubts::Losses;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
@@ -47,7 +48,7 @@ const EXPLANATIONS_MAX: usize = 1024;
 /// What is new in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::node) enum Published {
-    /// The table or the readiness.
+    /// The table, the doubts or the readiness.
     Change,
     /// Only other values, such as samples.
     Refresh,
@@ -81,6 +82,9 @@ pub(in crate::node) struct Publisher {
     spare: Option<Rows>,
     history: RowHistory,
     authority: Authority,
+    losses: Losses,
+    /// Counts the changes of the doubts, which raise the index like those of the table.
+    doubt_revision: u64,
     /// Counts the snapshots in which member addresses may have changed.
     address_revision: u64,
     /// The old and new addresses of changed members, until the driver takes them.
@@ -168,6 +172,8 @@ impl Publisher {
             spare: None,
             history: RowHistory::default(),
             authority: Authority::default(),
+            losses: Losses::new(options.doubt_timeout),
+            doubt_revision: 0,
             address_revision: 0,
             changed_addresses: BTreeSet::new(),
             store: Arc::clone(&options.store),
@@ -268,7 +274,7 @@ impl Publisher {
 
     /// The newest snapshot's index.
     fn index(&self) -> u64 {
-        self.index_base + self.revision
+        self.index_base + self.revision + self.doubt_revision
     }
 
     /// Publishes a snapshot if one is due.
@@ -294,8 +300,9 @@ impl Publisher {
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
+        let doubt_revision = self.doubt_revision;
         self.publish(core, now, clock, encryption);
-        Some(if changed {
+        Some(if changed || self.doubt_revision != doubt_revision {
             Published::Change
         } else {
             Published::Refresh
@@ -389,12 +396,26 @@ impl Publisher {
         }
 
         let is_tracked = keep_previous && !self.has_stored_rows;
-        let replaced =
-            is_tracked.then(|| rows::replaced(core, cursor, &self.slot.load().members, now));
-        self.record_changes(&snapshot, replaced.flatten());
+        let mut replaced = is_tracked
+            .then(|| rows::replaced(core, cursor, &self.slot.load().members, now))
+            .flatten();
+        let has_new_doubts = self.losses.update(
+            [&self.slot.load().members, &snapshot.members],
+            replaced.as_deref(),
+            core,
+            now,
+        );
+        if has_new_doubts {
+            self.doubt_revision += 1;
+            snapshot.index = self.index();
+            replaced = None;
+        }
+        self.record_changes(&snapshot, replaced);
         self.authority.update(core, snapshot.index);
 
-        let previous = self.slot.swap(Arc::new(snapshot));
+        let previous = self
+            .authority
+            .publish(self.losses.doubts(), || self.slot.swap(Arc::new(snapshot)));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
             .map(|Snapshot { members, .. }| Rows { members, cursor });

@@ -40,8 +40,7 @@ impl Driver {
         self.waiters.await_leave(reply);
         self.is_metadata_final = true;
         self.expect_last_events();
-        // Local clients keep their last answer, so the node must refuse lookups that its own leave
-        // has emptied.
+        // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
         self.publisher
             .authority()
             .begin_leave(&self.publisher.slot().load());

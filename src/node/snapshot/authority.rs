@@ -4,6 +4,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::time::Instant;
+
+use super::doubts::Doubts;
 use super::{MemberView, Readiness, Snapshot};
 use crate::member::NodeName;
 use crate::node::error::StopCause;
@@ -24,6 +27,10 @@ struct State {
     withdrawn: Option<MemberView>,
     /// Empty unless the node is alone.
     forgotten: Arc<[NodeName]>,
+    /// Those of the latest snapshot.
+    doubts: Doubts,
+    /// The start of the leave.
+    leaving_since: Option<Instant>,
 }
 
 impl Authority {
@@ -40,10 +47,25 @@ impl Authority {
         };
     }
 
+    /// Sets the `doubts` of the snapshot that `store` publishes, so that no reader gets one without the other.
+    pub(in crate::node) fn publish<T>(&self, doubts: &Doubts, store: impl FnOnce() -> T) -> T {
+        let mut state = self.lock();
+        state.doubts = Arc::clone(doubts);
+        store()
+    }
+
+    /// The latest snapshot, which `load` must return, with its doubts.
+    pub(crate) fn read(&self, load: impl FnOnce() -> Arc<Snapshot>) -> (Arc<Snapshot>, Doubts) {
+        let state = self.lock();
+        (load(), Arc::clone(&state.doubts))
+    }
+
     /// Must be called with the `latest` snapshot before a leave withdraws anything.
     pub(in crate::node) fn begin_leave(&self, latest: &Snapshot) {
         if let Some(own) = latest.members.iter().find(|member| member.local) {
-            self.lock().withdrawn.get_or_insert_with(|| own.clone());
+            let mut state = self.lock();
+            state.withdrawn.get_or_insert_with(|| own.clone());
+            state.leaving_since.get_or_insert_with(Instant::now);
         }
     }
 
@@ -59,6 +81,17 @@ impl Authority {
     #[cfg(feature = "daemon")]
     pub(crate) fn last_until_exit(&self) {
         self.lock().ends_with_process = true;
+    }
+
+    /// Whether the last table stays usable after the node has departed.
+    #[cfg(feature = "status")]
+    pub(crate) fn lasts_until_exit(&self) -> bool {
+        self.lock().ends_with_process
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(crate) fn leaving_since(&self) -> Option<Instant> {
+        self.lock().leaving_since
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
+use super::tier::Tier;
 use super::{MemberView, Snapshot, position};
 use crate::member::{
-    Availability, Distance, Generation, Health, IndexedInstance, Metadata, NodeName,
-    ServiceInstance, ServiceSet, Site, Status, Tags,
+    Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance, ServiceSet,
+    Site, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -48,7 +49,7 @@ impl DiscoveredInstance {
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) found: DiscoveredInstance,
-    pub(crate) availability: Availability,
+    pub(crate) tier: Tier,
     pub(crate) distance: Distance,
 }
 
@@ -57,8 +58,7 @@ pub(crate) struct Provider<'a, F> {
     pub(crate) name: &'a NodeName,
     pub(crate) ip: IpAddr,
     pub(crate) generation: Generation,
-    pub(crate) status: Status,
-    pub(crate) in_maintenance: bool,
+    pub(crate) tier: Tier,
     pub(crate) tags: &'a Tags,
     /// Returns the member's instances of a service that have no critical check.
     pub(crate) serving: F,
@@ -97,28 +97,20 @@ impl Selection {
                 };
                 candidates.push(Candidate {
                     found,
-                    availability: Availability::of(
-                        provider.status,
-                        provider.in_maintenance,
-                        health,
-                    ),
+                    tier: provider.tier,
                     distance: origin.distance(Site::of(provider.tags)),
                 });
             }
         }
-
-        candidates.retain(|candidate| candidate.availability != Availability::Unavailable);
         candidates
     }
 
     /// The `candidates` that receive traffic.
     pub(crate) fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<DiscoveredInstance> {
-        if !self.keep_suspects {
-            let ranked = candidates
-                .into_iter()
-                .map(|candidate| (candidate.availability, candidate));
-            candidates = Availability::select(ranked);
-        }
+        Tier::select(&mut candidates, |candidate| match candidate.tier {
+            Tier::Suspect if self.keep_suspects => Some(Tier::Confirmed),
+            tier => Some(tier),
+        });
         if self.needs_address {
             candidates.retain(|candidate| candidate.found.address().is_some());
         }
@@ -138,14 +130,14 @@ impl Selection {
 
 impl Snapshot {
     /// The instances that should receive traffic, for the service that `selection` must name; see
-    /// [`Availability`]. Each call decodes the members' services, so keep the result until the
+    /// [`Availability`](crate::member::Availability).
+    /// Each call decodes the members' services, so keep the result until the
     /// snapshot's index changes.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        let candidates =
-            self.candidates(selection, |member| member.status, &|_, metadata, name| {
-                serving(&metadata.service_set(), name)
-            });
+        let candidates = self.candidates(selection, |_| false, &|_, metadata, name| {
+            serving(&metadata.service_set(), name)
+        });
         selection.choose(candidates)
     }
 
@@ -155,16 +147,16 @@ impl Snapshot {
         selection: &Selection,
         cache: &ServiceCache,
     ) -> Vec<DiscoveredInstance> {
-        selection.choose(self.cached_candidates(selection, |member| member.status, cache))
+        selection.choose(self.cached_candidates(selection, |_| false, cache))
     }
 
     pub(super) fn cached_candidates(
         &self,
         selection: &Selection,
-        status_of: fn(&MemberView) -> Status,
+        is_in_doubt: impl Fn(&MemberView) -> bool,
         cache: &ServiceCache,
     ) -> Vec<Candidate> {
-        self.candidates(selection, status_of, &|member, metadata, name| {
+        self.candidates(selection, is_in_doubt, &|member, metadata, name| {
             let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
             cache
                 .read(member, metadata, None)
@@ -177,7 +169,7 @@ impl Snapshot {
     fn candidates(
         &self,
         selection: &Selection,
-        status_of: fn(&MemberView) -> Status,
+        is_in_doubt: impl Fn(&MemberView) -> bool,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
     ) -> Vec<Candidate> {
         let origin = position(&self.members, &self.local).map(|at| self.members[at].site());
@@ -187,8 +179,11 @@ impl Snapshot {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                status: status_of(member),
-                in_maintenance: member.maintenance_until.is_some(),
+                tier: Tier::of(
+                    member.status,
+                    member.maintenance_until.is_some(),
+                    is_in_doubt(member),
+                )?,
                 tags: &metadata.tags,
                 serving: move |name: &str| serving(&member.name, metadata, name),
             })

@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::authority::Authority;
+use super::doubts::Doubts;
 use super::instances::{Candidate, DiscoveredInstance};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
+use super::tier::Tier;
 use super::{MemberView, Snapshot};
 use crate::member::{NodeName, Status};
 
@@ -23,8 +25,6 @@ pub(crate) struct Observation {
 pub(crate) enum Coverage {
     All,
     Only(BTreeSet<NodeName>),
-    #[cfg(all(feature = "follower", feature = "tower"))]
-    Except(BTreeSet<NodeName>),
 }
 
 /// Combines successive observations.
@@ -45,23 +45,29 @@ impl Tracker {
         &self.selection
     }
 
+    /// Whether the instances that receive traffic are in doubt.
+    pub(crate) fn offers_doubtful(&self) -> bool {
+        self.candidates.iter().map(|candidate| candidate.tier).min() == Some(Tier::InDoubt)
+    }
+
     /// Returns the instances that should receive traffic after `observation`, sorted by member.
     pub(crate) fn update(&mut self, observation: Observation) -> Vec<DiscoveredInstance> {
-        match observation.coverage {
-            Coverage::All => self.candidates.clear(),
-            Coverage::Only(known) => self
-                .candidates
-                .retain(|old| !known.contains(&old.found.member)),
-            #[cfg(all(feature = "follower", feature = "tower"))]
-            Coverage::Except(hidden) => self
-                .candidates
-                .retain(|old| hidden.contains(&old.found.member)),
-        }
+        let Observation {
+            candidates: observed,
+            coverage,
+        } = observation;
+        let listed = BTreeSet::from_iter(observed.iter().map(|new| &new.found.member));
+        let is_missing = |member: &NodeName| match &coverage {
+            Coverage::All => false,
+            Coverage::Only(known) => !known.contains(member) && !listed.contains(member),
+        };
 
-        let kept = BTreeSet::from_iter(self.candidates.iter().map(|old| old.found.member.clone()));
-        let observed = observation.candidates.into_iter();
-        self.candidates
-            .extend(observed.filter(|new| !kept.contains(&new.found.member)));
+        // A source with doubts has judged the missing members, and none of them may displace those in doubt.
+        let has_doubts = observed.iter().any(|new| new.tier == Tier::InDoubt);
+        self.candidates.retain(|old| {
+            is_missing(&old.found.member) && (!has_doubts || old.tier == Tier::InDoubt)
+        });
+        self.candidates.extend(observed);
         self.candidates
             .sort_by(|one, other| one.found.member.cmp(&other.found.member));
 
@@ -73,16 +79,17 @@ impl Snapshot {
     pub(in crate::node) fn observe(
         &self,
         selection: &Selection,
+        doubts: &Doubts,
         authority: &Authority,
         cache: &ServiceCache,
     ) -> Observation {
-        // This gives a first list to a client that starts during the isolation.
-        let status_of = |member: &MemberView| match member.isolated_verdict {
-            true => Status::Alive,
-            false => member.status,
+        // Where an isolated agent would return an error, a client that starts now still needs a first list.
+        let is_in_doubt = |member: &MemberView| match doubts.is_empty() {
+            true => member.isolated_verdict,
+            false => doubts.contains(&member.name),
         };
         Observation {
-            candidates: self.cached_candidates(selection, status_of, cache),
+            candidates: self.cached_candidates(selection, is_in_doubt, cache),
             coverage: match authority.may_deny(self) {
                 true => Coverage::All,
                 false => Coverage::Only(

@@ -127,7 +127,7 @@ impl Membership {
     /// Whether the host of `member` refuses connections because the process is gone. A firewall
     /// refuses them too, but closes no idle watch. This node watches only two members, so their exits
     /// vouch for the others that fell silent at about that time.
-    pub(super) fn is_refused_after_exit(&self, cx: &Context, member: NameHash) -> bool {
+    pub fn is_refused_after_exit(&self, cx: &Context, member: NameHash) -> bool {
         let Some(suspicion) = self.suspicions.get(&member) else {
             return false;
         };

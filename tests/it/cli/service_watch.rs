@@ -130,7 +130,7 @@ fn a_restarted_agent_that_lacks_the_table_causes_no_run() {
 #[test]
 #[ignore = "slow"]
 fn slow_an_isolated_agent_yields_no_empty_list() {
-    let [n1, peers @ ..]: [Agent; 3] = Cluster::new(&[]).start();
+    let [n1, peers @ ..]: [Agent; 3] = Cluster::new(&["--doubt-timeout=2s"]).start();
     run(&peers[0], "service add web --port 1");
     run(&n1, "wait --service web");
     let mut watch = Watch::start(&n1, &[]);

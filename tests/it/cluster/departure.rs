@@ -34,7 +34,7 @@ fn a_handover_withdraws_only_a_leaver_and_loses_no_registration() {
         clean(&departing.command_line("event deploy"));
         departing.signal(signal);
         departing.wait_for_status("/readyz", 503);
-        assert_eq!(healthy(departing, "web"), (offered > 0).then_some(offered));
+        assert_eq!(healthy(departing, "web"), Some(1));
         await_healthy(peer, "web", offered);
         silent.signal(Signal::CONT);
         let client = departing.client();

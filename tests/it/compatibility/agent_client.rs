@@ -42,7 +42,16 @@ async fn instances_are_registered_replaced_and_followed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs released binaries"]
 async fn an_isolated_agent_changes_only_its_own_instances() {
-    for program in Release::V0_6.and_later().filter_map(Release::selected) {
-        check_isolation(&Cluster::new(&[]).program(&program)).await;
+    for release in Release::V0_6.and_later() {
+        let Some(program) = release.selected() else {
+            continue;
+        };
+        // 0.6.0 does not say which instances its isolation hides.
+        let offered: &[u16] = if release == Release::V0_6 {
+            &[1, 2, 3]
+        } else {
+            &[1]
+        };
+        check_isolation(&Cluster::new(&[]).program(&program), offered).await;
     }
 }

@@ -32,7 +32,7 @@ async fn start(network: &TestNetwork) -> (Node, FollowedService, [Node; 3]) {
     (client, service, backends)
 }
 
-async fn assert_stays(service: &FollowedService, wanted: &[u16], duration: Duration) {
+pub async fn assert_stays(service: &FollowedService, wanted: &[u16], duration: Duration) {
     let mut service = service.clone();
     let differs = async {
         while ports(&service) == wanted {
@@ -94,12 +94,26 @@ async fn an_isolation_may_outlast_the_rows_of_the_backends() {
             .service("web", port);
         nodes.push(builder.join(["n1"]).spawn().await.unwrap());
     }
-    let service = nodes[2].follow_service(&web());
+    let client = network
+        .node("client")
+        .config(config.clone())
+        .join(["n1"])
+        .spawn()
+        .await
+        .unwrap();
+    let service = client.follow_service(&web());
     sleep(MINUTE).await;
 
-    network.partition(&["n3"], &["n1", "n2"]);
+    network.partition(&["client"], &BACKENDS);
     assert_stays(&service, &[1, 2, 3], 2 * config.dead_retention).await;
+
+    // The backends are confirmed one at a time.
     network.heal();
+    let is_whole = |service: &FollowedService| {
+        assert!(service.pick().is_some());
+        service.is_current() && ports(service) == [1, 2, 3]
+    };
+    await_state(&service, "the healing", is_whole).await;
     assert_stays(&service, &[1, 2, 3], 2 * MINUTE).await;
     assert!(service.is_current());
 }
@@ -109,8 +123,9 @@ async fn an_isolation_revives_no_instance_and_delays_no_local_change() {
     let network = TestNetwork::new(1);
     let (client, service, backends) = start(&network).await;
     network.crash(&backends[0]).await;
-    wait_for(&client, Status::Suspect, 1).await;
-    await_ports(&service, &[2, 3]).await;
+    wait_for(&client, Status::Dead, 1).await;
+    // A more recent death could be the first sign of the isolation.
+    sleep(MINUTE / 2).await;
 
     network.partition(&["client"], &BACKENDS);
     assert_stays(&service, &[2, 3], MINUTE).await;
@@ -118,7 +133,7 @@ async fn an_isolation_revives_no_instance_and_delays_no_local_change() {
         .register_instance(ServiceInstance::new("web", 4))
         .await
         .unwrap();
-    await_ports(&service, &[2, 3, 4]).await;
+    await_ports(&service, &[4]).await;
     client.deregister_instance("web").await.unwrap();
     await_ports(&service, &[2, 3]).await;
 

@@ -98,8 +98,8 @@ fn follow(
     }
 }
 
-/// Holds back removals by an agent that may only have lost sight of the instances. An agent that is
-/// becoming isolated drops them one by one, and a restarted seed may not know its peers yet.
+/// Holds back removals by an agent that may only have lost sight of the instances. A restarted seed may
+/// not know its peers yet, and an isolated agent that holds nobody in doubt drops them one by one.
 #[derive(Default)]
 struct Hold {
     /// Whether no list has been accepted since a lookup failed.
@@ -149,6 +149,7 @@ fn routing(instance: &Instance) -> impl PartialEq {
         &instance.tags,
         &instance.meta,
         &instance.health,
+        &instance.doubt,
     )
 }
 

@@ -10,14 +10,13 @@ use crate::member::{
     ChangedKey, Distance, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex,
     Status, Tags,
 };
-use crate::node::{MemberView, ServiceCache};
+use crate::node::{MemberView, ServiceCache, Tier};
 
 /// Everything that the catalog shows of a member, apart from samples.
 pub(in crate::daemon::catalog) struct Row {
     pub(super) name: NodeName,
     identity: Identity,
-    pub(in crate::daemon::catalog) status: Status,
-    isolated_verdict: bool,
+    pub(in crate::daemon::catalog) standing: Standing,
     /// The distance from this node.
     pub(in crate::daemon::catalog) distance: Distance,
     /// The reason for the current maintenance window.
@@ -25,6 +24,14 @@ pub(in crate::daemon::catalog) struct Row {
     pub(in crate::daemon::catalog) tags: Arc<Tags>,
     pub(in crate::daemon::catalog) services: Arc<ServiceIndex>,
     pub(in crate::daemon::catalog) versions: Versions,
+}
+
+/// A member's status for discovery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::daemon::catalog) struct Standing {
+    pub(in crate::daemon::catalog) status: Status,
+    pub(super) isolated_verdict: bool,
+    pub(in crate::daemon::catalog) tier: Option<Tier>,
 }
 
 /// Another row of the same member, and the keys in which it differs.
@@ -51,11 +58,10 @@ impl Identity {
 }
 
 impl Row {
-    /// `status` is the member's status for discovery, and `old` is its previous row. Also returns the
-    /// keys that differ from that.
+    /// `old` is the member's previous row. Also returns the keys that differ from that.
     pub(super) fn new(
         member: &MemberView,
-        status: Status,
+        standing: Standing,
         distance: Distance,
         old: Option<&Row>,
         cache: &ServiceCache,
@@ -79,8 +85,7 @@ impl Row {
         let mut row = Row {
             name: member.name.clone(),
             identity: Identity::of(member),
-            status,
-            isolated_verdict: member.isolated_verdict,
+            standing,
             distance,
             maintenance: member.maintenance_until.map(|_| reason.to_owned()),
             tags,
@@ -93,10 +98,10 @@ impl Row {
     }
 
     /// Whether the row is up to date with `member`, which has the same name.
-    pub(super) fn describes(&self, member: &MemberView, status: Status) -> bool {
+    pub(super) fn describes(&self, member: &MemberView, standing: Standing) -> bool {
         self.services.is_from(member.metadata.as_ref())
             && self.identity == Identity::of(member)
-            && (self.status, self.isolated_verdict) == (status, member.isolated_verdict)
+            && self.standing == standing
             && self.maintenance.is_some() == member.maintenance_until.is_some()
     }
 
@@ -105,7 +110,8 @@ impl Row {
     }
 
     fn has_status_of(&self, other: &Row) -> bool {
-        (self.status, self.isolated_verdict) == (other.status, other.isolated_verdict)
+        let status = |row: &Row| (row.standing.status, row.standing.isolated_verdict);
+        status(self) == status(other)
     }
 
     /// Keeps the versions of the parts that equal those of `old`. The others get `latest`.
@@ -133,7 +139,7 @@ impl Row {
     ) -> Vec<IndexedInstance<'_>> {
         let same_host = other.filter(|(other, _)| other.has_host_of(self));
         let same_health = same_host.filter(|(other, keys)| {
-            self.has_status_of(other)
+            self.standing == other.standing
                 && self.distance == other.distance
                 && self.maintenance == other.maintenance
                 && !keys.contains(&ChangedKey::NodeChecks)

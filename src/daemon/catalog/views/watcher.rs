@@ -33,9 +33,31 @@ impl Views {
         while changes.changed().await.is_ok() {
             self.latest(&load);
         }
+        self.outlast_node().await;
+
         let mut state = self.lock();
         state.has_stopped = true;
         state.watchers.clear();
+    }
+
+    /// Holds up the end of a blocking query after the node has stopped. An agent may serve a little longer,
+    /// and its clients would repeat their queries without a pause. Its server ends them instead.
+    pub(crate) async fn outlast_node(&self) {
+        if self.authority.lasts_until_exit() {
+            std::future::pending().await
+        }
+    }
+
+    /// The last time that a watcher was woken, by the snapshot from `load` or an earlier one.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn woken_at(
+        &self,
+        load: impl FnOnce() -> Arc<Snapshot>,
+    ) -> Option<tokio::time::Instant> {
+        if !self.lock().watchers.is_empty() {
+            self.latest(load);
+        }
+        self.lock().woken_at
     }
 
     /// Subscribes to the changes of `topic` that later views show. Load a view before waiting.

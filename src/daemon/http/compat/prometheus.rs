@@ -97,9 +97,8 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
     if (targets.is_empty() || omits_services) && !catalog.may_deny() {
         return Err(isolated());
     }
-    if catalog.has_withdrawn_last(|one| {
-        filter.matches_service(one.indexed.name()) && one.is_usable() && wanted(one)
-    }) {
+    let is_target = |one: &Instance<'_>| filter.matches_service(one.indexed.name()) && wanted(one);
+    if !catalog.last_withdrawn(is_target).is_empty() {
         return Err(withdrawn());
     }
 

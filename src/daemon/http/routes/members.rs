@@ -20,7 +20,7 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::member::NodeName;
-use crate::node::{MemberView, ServiceCache, Snapshot};
+use crate::node::{Doubts, MemberView, ServiceCache, Snapshot};
 
 /// The default `wait` of a blocking query.
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
@@ -77,18 +77,25 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
             let members = filter.select(view).map(|(member, ..)| member);
-            write(&view.snapshot, &cache, &filter, members, output)
+            write(
+                &view.snapshot,
+                view.doubts(),
+                &cache,
+                &filter,
+                members,
+                output,
+            )
         });
         return read.await;
     }
 
     let read = app.read_snapshot(&key, move |app, output| {
-        let snapshot = app.node.snapshot();
+        let (snapshot, doubts) = app.views.authority.read(|| app.node.snapshot());
         let members = snapshot
             .members
             .iter()
             .filter(|member| filter.matches(member));
-        write(&snapshot, &cache, &filter, members, output)?;
+        write(&snapshot, &doubts, &cache, &filter, members, output)?;
         Ok(snapshot.index)
     });
     read.await
@@ -96,6 +103,7 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
 
 fn write<'a>(
     snapshot: &'a Snapshot,
+    doubts: &Doubts,
     cache: &ServiceCache,
     filter: &Filter,
     members: impl Iterator<Item = &'a MemberView>,
@@ -104,7 +112,7 @@ fn write<'a>(
     let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
     output.meter.spend(steps)?;
     // The members are the last field, and are converted one at a time to save memory.
-    let head = serde_json::to_string(&api::Table::without_members(snapshot))?;
+    let head = serde_json::to_string(&api::Table::without_members(snapshot, doubts))?;
     output.text(head.trim_end_matches("[]}"))?;
     output.list(members.map(|member| Ok(api::Member::cached(member, Some(cache)))))?;
     output.text("}")
@@ -216,7 +224,11 @@ async fn wait_for_change(caller: &Caller, after: u64, wait: Duration) -> Result<
     if after > 0 && app.node.snapshot().index == after {
         let mut changes = app.node.changes();
         let grown = async {
-            while app.node.snapshot().index == after && changes.changed().await.is_ok() {}
+            while app.node.snapshot().index == after {
+                if changes.changed().await.is_err() {
+                    return app.views.outlast_node().await;
+                }
+            }
         };
         caller.block(tokio::time::timeout(wait, grown)).await?;
     }

@@ -12,18 +12,21 @@ use axum::response::{IntoResponse, Response};
 use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
-use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
+use crate::daemon::catalog::table::{
+    Instance, Rank, ServiceTable, drop_replaced, offered, routable,
+};
 use crate::daemon::catalog::{Topic, View};
 use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::problem::{Problem, isolated, withdrawn};
+use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
 use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
+use crate::node::Tier;
 
 const PARAMETERS: [&str; 10] = [
     "service",
@@ -89,7 +92,7 @@ pub(crate) fn list_doc() -> Operation {
     .flag(
         "passing",
         "Only instances that should receive traffic, as in DNS. That includes those with a \
-         warning, and those on suspect members if no others match.",
+         warning, and those that are suspect or in doubt if no others match.",
     )
     .flag("failing", "Only instances that are not passing.")
     .flag(
@@ -125,7 +128,7 @@ pub(crate) fn list_doc() -> Operation {
         .error(
             503,
             "The query has `passing` or `nearby` and this node's view is incomplete, it has `details` \
-             and this node has not joined or is leaving, or there are too many blocking queries.",
+             and this node has not joined, or there are too many blocking queries.",
         )
 }
 
@@ -231,9 +234,10 @@ impl Selection {
     }
 
     fn is_emptied_by_leave(&self, table: ServiceTable<'_>) -> bool {
-        table.has_withdrawn_last(|one| {
-            self.filter.matches_service(one.indexed.name()) && one.is_usable() && self.matches(one)
-        })
+        let is_wanted = |one: &Instance<'_>| {
+            self.filter.matches_service(one.indexed.name()) && self.matches(one)
+        };
+        !table.last_withdrawn(is_wanted).is_empty()
     }
 
     /// Whether the client routes requests by the result, and so prefers an error to a wrong list.
@@ -263,17 +267,26 @@ impl Selection {
         self.check(view)?;
         let table = ServiceTable::of(view);
 
-        let matching = |name| table.instances(name).filter(|one| self.matches(one));
+        let matching = |name| {
+            let is_listed = |one: &Instance<'_>| self.is_for_routing() || !one.is_withdrawn();
+            table
+                .candidates(name)
+                .filter(is_listed)
+                .filter(|one| self.matches(one))
+        };
         let of_service = |name| -> Vec<_> {
             if self.passing {
-                return routable(matching(name))
+                return offered(matching(name))
                     .into_iter()
-                    .map(|one| (one, true))
+                    .map(|one| (one, one.is_usable() && !one.is_withdrawn()))
                     .collect();
             }
             let key = |one: &Instance<'_>| (one.host.member.name.hash(), one.indexed.position);
             let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
-            matching(name)
+            let mut listed = Vec::from_iter(matching(name));
+            drop_replaced(&mut listed);
+            listed
+                .into_iter()
                 .map(|one| (one, chosen.contains(&key(&one))))
                 .collect()
         };
@@ -281,7 +294,8 @@ impl Selection {
         // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
         let mut names = Vec::new();
         for name in table
-            .names()
+            .candidate_names()
+            .into_iter()
             .filter(|name| self.filter.matches_service(name))
         {
             for one in table.instances(name) {
@@ -290,7 +304,7 @@ impl Selection {
             }
 
             let has_instances = match self.passing {
-                true => !routable(matching(name)).is_empty(),
+                true => !offered(matching(name)).is_empty(),
                 false => matching(name).next().is_some(),
             };
             if has_instances {
@@ -302,9 +316,6 @@ impl Selection {
 
         if self.passing && names.is_empty() && !table.may_deny() {
             return Err(isolated());
-        }
-        if self.is_for_routing() && self.is_emptied_by_leave(table) {
-            return Err(withdrawn());
         }
 
         let selected = names.into_iter().map(of_service).flat_map(|mut found| {
@@ -375,6 +386,11 @@ impl<'a> api::ServiceInstance<'a> {
             health: instance.health().as_str().into(),
             reason: instance.reason(),
             routable,
+            doubt: match instance.tier() {
+                Some(Tier::Withdrawn) => Some(Self::LEAVING.into()),
+                Some(Tier::InDoubt) => Some("unreachable".into()),
+                _ => None,
+            },
             drained: rank == Rank::Drained,
             rank: rank as u8,
             checks: own.chain(of_node).collect(),

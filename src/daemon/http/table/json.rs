@@ -2,11 +2,11 @@
 
 use crate::api;
 use crate::member::Status;
-use crate::node::Snapshot;
+use crate::node::{Doubts, Snapshot};
 
 impl<'a> api::Table<'a> {
     /// The table without its members.
-    pub(crate) fn without_members(snapshot: &'a Snapshot) -> Self {
+    pub(crate) fn without_members(snapshot: &'a Snapshot, doubts: &Doubts) -> Self {
         api::Table {
             cluster: snapshot.cluster.as_str().into(),
             local: snapshot.local.as_str().into(),
@@ -14,6 +14,7 @@ impl<'a> api::Table<'a> {
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
             incomplete: !snapshot.is_complete(),
+            in_doubt: doubts.iter().map(ToString::to_string).collect(),
             members: Vec::new(),
         }
     }

@@ -417,6 +417,20 @@ pub(super) static KEYS: &[Key] = &[
         set: |settings, text| put(&mut settings.keep_suspects, text),
     },
     Key {
+        name: "doubt_timeout",
+        value_name: "DURATION",
+        heading: METADATA,
+        help: "Time for which an agent that has lost most of its cluster still offers the lost \
+               members' instances, if a service has no others. `0s` turns this off",
+        kind: Kind::Text,
+        example: "1h",
+        default: |settings| Some(write_duration(&settings.doubt_timeout)),
+        set: |settings, text| {
+            settings.doubt_timeout = value::duration(text)?;
+            Ok(())
+        },
+    },
+    Key {
         name: "log_format",
         value_name: "FORMAT",
         heading: LOGGING,

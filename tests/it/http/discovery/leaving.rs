@@ -2,31 +2,50 @@
 
 use std::net::UdpSocket;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use domain::base::iana::{Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use support::tools::clean;
 use support::{Agent, BOUND, Cluster, all_alive, member, poll};
 
-/// Lookups that the leave of n1 empties, or from which it removes a whole service.
-const REFUSED: [&str; 18] = [
-    "services?passing",
-    "services?passing&service=db",
-    "services?nearby&service=DB",
-    "services?passing&service=web&instance_tag=primary",
-    "services?passing&service=mail",
+/// Lookups that would be empty but for the instances that n1 has withdrawn, each with a part of its answer.
+const KEPT: [(&str, &str); 12] = [
+    ("services?passing", r#""doubt":"leaving""#),
+    ("services?passing&service=db", r#""doubt":"leaving""#),
+    ("services?details&service=db", r#""doubt":"leaving""#),
+    ("services?nearby&service=DB", r#""doubt":"leaving""#),
+    (
+        "services?passing&service=web&instance_tag=primary",
+        r#""doubt":"leaving""#,
+    ),
+    ("services?passing&service=mail", r#""doubt":"leaving""#),
+    ("health/service/db?passing", OWN),
+    ("health/service/mail", OWN),
+    ("health/service/web?tag=primary", OWN),
+    ("catalog/service/db", OWN),
+    ("catalog/service/mail", OWN),
+    ("catalog/services", r#""db""#),
+];
+const OWN: &str = r#""Node":"n1""#;
+
+/// Lookups in which n2 replaces n1.
+const REPLACED: [&str; 5] = [
+    "services?passing&service=web",
+    "services?details&service=web",
+    "health/service/web",
+    "health/service/web?passing",
+    "catalog/service/web",
+];
+
+/// Monitoring that the leave of n1 empties, or from which it removes a whole service.
+const REFUSED: [&str; 7] = [
     "sd/prometheus",
     "sd/prometheus?service=db",
-    "health/service/db?passing",
-    "health/service/mail",
-    "health/service/web?tag=primary",
     "health/checks/db",
     "health/node/n1",
-    "health/state/any",
-    "catalog/services",
-    "catalog/service/db",
     "catalog/node/n1",
     "catalog/node-services/n1",
     "coordinate/node/n1",
@@ -38,7 +57,7 @@ const ANSWERED: [&str; 12] = [
     "services?passing&service=db&instance_tag=unknown",
     "sd/prometheus?service=web",
     "sd/prometheus?service=unknown",
-    "health/service/web?passing",
+    "health/state/any",
     "health/service/db?tag=unknown",
     "health/state/warning",
     "catalog/services?filter=ServiceName==web",
@@ -99,12 +118,24 @@ fn start() -> [Agent; 3] {
     [n1, n2, n3]
 }
 
-fn expect_only_emptied_answers_refused(leaver: &Agent, peer: &Agent) {
+fn expect_no_answer_emptied(leaver: &Agent, peer: &Agent) {
     for (paths, status) in [(&REFUSED[..], 503), (&ANSWERED[..], 200)] {
         for path in paths {
             let answer = leaver.get(&format!("/v1/{path}")).expect(path);
             assert_eq!(answer.status, status, "{path}: {}", answer.body);
         }
+    }
+
+    for (path, part) in KEPT {
+        let answer = leaver.json(&format!("/v1/{path}")).to_string();
+        assert!(answer.contains(part), "{path}: {answer}");
+    }
+    for path in REPLACED {
+        let answer = leaver.json(&format!("/v1/{path}")).to_string();
+        assert!(
+            answer.contains("n2") && !answer.contains("n1"),
+            "{path}: {answer}"
+        );
     }
 
     let web = leaver.json("/v1/services?passing&service=web");
@@ -114,10 +145,10 @@ fn expect_only_emptied_answers_refused(leaver: &Agent, peer: &Agent) {
     assert_ne!(leaver.json("/v1/status/leader"), "");
 
     for (name, kind, expected) in [
-        ("db.service", Rtype::A, (Rcode::SERVFAIL, 0)),
-        ("db.nearby", Rtype::AAAA, (Rcode::SERVFAIL, 0)),
-        ("_mail._tcp", Rtype::SRV, (Rcode::SERVFAIL, 0)),
-        ("primary.web.service", Rtype::A, (Rcode::SERVFAIL, 0)),
+        ("db.service", Rtype::A, (Rcode::NOERROR, 1)),
+        ("db.nearby", Rtype::AAAA, (Rcode::NOERROR, 0)),
+        ("_mail._tcp", Rtype::SRV, (Rcode::NOERROR, 1)),
+        ("primary.web.service", Rtype::A, (Rcode::NOERROR, 1)),
         ("web.service", Rtype::A, (Rcode::NOERROR, 1)),
         ("web.service", Rtype::AAAA, (Rcode::NOERROR, 0)),
         ("unknown.service", Rtype::A, (Rcode::NXDOMAIN, 0)),
@@ -131,52 +162,95 @@ fn expect_only_emptied_answers_refused(leaver: &Agent, peer: &Agent) {
 }
 
 #[test]
-fn a_handover_refuses_only_the_answers_that_it_has_emptied() {
+fn a_handover_empties_no_answer() {
     let [n1, n2, _paused] = start();
     clean(&n1.command_line("event deploy"));
     n1.signal(Signal::TERM);
     n1.wait_for_status("/readyz", 503);
 
-    expect_only_emptied_answers_refused(&n1, &n2);
+    expect_no_answer_emptied(&n1, &n2);
     assert_eq!(resolve(&n1, "n1.node", Rtype::A), (Rcode::NOERROR, 1));
 }
 
 #[test]
-fn an_announced_leave_refuses_only_the_answers_that_it_has_emptied() {
+fn an_announced_leave_empties_no_answer() {
     let [n1, n2, _paused] = start();
     n1.signal(Signal::TERM);
     n1.wait_for("the leave", |table| member(table, "n1")["status"] == "left");
 
-    expect_only_emptied_answers_refused(&n1, &n2);
-    assert_eq!(resolve(&n1, "n1.node", Rtype::A), (Rcode::SERVFAIL, 0));
+    expect_no_answer_emptied(&n1, &n2);
+    assert_eq!(resolve(&n1, "n1.node", Rtype::A), (Rcode::NOERROR, 1));
 }
 
 #[test]
-fn a_leave_fails_the_blocking_queries_that_a_template_holds() {
+fn a_leave_does_not_hand_a_template_only_instances_with_a_warning() {
     let [n1, n2, _paused] = start();
     clean(&n2.command_line("service report service:mail warning"));
     poll("the warning", || {
         (n1.json("/v1/health/state/warning") != json!([])).then_some(())
     });
 
-    thread::scope(|scope| {
-        for path in [
-            "health/service/db",
-            "health/service/mail",
-            "catalog/node/n1",
-        ] {
-            let client = support::http::config().build().new_agent();
-            let first = client
-                .get(format!("http://{}/v1/{path}", n1.http))
-                .call()
-                .unwrap();
-            let index = first.headers()["x-consul-index"].to_str().unwrap();
-            let blocking = format!("/v1/{path}?index={index}&wait=50s");
-            let n1 = &n1;
-            scope.spawn(move || assert_eq!(n1.get(&blocking).unwrap().status, 503, "{path}"));
-        }
-        n1.json("/v1/self");
-        n1.signal(Signal::TERM);
+    n1.signal(Signal::TERM);
+    n1.wait_for_status("/readyz", 503);
+    assert!(n1.json("/v1/health/service/mail").to_string().contains(OWN));
+}
+
+/// Repeats a blocking query until the agent exits. It must keep blocking, or its clients would spin.
+fn follow_until_exit(agent: &Agent, path: &str) {
+    let client = agent.client();
+    let next = |list: &Value| client.json(&format!("{path}&index={}&wait=50s", list["index"]));
+    let answers = std::iter::successors(client.json(path), next);
+    assert!(answers.take(20).count() < 20, "{path}");
+}
+
+/// The time for which an agent with `web` answers after SIGTERM, while a client follows `service`.
+fn answering_time(flags: &[&str], service: &str, then: impl Fn(&Agent)) -> Duration {
+    let mut agent = Agent::start("n1", &[&["--service=web=80"], flags].concat());
+    let stopped = thread::scope(|scope| {
+        scope.spawn(|| {
+            follow_until_exit(&agent, &format!("/v1/services?passing&service={service}"))
+        });
+        scope.spawn(|| follow_until_exit(&agent, "/v1/members?name=n1"));
+        thread::sleep(Duration::from_millis(200));
+
+        let stopped = Instant::now();
+        agent.signal(Signal::TERM);
+        then(&agent);
+        stopped
+    });
+
+    let time = stopped.elapsed();
+    agent.wait_for_end();
+    time
+}
+
+/// Each case is repeated until it holds, because a busy machine can delay the query or the exit.
+#[test]
+fn a_leaver_outlasts_a_blocking_query_that_it_wakes_by_a_second() {
+    let signal_again = |agent: &Agent| {
+        poll("the leave", || {
+            agent
+                .get("/readyz")
+                .is_none_or(|answer| answer.status == 503)
+                .then_some(())
+        });
+        agent.signal(Signal::TERM);
+    };
+    let expect = |what, waits: bool, attempt: &dyn Fn() -> Duration| {
+        poll(what, || {
+            ((attempt() >= Duration::from_secs(1)) == waits).then_some(())
+        });
+    };
+
+    expect("the wait", true, &|| answering_time(&[], "web", |_| {}));
+    expect("no wait for another service", false, &|| {
+        answering_time(&[], "db", |_| {})
+    });
+    expect("the leave timeout", false, &|| {
+        answering_time(&["--leave-timeout=100ms"], "web", |_| {})
+    });
+    expect("the second signal", false, &|| {
+        answering_time(&[], "web", signal_again)
     });
 }
 
@@ -194,7 +268,12 @@ fn a_leave_does_not_hand_a_service_to_a_suspect_member() {
     });
 
     n1.signal(Signal::TERM);
-    for path in ["services?passing", "health/service/web", "sd/prometheus"] {
-        n1.wait_for_status(&format!("/v1/{path}"), 503);
+    n1.wait_for_status("/v1/sd/prometheus", 503);
+    for path in ["services?passing", "health/service/web?passing"] {
+        let answer = n1.json(&format!("/v1/{path}")).to_string();
+        assert!(
+            answer.contains("n1") && !answer.contains("n2"),
+            "{path}: {answer}"
+        );
     }
 }

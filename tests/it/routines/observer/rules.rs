@@ -74,7 +74,7 @@ impl Rules<'_> {
         seen.owners = sample.owners.clone().unwrap_or_default();
     }
 
-    /// Whether the viewer is leaving with an instance of `service`. It must then refuse an empty answer.
+    /// Whether the viewer is leaving with an instance of `service`. It must then give no empty answer.
     fn withdraws(&self, service: &str) -> bool {
         let viewer = &self.truth.members[self.viewer];
         viewer.phase == Phase::Leaving && viewer.instances.iter().any(|own| own.service == service)
@@ -159,8 +159,11 @@ impl Rules<'_> {
         }
         for extra in offered.difference(correct) {
             let member = &extra.member;
-            // Discovery falls back on a suspect member if there is no other instance.
-            let is_fallback = offered.is_disjoint(correct) && self.may_be_paused(member);
+            // Discovery falls back on a suspect member, or on a leaver's own instance, if there is no other instance.
+            let is_withdrawn =
+                member == self.viewer && correct.is_empty() && self.withdraws(&lookup.service);
+            let is_fallback =
+                is_withdrawn || (offered.is_disjoint(correct) && self.may_be_paused(member));
             let is_unnoticed =
                 self.truth.members[member].has_crashed_within(self.detection_delay());
             let allowed = Allowed::briefly_unless(is_fallback || is_unnoticed);

@@ -9,10 +9,10 @@ use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted
 use super::json::{CatalogServiceJson, NodeEntryJson, NodeJson, NodeServicesJson, ServiceJson};
 use super::lookup::{Lookup, Reading, answer_now};
 use super::{Answer, Named};
-use crate::daemon::catalog::{Host, Instance, Topic};
+use crate::daemon::catalog::{Host, Instance, Topic, drop_replaced};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::{Operation, strings};
-use crate::daemon::http::problem::{Problem, withdrawn};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
 
@@ -74,15 +74,12 @@ async fn services(lookup: Lookup) -> Answer {
                     false
                 })
         };
-        if reading.catalog.has_withdrawn_last(is_selected) {
-            return Err(withdrawn());
-        }
 
         let services = reading.catalog.services(|one| {
             let is_kept = is_selected(&one);
             if is_kept {
                 let identity = (one.host.member.name.as_str(), one.host.ip, one.indexed.id());
-                output.depend_on((identity, one.version()));
+                output.depend_on((identity, one.version(), one.is_withdrawn()));
             }
             is_kept
         });
@@ -108,8 +105,11 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         reading.select(output, |reading| {
             let catalog = reading.catalog;
-            let instances = reading.instances(&name)?.into_iter();
-            Ok(instances.map(move |one| CatalogServiceJson::new(catalog, one)))
+            let mut instances = reading.candidates(&name)?;
+            drop_replaced(&mut instances);
+            Ok(instances
+                .into_iter()
+                .map(move |one| CatalogServiceJson::new(catalog, one)))
         })
     });
     answer.await

@@ -7,12 +7,12 @@ use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
 use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
-use crate::daemon::catalog::{Instance, Topic, routable};
+use crate::daemon::catalog::{Instance, Topic, offered};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::{Problem, withdrawn};
+use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
-use crate::member::{Availability, Health, Status};
+use crate::member::Health;
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
@@ -30,17 +30,6 @@ pub(super) fn routes() -> Vec<Route> {
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
-        // Clients drop entries themselves: some the critical ones, and some also those with a warning.
-        for worst in [Health::Passing, Health::Warning] {
-            let is_kept = |one: &Instance<'_>| {
-                one.availability() == Availability::Available && one.check_health() <= worst
-            };
-            reading.refuse_if_withdrawn(|reading| {
-                Ok(entries(reading, &name)?.iter().any(|(one, _)| is_kept(one)))
-            })?;
-        }
-        reading.refuse_if_withdrawn(|reading| Ok(!entries(reading, &name)?.is_empty()))?;
-
         let entries = entries(reading, &name)?.into_iter();
         reading.list(
             output,
@@ -51,35 +40,48 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
     answer.await
 }
 
-/// The selected instances of the service `name`, each with whether it is suspect and others take its traffic.
+/// The selected instances of the service `name`, each with whether a better tier takes its traffic.
 fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, bool)>, Problem> {
     let accepts = |one, is_bypassed| {
         reading
             .filter
             .accepts(&HealthEntry::new(reading.catalog, one, is_bypassed))
     };
+    let is_passing = |one: &Instance<'_>| one.check_health() == Health::Passing;
 
-    let mut instances = Vec::new();
-    for one in reading.instances(name)? {
-        if accepts(one, false)? {
-            instances.push(one);
-        }
+    let mut candidates = Vec::new();
+    for one in reading.candidates(name)? {
+        candidates.push((one, accepts(one, false)?));
     }
-    if reading.query.passing {
-        instances.retain(|one| one.check_health() == Health::Passing);
-        instances = routable(instances);
-    }
-
-    // A bypassed instance has other checks, which must match the filter too.
-    let has_alternative = instances
+    let matching = candidates
         .iter()
-        .any(|one| one.availability() == Availability::Available);
+        .filter_map(|&(one, matches)| matches.then_some(one));
+    if reading.query.passing {
+        let chosen = offered(matching.filter(is_passing));
+        return Ok(chosen.into_iter().map(|one| (one, false)).collect());
+    }
+
+    let best = matching.clone().filter_map(|one| one.tier()).min();
+    let best_passing = matching
+        .filter(is_passing)
+        .filter_map(|one| one.tier())
+        .min();
     let mut entries = Vec::new();
-    for one in instances {
-        let is_bypassed = has_alternative && one.host.status == Status::Suspect;
-        if !is_bypassed || accepts(one, true)? {
-            entries.push((one, is_bypassed));
-        }
+    for (one, matches) in candidates {
+        // Some clients drop the entries with a warning, and must not be left empty while this agent is away.
+        let rival = if one.is_withdrawn() && is_passing(&one) {
+            best_passing
+        } else {
+            best
+        };
+        let is_bypassed = rival.is_some() && one.host.tier() > rival;
+
+        let is_listed = match is_bypassed {
+            // A bypassed instance has other checks for the filter to match.
+            true => !one.is_withdrawn() && accepts(one, true)?,
+            false => matches,
+        };
+        entries.extend(is_listed.then_some((one, is_bypassed)));
     }
     Ok(entries)
 }
@@ -88,8 +90,8 @@ fn service_doc() -> Operation {
     instances_doc("consulHealthService", "list instances with their health")
         .flag(
             "passing",
-            "Only instances whose checks all pass. Those on suspect members are included if \
-             there are no others.",
+            "Only instances whose checks all pass. Those that are suspect or in doubt are included \
+             if there are no others.",
         )
         .json_list::<HealthEntry<'_>>(200, "The instances.")
         .error(503, ISOLATED)
@@ -140,14 +142,16 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         let least = state.parse().unwrap_or(Health::Passing);
         let is_wanted = |check: &CheckJson<'_>| state == "any" || state == check.status.as_str();
 
-        // Clients such as Fabio derive the routes of all services from these checks.
-        if least == Health::Passing && reading.catalog.has_withdrawn_last(Instance::is_usable) {
-            return Err(withdrawn());
-        }
         reading.select(output, |reading| {
             let hosts = reading.hosts()?.into_iter();
             let checks = hosts.flat_map(move |host| CheckJson::all(host, least));
-            Ok(checks.filter(is_wanted))
+
+            // Clients such as Fabio derive their routes from these checks, and keep them while this agent is away.
+            let last = reading
+                .catalog
+                .last_withdrawn(|one| reading.query.keeps(one.host));
+            let kept = last.into_iter().flat_map(CheckJson::of_instance);
+            Ok(checks.chain(kept).filter(is_wanted))
         })
     });
     answer.await

@@ -55,7 +55,7 @@ struct TaggedAddresses<'a>(Meta<'a>);
 /// The checks of an instance's member, followed by its own.
 struct Checks<'a> {
     instance: Instance<'a>,
-    /// Whether its member is suspect and other instances take its traffic.
+    /// Whether it is suspect or in doubt, and other instances take its traffic.
     is_bypassed: bool,
 }
 
@@ -344,7 +344,7 @@ impl<'a> NodeEntryJson<'a> {
 }
 
 impl<'a> HealthEntry<'a> {
-    /// An instance `is_bypassed` if its member is suspect and other instances take its traffic.
+    /// An instance `is_bypassed` if it is suspect or in doubt, and other instances take its traffic.
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>, is_bypassed: bool) -> Self {
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
@@ -402,6 +402,10 @@ impl<'a> CheckJson<'a> {
         let (status, output) = match host.status {
             Status::Alive => (Health::Passing, "alive"),
             Status::Suspect => (Health::Warning, "suspected of being dead"),
+            // Traefik reads the services again only if a check has changed.
+            Status::Dead if host.tier().is_some() => {
+                (Health::Critical, "unreachable, like most of the cluster")
+            }
             Status::Dead if host.member.isolated_verdict => {
                 (Health::Critical, "unreachable from this isolated node")
             }
@@ -453,7 +457,7 @@ impl<'a> CheckJson<'a> {
             .with_version(host.versions().status)
     }
 
-    fn of_instance(instance: Instance<'a>) -> impl Iterator<Item = Self> {
+    pub(super) fn of_instance(instance: Instance<'a>) -> impl Iterator<Item = Self> {
         let (member, service) = (instance.host.member, instance.service());
         service
             .checks
@@ -536,13 +540,14 @@ impl Serialize for Checks<'_> {
         let mut of_host = CheckJson::of_host(instance.host);
         let mut membership = of_host.next();
         if let Some(check) = &mut membership
-            && instance.is_usable()
+            && instance.tier().is_some()
             && !self.is_bypassed
         {
             check.status = Health::Passing;
         }
 
-        let suspicion = self.is_bypassed.then(|| CheckJson::suspicion(instance));
+        let needs_mark = self.is_bypassed && instance.host.status.is_active();
+        let suspicion = needs_mark.then(|| CheckJson::suspicion(instance));
         let own = CheckJson::of_instance(instance).chain(suspicion);
         serializer.collect_seq(membership.into_iter().chain(of_host).chain(own))
     }

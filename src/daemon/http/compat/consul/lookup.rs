@@ -78,10 +78,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Fails if `finds` would succeed but for this node's own leave.
-    pub(super) fn refuse_if_withdrawn(
-        &self,
-        finds: impl Fn(&Self) -> Result<bool, Problem>,
-    ) -> Written {
+    fn refuse_if_withdrawn(&self, finds: impl Fn(&Self) -> Result<bool, Problem>) -> Written {
         let Some(catalog) = self.catalog.withdrawn() else {
             return Ok(());
         };
@@ -142,15 +139,15 @@ impl<'a> Reading<'a> {
         Ok(self.sorted(hosts, |host| host))
     }
 
-    /// The instances of `name` that match `node-meta` and `tag`, sorted by `near`.
-    pub(super) fn instances(&self, name: &str) -> Result<Vec<Instance<'a>>, Problem> {
+    /// The candidates of the service `name` that match `node-meta` and `tag`, sorted by `near`.
+    pub(super) fn candidates(&self, name: &str) -> Result<Vec<Instance<'a>>, Problem> {
         // The name is the rest of the path, so the router leaves a trailing slash on it.
         let name = match name.strip_suffix('/') {
-            Some(trimmed) if self.catalog.instances(name).next().is_none() => trimmed,
+            Some(trimmed) if self.catalog.candidates(name).next().is_none() => trimmed,
             _ => name,
         };
         let mut instances = Vec::new();
-        for one in self.catalog.instances(name) {
+        for one in self.catalog.candidates(name) {
             let service = one.service();
             self.meter
                 .spend(self.steps_per_tag * service.tags().count())?;
@@ -159,6 +156,15 @@ impl<'a> Reading<'a> {
             }
         }
         Ok(self.sorted(instances, |one| &one.host))
+    }
+
+    /// Like [`candidates`](Self::candidates), without those that this node's leave has withdrawn.
+    pub(super) fn instances(&self, name: &str) -> Result<Vec<Instance<'a>>, Problem> {
+        let mut instances = self.candidates(name)?;
+        if self.catalog.withdrawn().is_some() {
+            instances.retain(|one| !one.is_withdrawn());
+        }
+        Ok(instances)
     }
 
     /// Whether `host` matches `node-meta`.

@@ -1,0 +1,168 @@
+//! When lost members enter doubt and leave it, in virtual time.
+
+use std::time::Duration;
+
+use rumord::{FollowedService, Node, Selection, ServiceInstance, Status, TestNetwork};
+use tokio::time::sleep;
+
+use super::fixtures::{await_ports, ports, wait_for};
+use super::followed_service::assert_stays;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The members n1 and n2, and backends whose port is their number. n1 follows those.
+struct Site {
+    network: TestNetwork,
+    hosts: Vec<String>,
+    nodes: Vec<Node>,
+    service: FollowedService,
+}
+
+fn web() -> Selection {
+    Selection::all().with_service("web")
+}
+
+impl Site {
+    async fn start(seed: u64, size: u16, timeout: Duration) -> Self {
+        let network = TestNetwork::new(seed);
+        let hosts = Vec::from_iter((1..=size).map(|number| format!("n{number}")));
+        let mut nodes = Vec::new();
+        for (host, number) in hosts.iter().zip(1..) {
+            let mut builder = network.node(host).doubt_timeout(timeout).join(["n1"]);
+            if number > 2 {
+                builder = builder.service("web", number);
+            }
+            nodes.push(builder.spawn().await.unwrap());
+        }
+
+        let service = nodes[0].follow_service(&web());
+        sleep(MINUTE).await;
+        Site {
+            network,
+            hosts,
+            nodes,
+            service,
+        }
+    }
+
+    /// Cuts the backends off, and waits until they are dead.
+    async fn lose_backends(&self) {
+        self.network.partition(&self.hosts[..2], &self.hosts[2..]);
+        wait_for(&self.nodes[0], Status::Dead, self.hosts.len() - 2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pair_that_is_cut_off_keeps_all_backends_until_the_timeout() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.lose_backends().await;
+    await_ports(&site.service, &[3, 4, 5]).await;
+    assert!(site.service.stale_reason().unwrap().contains("unreachable"));
+    assert_eq!(site.nodes[0].instances(&web()), []);
+
+    assert_stays(&site.service, &[3, 4, 5], TIMEOUT - MINUTE / 2).await;
+    let index = site.nodes[0].snapshot().index;
+    await_ports(&site.service, &[]).await;
+    assert!(site.service.is_current());
+    assert!(site.nodes[0].snapshot().index > index);
+    assert_stays(&site.service, &[], MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_of_zero_holds_nobody_in_doubt() {
+    let site = Site::start(1, 5, Duration::ZERO).await;
+    site.lose_backends().await;
+    await_ports(&site.service, &[]).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn slow_a_small_side_of_a_large_cluster_never_gives_up_a_backend() {
+    for side in [1, 2, 4] {
+        let site = Site::start(1, 30, TIMEOUT).await;
+        let mut singles = Vec::new();
+        for (node, host) in site.nodes.iter().zip(&site.hosts).skip(side) {
+            node.register_instance(ServiceInstance::new(host, 1))
+                .await
+                .unwrap();
+            singles.push(site.nodes[0].follow_service(&Selection::all().with_service(host)));
+        }
+        sleep(MINUTE / 6).await;
+
+        site.network
+            .partition(&site.hosts[..side], &site.hosts[side..]);
+        for second in 0..40 {
+            sleep(Duration::from_secs(1)).await;
+            assert!(
+                singles.iter().all(|single| single.pick().is_some()),
+                "{side} at {second} s"
+            );
+
+            // The backends that are judged last must not get all the traffic.
+            let offered = ports(&site.service);
+            assert!(
+                side > 2 || offered.len() >= 10,
+                "{side} at {second} s: {offered:?}"
+            );
+        }
+        assert_eq!(site.nodes[0].snapshot().count(Status::Alive), side);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_stays_away_is_given_up_soon_after_the_others_have_returned() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.nodes[4]
+        .register_instance(ServiceInstance::new("db", 9))
+        .await
+        .unwrap();
+    let db = site.nodes[0].follow_service(&Selection::all().with_service("db"));
+    await_ports(&db, &[9]).await;
+
+    site.lose_backends().await;
+    site.network.crash(&site.nodes[4]).await;
+    site.network.heal();
+    wait_for(&site.nodes[0], Status::Alive, 4).await;
+    assert_stays(&db, &[9], Duration::from_secs(9)).await;
+
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(db.pick(), None);
+    assert_eq!(ports(&site.service), [3, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_that_fail_one_by_one_are_not_in_doubt_even_for_a_new_member() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    for node in &site.nodes[2..] {
+        site.network.crash(node).await;
+        sleep(MINUTE).await;
+    }
+    assert_eq!(site.service.pick(), None);
+
+    let new = site.network.node("new").join(["n1"]).spawn().await.unwrap();
+    assert_stays(&new.follow_service(&web()), &[], MINUTE).await;
+}
+
+/// Several survivors of a larger cluster also accept each other's verdicts, which need not name an exit.
+#[tokio::test(start_paused = true)]
+async fn members_that_are_seen_to_exit_are_not_in_doubt() {
+    for (seed, size, survivors) in [(1, 5, 2), (2, 5, 1), (4, 12, 1)] {
+        let site = Site::start(seed, size, TIMEOUT).await;
+        for node in &site.nodes[survivors..] {
+            node.stop().await;
+        }
+        sleep(MINUTE).await;
+        assert_eq!(ports(&site.service), [0; 0], "{survivors} of {size}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_do_not_return_from_a_restart_are_not_in_doubt() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    for node in &site.nodes[2..] {
+        node.announce_restart().await.unwrap();
+    }
+    site.lose_backends().await;
+    await_ports(&site.service, &[]).await;
+}
