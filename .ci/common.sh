@@ -4,7 +4,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 cache=$(realpath -m "${RUMORD_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/rumord-ci}")
 export PATH="$cache/bin:$PATH:/usr/sbin:/sbin"
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+export CARGO_TERM_COLOR=never
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # The commits that the compatibility promises refer to, by version.
@@ -70,19 +70,20 @@ use_cached_target() {
     echo "$PWD" >"$cache/checkout"
 }
 
-# Builds the binaries of these versions, and exports the variables by which the tests find them.
+# Exports the variables by which the tests find the binaries of these versions, and builds those not given.
 use_releases() {
-    local version program
+    local version variable program
     for version in "$@"; do
-        program=$(.ci/build-release "$version")
-        export "RUMORD_RELEASE_${version/./_}_BIN=$program"
+        variable=RUMORD_RELEASE_${version/./_}_BIN
+        program=${!variable:-$(.ci/build-release "$version")}
+        export "$variable=$program"
     done
 }
 
 # Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
 # The wrapper is part of the hash of the copy's artifacts, so Cargo cannot mistake them for the checkout's.
 sharing_dependencies() {
-    CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=env "$@"
+    CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 RUSTC_WORKSPACE_WRAPPER=env "$@"
 }
 
 # Extracts a commit to $cache/COMMIT/source. It gets today's profiles, so that dependency builds

@@ -20,7 +20,10 @@ step_lint() {
     actionlint
 
     crates() { cargo tree --locked --all-features --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)$//'; }
-    if crates no-dev | grep -Fxvf <(crates normal,build,dev); then
+    local of_agent of_tests
+    of_agent=$(crates normal,build)
+    of_tests=$(crates normal,build,dev)
+    if grep -Fxv "$of_tests" <<<"$of_agent"; then
         echo "the tests build these crates again with more features; add those to _dev in Cargo.toml" >&2
         return 1
     fi

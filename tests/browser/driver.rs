@@ -24,7 +24,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Starts a browser. If none is installed, reports a skip, or fails if tools are required.
+    /// Starts a browser.
     pub fn start() -> Self {
         tools::require("chromium");
         let mut command = Command::new(tools::require("chromedriver"));

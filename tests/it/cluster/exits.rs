@@ -118,7 +118,16 @@ fn a_leave_is_not_an_exit() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_agent_with_the_setting_off_neither_holds_nor_accepts_watches() {
     let (first, others) = cluster(1, &PATIENT);
-    let mut off = Agent::start("off", &["--exit-detection", "off", "--join", &first.gossip]);
+    let mut off = Agent::start(
+        "off",
+        &[
+            "--profile=lan",
+            "--exit-detection",
+            "off",
+            "--join",
+            &first.gossip,
+        ],
+    );
     off.wait_for_status("/readyz", 200);
     await_watches(&first, 1);
     await_watches(&others[0], 1);

@@ -41,7 +41,7 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
         said.any(|kinds| kinds.ends_with(&["member-suspect", "member-dead"].map(String::from)))
             .then_some(())
     });
-    let third = Agent::start("n3", &["--join", &first.gossip]);
+    let third = Agent::start("n3", &["--profile=lan", "--join", &first.gossip]);
     for agent in [&first, &second, &third] {
         let table = agent.wait_for("three alive", |table| count(table, "alive") == 3);
         assert!(
@@ -65,7 +65,7 @@ fn a_restart_within_the_pause_tolerance_is_one_restart() {
     let before = generation(&first, "n3");
     let logged = [&first, &second].map(head);
     third.kill();
-    let _third = Agent::start("n3", &["--join", &first.gossip]);
+    let _third = Agent::start("n3", &["--profile=lan", "--join", &first.gossip]);
     for (agent, logged) in [&first, &second].into_iter().zip(logged) {
         agent.wait_for("a new generation of n3", |table| {
             status(table, "n3") == "alive"

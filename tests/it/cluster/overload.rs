@@ -17,7 +17,7 @@ fn message_rate(agents: &[Agent]) -> f64 {
 
 #[test]
 fn traffic_returns_to_idle_after_cpu_starvation() {
-    let agents = Cluster::new(&[]).start::<6>();
+    let agents = Cluster::new(&["--profile=lan"]).start::<6>();
     let (observer, starved) = (&agents[0], &agents[1..]);
     // Signals starve these agents without slowing down other tests.
     poll("the observer backs off", || {

@@ -113,7 +113,7 @@ fn a_critical_node_check_is_a_problem_of_its_member_unless_that_is_drained() {
 #[test]
 #[ignore = "slow"]
 fn slow_processes_that_exit_together_are_no_partition_but_silent_ones_are() {
-    let mut agents: [_; 6] = Cluster::new(&[]).start();
+    let mut agents: [_; 6] = Cluster::new(&["--profile=lan"]).start();
     run(&agents[0], "wait --converged");
     agents[4..].iter_mut().for_each(Agent::kill);
     for name in ["n5", "n6"] {
@@ -137,7 +137,7 @@ fn slow_deaths_found_at_a_restart_are_a_partition_only_if_they_are_half_of_the_c
         (5, Signal::STOP, false),
         (4, Signal::STOP, true),
     ] {
-        let cluster = Cluster::new(&[]).persistent();
+        let cluster = Cluster::new(&["--profile=lan"]).persistent();
         let mut agents = cluster.start_many(size);
         run(&agents[0], "wait --converged");
         for agent in &agents[2..4] {
@@ -346,7 +346,7 @@ fn members_that_flap_together_are_one_problem_until_their_maintenance() {
 fn slow_rolling_restarts_and_ephemeral_members_are_no_problem() {
     let _cpu = support::cpu::exclusive();
     let voters = if cfg!(feature = "locks") { 3 } else { 0 };
-    let cluster = Cluster::new(&["--service", "web=80"]).voters(voters);
+    let cluster = Cluster::new(&["--profile=lan", "--service", "web=80"]).voters(voters);
     let mut agents: [_; 4] = cluster.start();
     if voters > 0 {
         poll("a group", || {

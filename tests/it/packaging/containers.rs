@@ -139,6 +139,7 @@ fn children(parent: u32) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn agent_as_pid_1_reaps_orphans_and_keeps_handler_exit_statuses() {
     const EVENTS: usize = 10;
     let dir = Dir::new();
