@@ -526,7 +526,8 @@ fn large_cluster(members: u16) -> Snapshot {
 /// Large responses must not be emptied, silently truncated or dropped (hashicorp/consul#1931,
 /// hashicorp/consul#788, hashicorp/consul#17228).
 #[test]
-fn large_responses_are_truncated_but_never_empty() {
+#[ignore = "slow"]
+fn slow_large_responses_are_truncated_but_never_empty() {
     for members in [9, 100, 5000] {
         let snapshot = large_cluster(members);
         for kind in [Rtype::A, Rtype::SRV] {

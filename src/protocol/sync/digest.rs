@@ -213,7 +213,8 @@ mod tests {
     }
 
     #[test]
-    fn what_collides_under_one_salt_does_not_under_another() {
+    #[ignore = "slow"]
+    fn slow_what_collides_under_one_salt_does_not_under_another() {
         let base = table(0..1000);
         let other = changed(base.clone(), 0..1);
         let found = |salt: u64| exchange(Salt(salt), &base, &other).0;

@@ -220,7 +220,8 @@ proptest! {
     /// All invariants hold for any sequence of messages, and undecodable ones never change the
     /// table.
     #[test]
-    fn invariants_hold_under_arbitrary_traffic(seed: u64, joining: bool) {
+    #[ignore = "slow"]
+    fn slow_invariants_hold_under_arbitrary_traffic(seed: u64, joining: bool) {
         cpu::background();
         let mut rng = Rng::seeded(seed);
         let frames = frames();

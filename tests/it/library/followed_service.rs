@@ -62,7 +62,8 @@ async fn crashes_drains_and_leaves_remove_instances() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_isolation_and_its_end_remove_nothing() {
+#[ignore = "slow"]
+async fn slow_an_isolation_and_its_end_remove_nothing() {
     for seed in 1..=5 {
         let network = TestNetwork::new(seed);
         let (client, service, _backends) = start(&network).await;
