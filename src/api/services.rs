@@ -46,7 +46,7 @@ shared_with_followers! {
         pub(crate) health: Cow<'static, str>,
         /// The cause of a state other than passing.
         pub(crate) reason: String,
-        /// Whether discovery sends traffic to the instance, other than as a last resort; see `doubt`.
+        /// Whether discovery sends traffic to the instance, judging by its health and ignoring `doubt`.
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster, or

@@ -81,8 +81,7 @@ pub(crate) async fn run_configured(
     node.log_changed_keys().await;
     let seeds = seeds::Follower::start(&node, &settings);
     let callers = start_handlers(&node, &settings, &store);
-    node.sample_on_demand().await;
-    node.authority.last_until_exit();
+    dedicate(&node).await;
 
     let state = State {
         node: Arc::new(node.clone()),
@@ -148,6 +147,12 @@ pub(crate) async fn run_configured(
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
+}
+
+/// Tells the node that only this agent reads it, and that the process ends with it.
+async fn dedicate(node: &Node) {
+    node.sample_on_demand().await;
+    node.authority.last_until_exit();
 }
 
 /// Starts at once, so that the first queries find their handlers.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::restart::Restarter;
 use super::{RunError, Server};
@@ -20,8 +19,6 @@ use crate::node::{LeaveReport, Node, StopCause, Stopped};
 
 /// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
-/// The time that a proxy gets to read the catalog again, after a leave has woken its blocking query.
-const REREAD_TIME: Duration = Duration::from_secs(1);
 /// How long a forced shutdown waits for the node's tasks to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -104,9 +101,11 @@ impl Serving {
 
         let departure = self.depart(node, cause, is_restart);
         let outcome = unless_forced(departure, node, &store, requests).await?;
-        if let Some(end) = self.reread_deadline(node) {
-            // The leave is complete, so a second signal ends only this wait.
-            let _ = tokio::time::timeout_at(end, requests.forced()).await;
+        // The departure is complete, so a second signal ends only this wait.
+        tokio::select! {
+            biased;
+            () = self.views.await_rereads(|| node.snapshot()) => {}
+            _ = requests.forced() => {}
         }
         unless_forced(self.close(node, is_restart), node, &store, requests).await?;
         let ending = outcome?;
@@ -154,16 +153,6 @@ impl Serving {
             }
         }
         outcome
-    }
-
-    /// The time until which the agent keeps answering, if its leave has woken a blocking query.
-    fn reread_deadline(&self, node: &Node) -> Option<Instant> {
-        let began = node.authority.leaving_since()?;
-        let woken = self
-            .views
-            .woken_at(|| node.snapshot())
-            .filter(|&at| at >= began)?;
-        Some((woken + REREAD_TIME).min(began + self.leave_timeout))
     }
 
     /// Stops the servers, and flushes the registry and the store.

@@ -43,7 +43,7 @@ impl Driver {
         // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
         self.publisher
             .authority()
-            .begin_leave(&self.publisher.slot().load());
+            .begin_leave(&self.publisher.slot().load(), self.leave_timeout);
 
         let timeout = self.leave_timeout;
         self.execute(Input::Leave { timeout });

@@ -2,7 +2,9 @@
 //!
 //! [`Snapshot`] is public and exhaustive, so the facts that it has no field for are shared beside it.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -29,8 +31,8 @@ struct State {
     forgotten: Arc<[NodeName]>,
     /// Those of the latest snapshot.
     doubts: Doubts,
-    /// The start of the leave.
-    leaving_since: Option<Instant>,
+    /// From the start of the leave to its timeout.
+    leave_period: Option<Range<Instant>>,
 }
 
 impl Authority {
@@ -61,11 +63,15 @@ impl Authority {
     }
 
     /// Must be called with the `latest` snapshot before a leave withdraws anything.
-    pub(in crate::node) fn begin_leave(&self, latest: &Snapshot) {
+    pub(in crate::node) fn begin_leave(&self, latest: &Snapshot, timeout: Duration) {
         if let Some(own) = latest.members.iter().find(|member| member.local) {
             let mut state = self.lock();
             state.withdrawn.get_or_insert_with(|| own.clone());
-            state.leaving_since.get_or_insert_with(Instant::now);
+
+            let now = Instant::now();
+            state
+                .leave_period
+                .get_or_insert(now..now.checked_add(timeout).unwrap_or(now));
         }
     }
 
@@ -90,8 +96,8 @@ impl Authority {
     }
 
     #[cfg(feature = "daemon")]
-    pub(crate) fn leaving_since(&self) -> Option<Instant> {
-        self.lock().leaving_since
+    pub(crate) fn leave_period(&self) -> Option<Range<Instant>> {
+        self.lock().leave_period.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -16,7 +16,7 @@ use crate::time::Instant;
 pub(crate) const DOUBT_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The time for which a death counts towards the loss of most members.
 const RECENT: Duration = Duration::from_secs(30);
-/// The time that the remaining members get, once most of those in doubt have returned.
+/// The time that the remaining members get, once enough others have returned.
 const HEALING: Duration = Duration::from_secs(10);
 /// The time between reviews while no status changes.
 const REVIEW_PERIOD: Duration = Duration::from_secs(1);
@@ -30,9 +30,9 @@ pub(in crate::node) struct Losses {
     timeout: Duration,
     members: BTreeMap<NodeName, Loss>,
     doubts: Doubts,
-    /// The members that have returned from doubt since one last entered it.
-    returned: usize,
-    /// The time since which those outnumber the members that are still in doubt.
+    /// Whether a member has returned from doubt since one last entered it.
+    has_returns: bool,
+    /// The time since which, after such a return, most members are no longer missing.
     healing_since: Option<Instant>,
     review_at: Instant,
 }
@@ -77,15 +77,10 @@ impl Losses {
 
         self.follow([old, new], core, now);
         self.expire(now);
-        if !self.timeout.is_zero()
-            && self
-                .members
-                .values()
-                .any(|loss| matches!(loss, Loss::Recent(_)))
-        {
-            self.doubt_if_outnumbered(new, core, now);
+        if self.lost_count() > 0 && !self.timeout.is_zero() {
+            self.judge([old, new], core, now);
         }
-        self.publish(now)
+        self.publish()
     }
 
     /// Adds the members that have just died, and drops those that have returned, left or been forgotten.
@@ -116,8 +111,8 @@ impl Losses {
             }
         }
 
-        let has_returned = |name: &&NodeName| self.doubts.contains(*name) && is_active(new, name);
-        self.returned += earlier.keys().filter(has_returned).count();
+        let has_returned = |name: &NodeName| self.doubts.contains(name) && is_active(new, name);
+        self.has_returns |= earlier.keys().any(has_returned);
     }
 
     fn expire(&mut self, now: Instant) {
@@ -136,40 +131,55 @@ impl Losses {
         }
     }
 
-    /// Puts the recently lost and the unresponsive members in doubt, if this node is isolated or they
-    /// outnumber the others. Verdicts come one at a time, and the last member to get one must not get all
-    /// the traffic meanwhile.
-    fn doubt_if_outnumbered(&mut self, rows: &[MemberView], core: &Node, now: Instant) {
-        let (unresponsive, responsive): (Vec<_>, Vec<_>) = rows
-            .iter()
-            .filter(|row| !row.local && row.status.is_active())
-            .filter(|row| !self.members.contains_key(&row.name) && !is_excused(row, core))
-            .partition(|row| is_unresponsive(row, core));
-        let lost = self
-            .members
+    fn lost_count(&self) -> usize {
+        self.members
             .values()
             .filter(|loss| !matches!(loss, Loss::Final))
-            .count();
-        if lost + unresponsive.len() <= responsive.len() + 1 && !is_isolated(rows) {
+            .count()
+    }
+
+    /// Begins the doubt or its healing, by whether the missing members outnumber the others.
+    fn judge(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) {
+        let (mut unresponsive, responsive): (Vec<_>, Vec<_>) = new
+            .iter()
+            .filter(|row| {
+                !row.local && row.status.is_active() && !self.members.contains_key(&row.name)
+            })
+            .partition(|row| is_unresponsive(row, core));
+        unresponsive.retain(|row| !is_excused(row, core));
+
+        let is_outnumbered = self.lost_count() + unresponsive.len() > responsive.len() + 1;
+        if !is_outnumbered && !is_isolated(new) {
+            self.healing_since = self.healing_since.or(self.has_returns.then_some(now));
             return;
         }
+        self.healing_since = None;
 
-        for loss in self
-            .members
-            .values_mut()
-            .filter(|loss| matches!(loss, Loss::Recent(_)))
+        // Only a death begins the doubt, so that a survivor's stall revives nobody.
+        if new
+            .iter()
+            .any(|row| row.status == Status::Dead && is_active(old, &row.name))
         {
-            *loss = Loss::InDoubt(now);
+            self.doubt(&unresponsive, now);
+        }
+    }
+
+    /// Puts the recently lost and the `unresponsive` members in doubt. Verdicts come one at a time, and the
+    /// last member to get one must not get all the traffic meanwhile.
+    fn doubt(&mut self, unresponsive: &[&MemberView], now: Instant) {
+        for loss in self.members.values_mut() {
+            if matches!(loss, Loss::Recent(_)) {
+                *loss = Loss::InDoubt(now);
+            }
         }
         for row in unresponsive {
             self.members.insert(row.name.clone(), Loss::InDoubt(now));
         }
-        self.returned = 0;
-        self.healing_since = None;
+        self.has_returns = false;
     }
 
     /// Renews the shared set, and returns whether it has changed.
-    fn publish(&mut self, now: Instant) -> bool {
+    fn publish(&mut self) -> bool {
         let in_doubt = self
             .members
             .iter()
@@ -180,10 +190,6 @@ impl Losses {
         }
 
         let earlier = std::mem::replace(&mut self.doubts, Arc::new(in_doubt.cloned().collect()));
-        if self.returned > self.doubts.len() {
-            self.healing_since.get_or_insert(now);
-        }
-
         if earlier.is_empty() {
             tracing::info!(
                 "most members are unreachable; offering their instances for services that have no others"

@@ -166,3 +166,55 @@ async fn members_that_do_not_return_from_a_restart_are_not_in_doubt() {
     site.lose_backends().await;
     await_ports(&site.service, &[]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_stall_of_a_survivor_does_not_revive_a_dead_minority() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.network.partition(&site.hosts[..3], &site.hosts[3..]);
+    wait_for(&site.nodes[0], Status::Dead, 2).await;
+
+    site.network.partition(&["n1", "n2"], &["n3"]);
+    wait_for(&site.nodes[0], Status::Suspect, 1).await;
+    assert_stays(&site.service, &[3], Duration::from_secs(2)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_that_leaves_a_minority_missing_ends_the_doubt_but_a_removal_does_not() {
+    for returns in [true, false] {
+        let site = Site::start(1, 5, TIMEOUT).await;
+        site.nodes[2].deregister_instance("web").await.unwrap();
+        await_ports(&site.service, &[4, 5]).await;
+        site.lose_backends().await;
+
+        if returns {
+            site.network.heal();
+            site.network.partition(&site.hosts[..3], &site.hosts[3..]);
+        } else {
+            site.nodes[0]
+                .peer("n3")
+                .unwrap()
+                .force_forget()
+                .await
+                .unwrap();
+        }
+        sleep(MINUTE).await;
+        assert_eq!(site.service.pick().is_none(), returns);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_in_maintenance_counts_only_while_it_responds() {
+    // Both are even splits.
+    for (size, serviced) in [(4, 1), (5, 4)] {
+        let site = Site::start(1, size, TIMEOUT).await;
+        site.nodes[serviced]
+            .begin_maintenance(TIMEOUT, "")
+            .await
+            .unwrap();
+        sleep(Duration::from_secs(1)).await;
+
+        site.network.partition(&site.hosts[..2], &site.hosts[2..]);
+        sleep(MINUTE).await;
+        assert_eq!(site.service.pick(), None, "{size} members");
+    }
+}

@@ -48,16 +48,23 @@ impl Views {
         }
     }
 
-    /// The last time that a watcher was woken, by the snapshot from `load` or an earlier one.
+    /// Waits while the clients that this agent's leave has woken may be reading the catalog again. Call
+    /// it once the node has stopped.
     #[cfg(feature = "daemon")]
-    pub(crate) fn woken_at(
-        &self,
-        load: impl FnOnce() -> Arc<Snapshot>,
-    ) -> Option<tokio::time::Instant> {
+    pub(crate) async fn await_rereads(&self, load: impl FnOnce() -> Arc<Snapshot>) {
+        const REREAD_TIME: std::time::Duration = std::time::Duration::from_secs(1);
+
+        let Some(leave) = self.authority.leave_period() else {
+            return;
+        };
         if !self.lock().watchers.is_empty() {
             self.latest(load);
         }
-        self.lock().woken_at
+
+        let woken = self.lock().woken_at.filter(|&at| at >= leave.start);
+        if let Some(woken) = woken {
+            tokio::time::sleep_until((woken + REREAD_TIME).min(leave.end)).await;
+        }
     }
 
     /// Subscribes to the changes of `topic` that later views show. Load a view before waiting.

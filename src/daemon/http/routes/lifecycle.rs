@@ -95,7 +95,14 @@ pub(crate) async fn leave(
 
 pub(crate) async fn leave_cluster(app: &App, audit: &Audit) -> Result<LeaveReport, Problem> {
     audit.record("asked the agent to leave");
-    app.node.leave().await.map_err(stopped)
+    let report = app.node.leave().await.map_err(stopped)?;
+
+    // The caller may start another agent on the same ports as soon as it has the response.
+    tokio::select! {
+        () = app.views.await_rereads(|| app.node.snapshot()) => {}
+        () = app.stopping() => {}
+    }
+    Ok(report)
 }
 
 pub(crate) fn leave_doc() -> Operation {

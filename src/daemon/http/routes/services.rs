@@ -53,8 +53,7 @@ pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, 
     let read = caller.app.read_snapshot(&key, move |app, output| {
         let view = app.view();
         let index = latest_index(&view);
-        let table = ServiceTable::of(&view);
-        let complete = table.may_deny() && !selection.is_emptied_by_leave(table);
+        let complete = selection.is_complete(&view);
 
         // This is `api::ServiceInstances`, without holding all instances at once.
         output.text(&format!(r#"{{"index":{index},"complete":{complete},"#))?;
@@ -233,11 +232,12 @@ impl Selection {
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
     }
 
-    fn is_emptied_by_leave(&self, table: ServiceTable<'_>) -> bool {
+    fn is_complete(&self, view: &View) -> bool {
+        let table = ServiceTable::of(view);
         let is_wanted = |one: &Instance<'_>| {
             self.filter.matches_service(one.indexed.name()) && self.matches(one)
         };
-        !table.last_withdrawn(is_wanted).is_empty()
+        table.may_deny() && table.last_withdrawn(is_wanted).is_empty()
     }
 
     /// Whether the client routes requests by the result, and so prefers an error to a wrong list.
@@ -254,7 +254,7 @@ impl Selection {
 
     /// Writes the field `known_members` and a comma, if the response has that field.
     fn write_known_members(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
-        if !self.details || ServiceTable::of(view).may_deny() {
+        if !self.details || self.is_complete(view) {
             return Ok(());
         }
         output.text(r#""known_members":"#)?;

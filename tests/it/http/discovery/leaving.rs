@@ -142,6 +142,10 @@ fn expect_no_answer_emptied(leaver: &Agent, peer: &Agent) {
     assert_eq!(web["complete"], true);
     assert_eq!(web["instances"][0]["member"], "n2");
     assert_eq!(leaver.json("/v1/services?service=db")["complete"], false);
+    assert_eq!(
+        leaver.json("/v1/services?service=db&details")["known_members"],
+        json!(["n1", "n2", "n3"])
+    );
     assert_ne!(leaver.json("/v1/status/leader"), "");
 
     for (name, kind, expected) in [
@@ -251,6 +255,21 @@ fn a_leaver_outlasts_a_blocking_query_that_it_wakes_by_a_second() {
     });
     expect("the second signal", false, &|| {
         answering_time(&[], "web", signal_again)
+    });
+}
+
+#[test]
+fn the_response_to_a_leave_follows_that_second() {
+    poll("a late response", || {
+        let agent = Agent::start("n1", &["--service=web=80"]);
+        thread::scope(|scope| {
+            scope.spawn(|| follow_until_exit(&agent, "/v1/services?passing"));
+            thread::sleep(Duration::from_millis(200));
+
+            let asked = Instant::now();
+            assert_eq!(agent.post("/v1/leave", "{}").unwrap().status, 202);
+            (asked.elapsed() >= Duration::from_secs(1)).then_some(())
+        })
     });
 }
 
