@@ -209,7 +209,7 @@ fn a_host_reverted_to_an_earlier_run_is_back_within_seconds() {
 fn a_survivor_declares_exited_members_dead_but_not_silent_ones() {
     for (seed, count) in [(1, 3), (2, 3), (3, 6)] {
         for is_silent in [false, true] {
-            let mut world = World::new(rumord_sim::Options::seeded(seed));
+            let mut world = World::new(Options::seeded(seed));
             world.enable_watches();
             let nodes = world.start_cluster(count);
             world.run_for(seconds(30.0));

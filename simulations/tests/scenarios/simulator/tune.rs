@@ -20,7 +20,7 @@ fn agent() -> PathBuf {
     let target = Path::new(env!("CARGO_BIN_EXE_rumord-sim"))
         .ancestors()
         .nth(2)
-        .unwrap();
+        .expect("the target directory");
     let paths = ["debug", "release"].map(|profile| target.join(profile).join("rumord"));
     let found = paths.into_iter().find(|path| path.is_file());
     found.expect("rumord is not built; run `cargo build --all-features`")
