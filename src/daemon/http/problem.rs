@@ -101,6 +101,7 @@ impl IntoResponse for Problem {
 }
 
 /// A discovery response would be empty only because this node is leaving.
+#[cfg(feature = "daemon")]
 pub(crate) fn withdrawn() -> Problem {
     let detail = "this node is leaving, and has withdrawn itself and its instances; keep the \
                   previous result, or ask another agent";
