@@ -1,4 +1,4 @@
-//! What every kind of client gets on n1 when gossip fails, and after it has healed.
+//! Service discovery during and after a gossip failure, for each kind of client on the host n1.
 //!
 //! Each situation runs twice: n1 is an agent with its clients, and n1 is an embedded node.
 

@@ -262,7 +262,7 @@ impl<'a> Instance<'a> {
         self.availability() != Availability::Unavailable
     }
 
-    /// `None` if no lookup offers the instance.
+    /// The instance's tier, or `None` if no lookup offers it.
     pub(crate) fn tier(&self) -> Option<Tier> {
         self.host
             .tier()

@@ -29,9 +29,9 @@ struct State {
     withdrawn: Option<MemberView>,
     /// Empty unless the node is alone.
     forgotten: Arc<[NodeName]>,
-    /// Those of the latest snapshot.
+    /// The members that are in doubt in the latest snapshot.
     doubts: Doubts,
-    /// From the start of the leave to its timeout.
+    /// The period from the start of the leave to its timeout.
     leave_period: Option<Range<Instant>>,
 }
 

@@ -206,7 +206,8 @@ fn is_excused(row: &MemberView, core: &Node) -> bool {
     row.maintenance_until.is_some() || core.has_stopped(row.name.hash())
 }
 
-/// A few members that are cut off from a large cluster notice the silence long before their verdicts.
+/// Whether the member is suspect or misses its probes. On the small side of a large partition, the
+/// missed probes come long before the verdict.
 fn is_unresponsive(row: &MemberView, core: &Node) -> bool {
     row.status == Status::Suspect || core.is_silent(row.name.hash())
 }

@@ -1,4 +1,4 @@
-//! When lost members enter doubt and leave it, in virtual time.
+//! The fallback to unreachable members in service discovery: its start and end, in virtual time.
 
 use std::time::Duration;
 

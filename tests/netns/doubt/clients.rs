@@ -1,4 +1,4 @@
-//! Every kind of client, each reduced to the hosts that it would call.
+//! Discovery clients, each of which reports the hosts that it would call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
