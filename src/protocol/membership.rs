@@ -8,7 +8,8 @@
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
 //! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
-//! comes from [`tcp_witnesses`].
+//! comes from [`tcp_witnesses`]. A node reports recurring [`gaps`] in its link as stalls, and stops refuting
+//! while it is [`unprobed`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted. Members
@@ -24,6 +25,7 @@ mod eviction;
 mod exits;
 mod explain;
 mod flaps;
+mod gaps;
 mod host_loss;
 mod isolation;
 mod ledger;
@@ -41,6 +43,7 @@ mod tcp_witnesses;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod unprobed;
 mod updates;
 
 use super::context::Context;
@@ -51,11 +54,13 @@ use crate::time::Instant;
 use deferred::DeferredVerdicts;
 use exits::Exits;
 use flaps::FlapHistory;
+use gaps::Gaps;
 use host_loss::HostLoss;
 use ledger::Ledgers;
 use loss_test::{ClosedSuspicion, LossTest};
 use quarantine::Quarantine;
 use suspicion::Suspicion;
+use unprobed::Unprobed;
 
 pub use origins::{decision, receive_origins};
 pub use partition::{answer_accuser, invite_refutation};
@@ -92,6 +97,8 @@ pub struct Membership {
     conflict_sent_at: Instant,
     ledgers: Ledgers,
     host_loss: HostLoss,
+    gaps: Gaps,
+    unprobed: Unprobed,
 }
 
 impl Membership {
@@ -113,6 +120,8 @@ impl Membership {
             conflict_sent_at: Instant::ORIGIN,
             ledgers: Ledgers::default(),
             host_loss: HostLoss::default(),
+            gaps: Gaps::default(),
+            unprobed: Unprobed::default(),
         }
     }
 
@@ -145,7 +154,7 @@ impl Membership {
 
     /// The share of recent probes that were lost, if this node's own host is the likely cause.
     pub fn host_loss(&self, cx: &Context) -> Option<f64> {
-        self.host_loss.share(cx)
+        self.host_loss.share(cx, self.gaps.are_recurring(cx.now))
     }
 
     /// Records that UDP has shown `member` to be running, directly or through a relay.
@@ -154,6 +163,16 @@ impl Membership {
         if !prober.is_udp_blocked(member) {
             self.host_loss.on_heard(cx, member);
         }
+    }
+
+    /// Records that a ping has reached this node's advertised address.
+    pub fn note_ping(&mut self, cx: &Context) {
+        self.unprobed.on_ping(cx.now);
+    }
+
+    /// Whether this node has stopped refuting verdicts, because no probe reaches it.
+    pub fn withholds_refutations(&self, cx: &Context) -> bool {
+        self.unprobed.is_withholding(cx)
     }
 
     /// The number of open suspicions.

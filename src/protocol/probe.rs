@@ -11,7 +11,7 @@
 //! Every probe passes the [`budget`], which sheds the least important ones under load.
 //!
 //! The prober also [`monitor`]s paths that block UDP, TCP or large datagrams, and runs a
-//! [`diagnosis`] of all paths on request.
+//! [`diagnosis`] of all paths on request. Where UDP is blocked, pings take the [`tcp_fallback`].
 
 mod budget;
 mod diagnosis;
@@ -29,6 +29,7 @@ mod shared_settings;
 mod skew;
 mod slots;
 mod tcp_check;
+mod tcp_fallback;
 mod tcp_relay;
 #[cfg(test)]
 mod tests;
@@ -52,6 +53,7 @@ use round_robin::RoundRobin;
 use skew::Skew;
 use slots::Slots;
 use tcp_check::TcpCheck;
+use tcp_fallback::TcpFallback;
 
 pub use budget::Priority;
 pub use diagnosis::{complete_stream_ack, confirm_call_back};
@@ -83,6 +85,7 @@ pub struct Prober {
     relay_limiter: RelayLimiter,
     paths: Paths,
     tcp_check: TcpCheck,
+    tcp_fallback: TcpFallback,
     diagnosis: Diagnosis,
     skew: Skew,
 }
@@ -100,6 +103,7 @@ impl Prober {
             relay_limiter: RelayLimiter::default(),
             paths: Paths::default(),
             tcp_check: TcpCheck::new(cx.local.hash, cx.now),
+            tcp_fallback: TcpFallback::default(),
             diagnosis: Diagnosis::default(),
             skew: Skew::default(),
         }

@@ -116,8 +116,9 @@ impl AntiEntropy {
         };
 
         if comparison == Comparison::Equal {
-            self.on_equal_tables(cx);
-        } else if learnt == 0 && !is_in_flight() {
+            return self.on_equal_tables(cx);
+        }
+        if learnt == 0 && !is_in_flight() {
             piggyback.send_recent(cx, member);
         }
         if self.trigger.compared(cx.now, comparison) {
@@ -191,8 +192,9 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the batch check.
-    fn on_equal_tables(&mut self, cx: &mut Context) {
+    /// Ends the batch check and the count of mismatches.
+    pub fn on_equal_tables(&mut self, cx: &mut Context) {
+        self.trigger.compared(cx.now, Comparison::Equal);
         if self.batch_check.is_over() {
             cx.timers.cancel(Timer::BatchCheck);
         }

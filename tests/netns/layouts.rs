@@ -199,6 +199,19 @@ pub fn a_changed_address_is_announced() {
     assert_works(lab, [v4(11), v4(2), v4(33)]);
 }
 
+/// Neither a former address that no route uses, nor a new one that the routes prefer, replaces a working one.
+pub fn a_floating_address_is_not_adopted() {
+    let lab = running(&[]);
+    renumber(&lab.hosts[2], 3, 33);
+    lab.hosts[2].ip("addr add 10.77.0.99/24 dev eth0\n");
+    await_addresses(&lab, [v4(1), v4(2), v4(33)]);
+    lab.hosts[2].ip("addr add 10.77.0.3/24 dev eth0\n");
+    nobody_dies(&lab);
+
+    lab.hosts[2].ip("route replace 10.77.0.0/24 dev eth0 src 10.77.0.99\n");
+    assert_works(lab, [v4(1), v4(2), v4(33)]);
+}
+
 pub fn a_host_returns_from_an_outage_with_another_address() {
     let lab = running(&[]);
     lab.hosts[2].ip("addr del 10.77.0.3/24 dev eth0\n");

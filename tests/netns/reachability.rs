@@ -157,7 +157,7 @@ pub fn where_only_streams_pass_ten_live() {
 }
 
 /// Blocks UDP between the first `count` hosts and all others.
-fn pass_only_tcp(lab: &Lab, count: usize) {
+pub fn pass_only_tcp(lab: &Lab, count: usize) {
     let (blocked, others) = lab.hosts.split_at(count);
     for host in blocked {
         host.filter("iifname \"eth0\" meta l4proto udp drop");

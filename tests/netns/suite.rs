@@ -22,6 +22,7 @@ mod locks;
 mod losses;
 pub mod name_server;
 mod names;
+mod networks;
 mod problems;
 pub mod proxy;
 pub mod reachability;
@@ -32,6 +33,7 @@ mod sites;
 mod stalls;
 mod start_order;
 mod switching;
+pub mod wireguard;
 
 use runner::Case;
 
@@ -73,6 +75,13 @@ fn slow_cases() -> Vec<Case> {
         locks::commands_never_overlap_and_a_frozen_holder_is_fenced
     ]);
     all.extend(cases![
+        networks::life_cycle_where_only_tcp_passes,
+        networks::life_cycle_behind_forwarded_ports,
+        networks::life_cycle_behind_tcp_proxies,
+        networks::life_cycle_over_wireguard,
+        networks::a_host_returns_to_its_tunnel_after_a_restart_of_the_interface,
+        networks::an_advertised_tunnel_is_never_left,
+        networks::unreachable_private_addresses_cause_one_isolation,
         reachability::where_only_streams_pass_ten_live,
         reachability::where_only_streams_pass_three_live,
         stalls::a_third_of_all_packets_lost_kills_nobody_and_hides_no_death,
@@ -129,6 +138,7 @@ fn quick_cases() -> Vec<Case> {
         layouts::container_bridges,
         layouts::container_bridges_without_a_default_route,
         layouts::mesh_vpn,
+        layouts::a_floating_address_is_not_adopted,
         layouts::full_tunnel_vpn,
         layouts::identical_nat_interfaces,
         layouts::two_nics,

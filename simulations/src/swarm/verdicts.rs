@@ -190,8 +190,8 @@ impl Verdict<'_> {
             .any(|at| self.history.has_witness(member.address, &others, at))
     }
 
-    /// The other processes that have run recently. Only those have an address that still run, and that could
-    /// meet the observer before the suspicion.
+    /// The other processes that have run recently. Only those have an address that still run, that could
+    /// meet the observer before the suspicion, and that it does not hold dead.
     fn relays(&self) -> Vec<Option<SocketAddr>> {
         let since = self.at.before(evidence_time(&self.observer.config));
         let others = self.world.processes().filter(|it| {
@@ -210,9 +210,26 @@ impl Verdict<'_> {
             };
             earlier.filter(is_open).nth(MEETING_SAMPLES).is_some()
         };
+        let is_usable =
+            |relay: &Process| relay.ended_at.is_none() && has_met(relay) && !self.holds_dead(relay);
         others
-            .map(|it| (it.ended_at.is_none() && has_met(it)).then_some(it.address))
+            .map(|it| is_usable(it).then_some(it.address))
             .collect()
+    }
+
+    /// Whether the observer's latest event about `other` before the verdict was its death.
+    fn holds_dead(&self, other: &Process) -> bool {
+        let earlier = self
+            .observer
+            .events
+            .iter()
+            .rev()
+            .filter(|(at, _)| *at < self.at);
+        let mut kinds = earlier.filter_map(|(_, event)| match event {
+            Event::Member(event) if event.member == other.name => Some(event.kind),
+            _ => None,
+        });
+        kinds.next() == Some(EventKind::MemberDead)
     }
 
     /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.

@@ -120,7 +120,7 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
         format!("no UDP or TCP response from {address}{heard}"),
         format!(
             "check that it is running at that address, and that routes and firewalls allow UDP \
-             and TCP port {port}"
+             and TCP port {port}; behind NAT, it needs --advertise with its outside address"
         ),
     )
 }

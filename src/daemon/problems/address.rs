@@ -32,7 +32,7 @@ impl AddressWatch {
             Finding::new(
                 Kind::AddressUnreachable,
                 "Members cannot reach this node's advertised address",
-                format!("they keep suspecting it, and none of their probes to {address} arrives"),
+                format!("none of their probes to {address} arrives, so they will hold it dead until one does"),
                 format!(
                     "correct --advertise, or allow incoming UDP and TCP on port {}",
                     address.port()

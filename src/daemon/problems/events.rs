@@ -10,7 +10,7 @@ pub(crate) fn stalled(stall: &EventStall) -> Finding {
             Kind::EventsStalled,
             format!("Event delivery to {member} is stalled"),
             "it is alive, but does not acknowledge this node's events",
-            "run `rumord doctor` there, and check its disk and its TCP paths",
+            "run `rumord doctor` there, and check its disk and its UDP and TCP paths",
         )
         .about(member),
         EventStall::Fetch(origin) => Finding::new(

@@ -4,7 +4,8 @@
 //! the address is detected: the source of the route to the join targets, else of the default route,
 //! else the best interface address. A detected address follows the routes until a peer has used it.
 //! After that it changes only when the host loses it, or when peers reach the node exclusively at
-//! other addresses.
+//! other addresses. The node returns to such a former address once it works again and the routes use it,
+//! so that the restart of a tunnel does not move the cluster's traffic out of the tunnel for good.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,6 +45,7 @@ pub(in crate::node) enum Reason {
     DefaultRoute,
     BestInterface,
     ReachedThere,
+    Restored,
 }
 
 impl fmt::Display for Reason {
@@ -55,6 +57,7 @@ impl fmt::Display for Reason {
             Reason::DefaultRoute => "source address of the default route",
             Reason::BestInterface => "best interface address; there is no default route",
             Reason::ReachedThere => "peers reach this address but not the previous one",
+            Reason::Restored => "the route to the cluster uses this former address again",
         })
     }
 }
@@ -71,8 +74,18 @@ pub(in crate::node) struct Advertised {
     is_guess: bool,
     /// Peers whose routes decide a detected address.
     targets: Vec<SocketAddr>,
+    join_addresses: Vec<SocketAddr>,
+    /// The detected addresses that the node had to give up, oldest first.
+    former: Vec<Former>,
     traffic: InboundTraffic,
     review_at: Instant,
+}
+
+#[derive(Debug)]
+struct Former {
+    ip: IpAddr,
+    /// Whether peers had stopped reaching the address, and none has reached it since.
+    is_unreached: bool,
 }
 
 #[derive(PartialEq, Debug)]
@@ -142,7 +155,9 @@ impl Advertised {
             policy,
             is_local: true,
             is_guess: reason == Reason::BestInterface,
+            join_addresses: targets.clone(),
             targets,
+            former: Vec::new(),
             traffic: InboundTraffic::default(),
             review_at: Instant::ORIGIN,
         })
@@ -162,13 +177,14 @@ impl Advertised {
 
     /// Adds resolved join addresses to the peers whose routes count.
     pub(in crate::node) fn add_targets(&mut self, targets: &[SocketAddr]) {
-        for target in targets.iter().take(CANDIDATES_MAX) {
-            if !self.targets.contains(target) {
-                self.targets.push(*target);
+        for known in [&mut self.targets, &mut self.join_addresses] {
+            for target in targets.iter().take(CANDIDATES_MAX) {
+                if !known.contains(target) {
+                    known.push(*target);
+                }
             }
+            known.drain(..known.len().saturating_sub(CANDIDATES_MAX));
         }
-        self.targets
-            .drain(..self.targets.len().saturating_sub(CANDIDATES_MAX));
     }
 
     /// Notes that a datagram of this cluster arrived at the local address `to`.
@@ -187,6 +203,9 @@ impl Advertised {
             self.traffic = InboundTraffic::confirmed();
         } else if is_member {
             self.traffic.note_elsewhere(to, now);
+            if let Some(former) = self.former.iter_mut().find(|former| former.ip == to) {
+                former.is_unreached = false;
+            }
         }
     }
 
@@ -228,10 +247,26 @@ impl Advertised {
             reason = reason.to_string(),
             "advertised address changed"
         );
+
+        if let Some(index) = self
+            .former
+            .iter()
+            .position(|former| former.ip == address.ip())
+        {
+            self.former.truncate(index);
+        } else if self.former.len() < CANDIDATES_MAX
+            && (self.traffic.is_confirmed || !self.is_local)
+        {
+            self.former.push(Former {
+                ip: previous.ip(),
+                is_unreached: self.is_local,
+            });
+        }
+
         self.is_local = true;
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {
-            Reason::ReachedThere => InboundTraffic::confirmed(),
+            Reason::ReachedThere | Reason::Restored => InboundTraffic::confirmed(),
             _ => InboundTraffic::default(),
         };
     }
@@ -261,12 +296,21 @@ impl Advertised {
         if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
             return Some((ip, Reason::ReachedThere));
         }
-        if self.is_local && self.traffic.is_confirmed {
+        let is_settled = self.is_local && self.traffic.is_confirmed;
+        if is_settled && self.former.is_empty() {
             return None;
         }
+
         let remote =
             members.filter(|member| member.ip() != self.address.ip() && is_routable(member.ip()));
         let remote: Vec<_> = remote.take(CANDIDATES_MAX).collect();
+        if let Some(ip) = self.restored(&remote) {
+            return Some((ip, Reason::Restored));
+        }
+        if is_settled {
+            return None;
+        }
+
         if remote.is_empty() {
             return detect(self.listening, &self.targets).ok();
         }
@@ -275,6 +319,22 @@ impl Advertised {
         }
         // While no route leads to the cluster, no other address would be better.
         by_route(self.listening, &self.targets)
+    }
+
+    /// A former address that the routes to the join addresses or to the `members` use again. A seed has no
+    /// join addresses, and the members may all have lost their addresses too.
+    fn restored(&self, members: &[SocketAddr]) -> Option<IpAddr> {
+        let is_routed = |ip| {
+            let mut routes = [&self.join_addresses[..], members]
+                .into_iter()
+                .filter_map(|targets| by_route(self.listening, targets));
+            routes.any(|(source, _)| source == ip)
+        };
+        self.former
+            .iter()
+            .filter(|former| !former.is_unreached)
+            .map(|former| former.ip)
+            .find(|&ip| is_of_this_host(ip) == Some(true) && is_routed(ip))
     }
 }
 

@@ -7,7 +7,11 @@ use super::Context;
 use super::round_trip::{PathDelay, RoundTrip};
 use super::stalls::Stall;
 use crate::member::NameHash;
+use crate::protocol::stats::Transport;
 use crate::time::Instant;
+
+/// The probe periods after its start within which a node gets its first ack, if UDP works.
+const FIRST_ACK_PERIODS: u64 = 2;
 
 /// The start of one of a member's probe periods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +34,8 @@ pub struct Contact {
     pub period_start: Option<PeriodStart>,
     /// The time at which the peer last sent its fingerprint.
     pub table_at: Option<Instant>,
+    /// The transport that is known to reach the peer. It is TCP only while UDP fails.
+    pub transport: Option<Transport>,
     /// The stall that the peer reported in its latest ack.
     pub(super) stall: Option<Stall>,
 }
@@ -122,6 +128,17 @@ impl Context {
     /// The send time of the latest request that `member` answered.
     pub fn answered_at(&self, member: NameHash) -> Option<Instant> {
         self.contact(member)?.answered_at
+    }
+
+    /// Whether only TCP is expected to reach `member`. An untried path is assumed to carry UDP if any does.
+    pub fn needs_tcp(&self, member: NameHash) -> bool {
+        if let Some(transport) = self.contact(member).and_then(|contact| contact.transport) {
+            return transport == Transport::Stream;
+        }
+
+        let mut transports = self.contacts.iter().map(|(_, contact)| contact.transport);
+        self.local.periods > FIRST_ACK_PERIODS
+            && !transports.any(|it| it == Some(Transport::Datagram))
     }
 
     /// Whether `member` has answered within the pause tolerance.

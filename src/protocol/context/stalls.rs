@@ -12,6 +12,9 @@ use crate::wire::{Ack, Extension};
 
 /// The time after which a stall counts half.
 const HALF_LIFE: Duration = Duration::from_secs(30 * 60);
+/// The longest allowance in probe periods, per unit of `phi_suspect`. An operator who raises only the pause
+/// tolerance still wants a failed host to leave discovery quickly.
+const PERIODS_PER_PHI: f64 = 1.25;
 
 /// The length of a stall, and the time at which this node learned of it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +41,15 @@ impl Context {
 
     /// The longest silence that a stall can explain.
     pub fn allowance_max(&self) -> Duration {
-        self.config.pause_tolerance / 2
+        let config = &self.config;
+        let limit = config.probe_period.as_secs_f64() * PERIODS_PER_PHI * config.phi_suspect;
+        Duration::from_secs_f64(limit.min(config.pause_tolerance.as_secs_f64() / 2.0))
+    }
+
+    /// Whether a stall of this `length` is worth reporting. No allowance covers a very long one, so counting
+    /// it would only delay the next detection.
+    pub fn is_stall_relevant(&self, length: Duration) -> bool {
+        length > self.assumed_stall() && length <= self.allowance_max()
     }
 
     /// Measures a stall that has just ended. Runs before every command, so that the acks of queued pings
@@ -46,10 +57,14 @@ impl Context {
     pub fn measure_stall(&mut self) {
         let length = self.now.since(self.next_deadline());
         let has_started = self.life == Life::Ready && self.local.periods > 0;
+        if has_started && self.is_stall_relevant(length) {
+            self.record_own_stall(length);
+        }
+    }
 
-        // No allowance covers a longer pause, so counting it would only delay the next detection.
-        let is_relevant = length > self.assumed_stall() && length <= self.allowance_max();
-        if has_started && is_relevant && length > self.own_stall.faded(self.now) {
+    /// Reports `length` from now on, unless a longer stall still counts.
+    pub fn record_own_stall(&mut self, length: Duration) {
+        if length > self.own_stall.faded(self.now) {
             self.own_stall = Stall {
                 length,
                 at: self.now,

@@ -12,7 +12,7 @@ use crate::protocol::lifecycle;
 use crate::protocol::lifecycle::Departure;
 use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Probe, Purpose};
-use crate::protocol::stats::{ProbeOutcome, Rejection};
+use crate::protocol::stats::{ProbeOutcome, Rejection, Transport};
 use crate::situation;
 use crate::time::Instant;
 use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTarget};
@@ -33,6 +33,7 @@ impl Subsystems {
         }
 
         self.lifecycle.note_ping(cx);
+        self.membership.note_ping(cx);
         let quiet = cx.is_quiet();
         let is_rival =
             self.lifecycle
@@ -118,7 +119,6 @@ impl Subsystems {
 
         let member = ack.sender.member;
         let round_trip = cx.now.since(probe.sent_at);
-        let quiet = cx.is_quiet();
         cx.observe_sender(&ack.sender);
 
         // Other probes come in bursts while a member is slow, which would defeat the median filter.
@@ -135,33 +135,7 @@ impl Subsystems {
         };
         self.prober.record_phase(cx, member, ack.period, under_way);
 
-        self.on_probe_acked(cx, ack, &probe);
-        if let Purpose::Remembered { address } = probe.purpose {
-            // Its gossip would let this node take part without having been admitted.
-            return self.lifecycle.on_cached_peer_reply(cx, member, address);
-        }
-
-        let learnt = self.merge_gossip(cx, &ack.gossip);
-        self.piggyback
-            .gossip
-            .on_fingerprint(cx, &ack.sender, &ack.gossip);
-        self.route_ack(cx, &probe);
-
-        self.sync.on_ack(
-            cx,
-            &mut self.piggyback,
-            &mut self.prober,
-            member,
-            &ack.gossip,
-            (quiet, learnt),
-        );
-        self.checkpoints
-            .on_fingerprint(cx, &ack.sender, ack.gossip.fingerprint);
-        self.piggyback.events.note_answer(&ack.sender);
-        self.piggyback
-            .events
-            .compare_events(cx, member, &ack.gossip);
-        self.piggyback.keys.on_ack(cx, member, &ack.gossip);
+        self.on_probe_acked(cx, ack, &probe, Transport::Datagram);
     }
 
     /// Handles an ack received over TCP.
@@ -174,25 +148,66 @@ impl Subsystems {
 
         cx.observe_sender(&ack.sender);
         self.prober.record_settings(ack);
-        self.on_probe_acked(cx, ack, &probe);
-
-        self.merge_gossip(cx, &ack.gossip);
-        self.piggyback
-            .gossip
-            .on_fingerprint(cx, &ack.sender, &ack.gossip);
-        self.route_ack(cx, &probe);
+        self.on_probe_acked(cx, ack, &probe, Transport::Stream);
     }
 
-    fn on_probe_acked(&mut self, cx: &mut Context, ack: &Ack, probe: &Probe) {
+    fn on_probe_acked(&mut self, cx: &mut Context, ack: &Ack, probe: &Probe, transport: Transport) {
         let member = probe.target.member;
+        let quiet = cx.is_quiet();
+
         cx.record_stall(ack);
-        let outcome = self.prober.record_ack(cx, ack.seq, probe);
+        let outcome = self.prober.record_ack(cx, ack.seq, probe, transport);
         self.membership.count_probe(cx, probe, outcome);
         self.membership.sample_direct_probe(cx, probe, outcome);
 
         self.on_alive(cx, member, probe.sent_at);
         self.membership
             .on_contact(cx, &mut self.piggyback, &mut self.prober, member);
+        if let Purpose::Remembered { address } = probe.purpose {
+            // Its gossip would let this node take part without having been admitted.
+            return self.lifecycle.on_cached_peer_reply(cx, member, address);
+        }
+
+        let learnt = self.merge_gossip(cx, &ack.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &ack.sender, &ack.gossip);
+        self.route_ack(cx, probe);
+
+        // Where UDP works, most TCP pings are caused by overload, which syncs would make worse.
+        if transport == Transport::Datagram || cx.needs_tcp(member) {
+            self.compare_state(cx, ack, (quiet, learnt));
+        }
+    }
+
+    /// Starts anti-entropy for the table, the events and the keyring, as far as `ack` shows a difference.
+    fn compare_state(&mut self, cx: &mut Context, ack: &Ack, (quiet, learnt): (bool, usize)) {
+        let member = ack.sender.member;
+        // No sync can remove a death that this node does not refute.
+        if self.membership.withholds_refutations(cx)
+            && cx
+                .table
+                .differs_by_death(cx.local.hash, ack.gossip.fingerprint.0)
+        {
+            self.sync.on_equal_tables(cx);
+        } else {
+            self.sync.on_ack(
+                cx,
+                &mut self.piggyback,
+                &mut self.prober,
+                member,
+                &ack.gossip,
+                (quiet, learnt),
+            );
+        }
+        self.checkpoints
+            .on_fingerprint(cx, &ack.sender, ack.gossip.fingerprint);
+
+        self.piggyback.events.note_answer(&ack.sender);
+        self.piggyback
+            .events
+            .compare_events(cx, member, &ack.gossip);
+        self.piggyback.keys.on_ack(cx, member, &ack.gossip);
     }
 
     /// Distributes the proof that `member` was alive after `asked_at`.

@@ -155,7 +155,7 @@ impl Subsystems {
                 self.merge_updates(cx, &news.gossip.updates, &[]);
             }
             Message::Table(table) => {
-                self.on_join_table(cx, exchange, address, &table);
+                self.on_join_table(cx, exchange, (address, asked), &table);
             }
             Message::Refused(refused) => {
                 cx.close_exchange(exchange);
@@ -315,7 +315,7 @@ impl Subsystems {
         &mut self,
         cx: &mut Context,
         exchange: ExchangeId,
-        address: SocketAddr,
+        (address, asked): (SocketAddr, SocketAddr),
         table: &Table,
     ) {
         let seed = table.sender.member;
@@ -326,7 +326,10 @@ impl Subsystems {
         }
 
         cx.observe_sender(&table.sender);
-        self.note_reply_from(cx, seed);
+        // A reply through a balancer or a NAT gateway does not show that probes reach the seed again.
+        if !self.membership.is_isolated() || cx.address_of(seed) == Some(asked) {
+            self.note_reply_from(cx, seed);
+        }
 
         if table.last {
             cx.close_exchange(exchange);

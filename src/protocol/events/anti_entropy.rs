@@ -139,7 +139,7 @@ impl UserEvents {
         });
         self.comparing = Some((member, cx.now + COMPARE_TIMEOUT));
         // A reply over UDP may be cut short, and a departed origin is compared only once.
-        if fits && self.origins.comparing.is_none() {
+        if fits && self.origins.comparing.is_none() && !cx.needs_tcp(member) {
             return self.send_datagram(cx, to, &message);
         }
         let exchange = cx.new_exchange_id();

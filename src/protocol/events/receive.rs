@@ -63,7 +63,7 @@ pub fn is_local(cx: &Context, series: Series) -> bool {
 impl UserEvents {
     /// Handles a datagram of events, with `ages` if it comes from their origin.
     pub fn on_events(&mut self, cx: &mut Context, events: &Events, ages: Option<&EventAges>) {
-        if !accept_sender(cx, &events.sender) {
+        if !self.continues_while_dead(cx, events) && !accept_sender(cx, &events.sender) {
             return;
         }
 
@@ -90,6 +90,34 @@ impl UserEvents {
             self.send_gap_report(cx, events.sender.member);
             self.answer_ack_requests(cx);
         }
+    }
+
+    /// Whether a dead member has sent its own next events. An agent behind NAT stays dead but can still
+    /// publish, as long as nothing has to be fetched from it.
+    fn continues_while_dead(&self, cx: &Context, events: &Events) -> bool {
+        let sender = &events.sender;
+        let is_dead =
+            !cx.table.is_active(sender.member) && cx.table.dead().contains(&sender.member);
+        if !is_dead || !cx.is_current(sender) || cx.life != Life::Ready {
+            return false;
+        }
+
+        let series = Series::new(sender.member, sender.generation);
+        let mut head = self.sequencer.head(series);
+        for told in events.told.iter() {
+            let event = told.what.event_ref();
+            let is_in_order = event.delivery == Delivery::AtMostOnce || event.sequence <= head + 1;
+            if !is_in_order
+                || Series::of(&event) != series
+                || !matches!(told.what, ToldWhat::Whole(_))
+            {
+                return false;
+            }
+            if event.delivery == Delivery::AtLeastOnce {
+                head = head.max(event.sequence);
+            }
+        }
+        events.asked.is_empty()
     }
 
     fn on_event(&mut self, cx: &mut Context, sender: NameHash, told: &ToldEvent) {

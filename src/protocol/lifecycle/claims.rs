@@ -12,7 +12,7 @@ use crate::protocol::probe::Prober;
 use crate::situation;
 
 impl Lifecycle {
-    /// Answers a `claim` about this node's name. Returns whether it was refuted or accepted within the
+    /// Answers a `claim` about this node's name. Returns whether it was an accusation against the
     /// current generation. The first case that matches applies.
     pub fn on_claim(
         &mut self,

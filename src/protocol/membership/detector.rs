@@ -53,7 +53,7 @@ impl Membership {
             }
             Purpose::Relayed { .. } => {
                 self.count_probe(cx, probe, outcome);
-                self.record_silent_relay(probe);
+                self.record_silent_relay(cx, probe);
                 self.ping_silent_relay(cx, piggyback, prober, probe);
             }
             _ => self.record_probe(cx, probe, outcome),
@@ -113,9 +113,12 @@ impl Membership {
     }
 
     /// Counts a relay that sent neither an ack nor a nack.
-    fn record_silent_relay(&mut self, probe: &Probe) {
+    fn record_silent_relay(&mut self, cx: &Context, probe: &Probe) {
         if let Some(suspicion) = self.suspicions.get_mut(&probe.target.member) {
             suspicion.note_silent_relay();
+            if suspicion.began > self.contact_at {
+                self.gaps.on_silent_relay(cx, suspicion);
+            }
         }
     }
 
@@ -279,6 +282,7 @@ impl Membership {
         member: NameHash,
     ) {
         self.contact_at = cx.now;
+        self.gaps.on_contact(cx);
         self.end_isolation(cx);
         self.validate_misses(cx, piggyback, prober, member);
     }

@@ -73,9 +73,11 @@ impl Membership {
             );
         }
 
-        let Some(suspicion) = self.suspicions.get(&member) else {
+        let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
+        // A proxy in front of the member accepts the next connection, so no refusal may follow.
+        suspicion.is_reported = true;
         let signal = Signal {
             suspicion_began: suspicion.began,
             refused: false,
@@ -83,6 +85,8 @@ impl Membership {
         let signals = &mut self.exits.signals;
         signals.retain(|other, _| self.suspicions.contains_key(other));
         signals.insert(member, signal);
+
+        self.announce_when_due(cx, piggyback, prober, member);
     }
 
     /// Handles a refused connection that follows [`Self::verify_exit`].

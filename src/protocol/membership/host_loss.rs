@@ -91,8 +91,8 @@ impl HostLoss {
         }
     }
 
-    /// The share of lost probes, if this host is their likely cause.
-    pub fn share(&self, cx: &Context) -> Option<f64> {
+    /// The share of lost probes, if this host is their likely cause. A link that `has_gaps` proves that.
+    pub fn share(&self, cx: &Context, has_gaps: bool) -> Option<f64> {
         let since = cx.now.before(WINDOW_PERIODS * cx.config.probe_period);
         let counts = |sample: &&Sample| sample.fate != Fate::Missed && sample.sent_at >= since;
 
@@ -113,7 +113,8 @@ impl HostLoss {
         let measured = peers.len().max(cx.table.active().len().min(PEERS_ASSUMED));
         let lossy = peers.values().filter(|tally| tally.is_lossy(cx)).count();
         let affects_most = lossy >= LOSSY_PEERS_MIN && 2 * lossy > measured;
-        (affects_most && all.is_lasting(cx) && nearby.is_lossy(cx)).then(|| all.share())
+        let is_lossy = affects_most && all.is_lasting(cx) && nearby.is_lossy(cx);
+        (is_lossy || (has_gaps && !all.lost.is_empty())).then(|| all.share())
     }
 }
 

@@ -12,7 +12,7 @@ use super::deferred::{Absence, Deferred};
 use crate::member::{NameHash, Record, Standing, Status};
 use crate::protocol::context::{Context, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
-use crate::protocol::probe::{self, Prober};
+use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::Entry;
 use crate::situation;
@@ -191,7 +191,7 @@ impl Membership {
             self.apply_unrefuted(cx, gossip, prober, member, &kept);
         }
         for (member, kept) in self.deferred.ask_now(cx.now) {
-            ask_for_refutation(cx, member, &kept);
+            ask_for_refutation(cx, prober, member, &kept);
         }
     }
 
@@ -247,7 +247,7 @@ fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
     cx.config.pause_tolerance.saturating_sub(silence)
 }
 
-fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {
+fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, verdict: &Deferred) {
     let age = Age::from_duration(cx.now.since(verdict.decided));
     let claim = Update::Status(StatusUpdate::of(member, &verdict.standing, age));
     let sender = cx.sender();
@@ -256,7 +256,14 @@ fn ask_for_refutation(cx: &mut Context, member: NameHash, verdict: &Deferred) {
         .extensions
         .push(Extension::mark(Extension::REFUTATION_WANTED));
 
-    if let Some(to) = cx.address_of(member) {
+    let Some((to, target)) = cx.address_of(member).zip(cx.target(member)) else {
+        return;
+    };
+    if cx.needs_tcp(member) {
+        // The ack carries the refutation.
+        let timeout = probe::ack_timeout(cx, member);
+        prober.ping_with(cx, (to, target), Purpose::Contact, timeout, gossip);
+    } else {
         cx.send(to, &Message::News(News { sender, gossip }));
     }
 }

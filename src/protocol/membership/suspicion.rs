@@ -238,6 +238,11 @@ impl Suspicion {
         self.silent_relays += 1;
     }
 
+    #[must_use]
+    pub fn silent_relays(&self) -> usize {
+        self.silent_relays
+    }
+
     /// Whether more than three quarters of the relays sent no reply.
     #[must_use]
     pub fn most_relays_are_silent(&self) -> bool {

@@ -12,6 +12,7 @@ use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
 use crate::protocol::table::Change;
+use crate::situation;
 use crate::wire::{RecordUpdate, StatusUpdate, Update};
 
 /// The minimum interval between replies with a tombstone.
@@ -226,6 +227,13 @@ impl Membership {
             return self.enter_quarantine(cx, gossip, evicted);
         }
 
+        if self.unprobed.is_withholding(cx) {
+            situation::note("refutation-is-withheld");
+            return;
+        }
+
+        self.unprobed.on_refutation(cx);
+        self.gaps.on_refutation(cx);
         cx.stats.refutations += 1;
         let refuted = Standing {
             incarnation: claim.incarnation.past(),

@@ -10,6 +10,8 @@ use crate::protocol::config::Spreading;
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::outbox::ExchangeId;
+use crate::protocol::stats::Transport;
+use crate::situation;
 use crate::time::Instant;
 use crate::wire::{self, Ack, Age, Extension, List, Message, Unreached, Ways};
 
@@ -20,6 +22,9 @@ const PROBES_PER_PERIOD: usize = 2;
 const LOSS_MIN: f64 = 0.2;
 /// The time for which a member is probed after it reports this node as unreachable.
 const WANTED: Duration = Duration::from_secs(100);
+/// The validated UDP misses in a row after which an ack over TCP shows that the member needs TCP. A mistake
+/// costs only a few streams, so this takes less evidence than the report of a blocked path.
+const MISSES_FOR_TCP: u32 = 2;
 
 impl Prober {
     /// Whether UDP to `member` is known to be blocked.
@@ -29,7 +34,7 @@ impl Prober {
 
     /// Whether a TCP ping of `member` has failed while it was running, and none has succeeded since.
     pub fn is_tcp_failing(&self, member: NameHash) -> bool {
-        self.paths.has_missed(member, Way::Streams)
+        self.paths.misses(member, Way::Streams) > 0
     }
 
     /// Records a probe that timed out while this node was on time.
@@ -55,7 +60,7 @@ impl Prober {
         if way == Way::Streams {
             // An ack over UDP distinguishes blocked TCP from a dead member.
             self.ping(cx, piggyback, member, Purpose::Path { large: false });
-        } else if way == Way::Datagrams && self.paths.has_missed(member, way) {
+        } else if way == Way::Datagrams && self.paths.misses(member, way) > 0 {
             self.paths.want_large(cx.now, member);
         }
     }
@@ -67,6 +72,27 @@ impl Prober {
         match way_of(probe.purpose) {
             Some(way) => self.paths.answered(cx.now, member, way, probe.sent_at),
             None => self.paths.proved(cx.now, member, probe.sent_at),
+        }
+    }
+
+    /// Records the transport that reaches `member`, after an ack that came over `transport`.
+    pub(super) fn record_transport(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        transport: Transport,
+    ) {
+        self.tcp_fallback.on_ack(member);
+
+        // A congested network also loses datagrams while TCP gets through, and must not get more streams.
+        let is_udp_failing = || {
+            self.paths.misses(member, Way::Datagrams) >= MISSES_FOR_TCP && cx.backoff.factor() == 1
+        };
+        if (transport == Transport::Datagram || is_udp_failing())
+            && let Some(contact) = cx.contact_mut(member)
+        {
+            situation::note_if("member-needs-tcp", || transport == Transport::Stream);
+            contact.transport = Some(transport);
         }
     }
 

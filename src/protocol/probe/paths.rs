@@ -273,11 +273,11 @@ impl Paths {
         self.watched.contains_key(&member)
     }
 
-    /// Whether `member` has a validated miss on this `way` since its last ack there.
+    /// The validated misses of `member` on this `way` since its last ack there.
     #[must_use]
-    pub fn has_missed(&self, member: NameHash, way: Way) -> bool {
-        let has_missed = |watched: &Watched| watched.runs[way as usize].misses > 0;
-        self.watched.get(&member).is_some_and(has_missed)
+    pub fn misses(&self, member: NameHash, way: Way) -> u32 {
+        let watched = self.watched.get(&member);
+        watched.map_or(0, |watched| watched.runs[way as usize].misses)
     }
 
     /// Whether UDP to `member` is known to be blocked.

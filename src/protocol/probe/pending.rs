@@ -113,6 +113,18 @@ impl Purpose {
         )
     }
 
+    /// Whether the ping is repeated over TCP if UDP does not reach its target.
+    pub const fn falls_back_to_tcp(self) -> bool {
+        matches!(
+            self,
+            Purpose::Contact
+                | Purpose::Remembered { .. }
+                | Purpose::Leave
+                | Purpose::Restart
+                | Purpose::Forget(_)
+        )
+    }
+
     /// Whether the result feeds the loss estimate. Probes for others or of dead members do not,
     /// since only their acks would count.
     #[must_use]

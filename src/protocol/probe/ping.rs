@@ -12,7 +12,7 @@ use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
 use crate::protocol::outbox::{Event, ExchangeId, Inquiry, StreamId};
-use crate::protocol::stats::{ProbeKind, ProbeOutcome, Queue};
+use crate::protocol::stats::{ProbeKind, ProbeOutcome, Queue, Transport};
 use crate::time::Instant;
 use crate::wire::{
     self, Ack, Extension, Flags, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget,
@@ -82,7 +82,7 @@ impl Prober {
             Purpose::Diagnosis(Inquiry::Sized(bytes)) => fill_ping(cx, &mut ping, bytes),
             _ => {}
         }
-        cx.send(to, &Message::Ping(ping));
+        self.send_ping(cx, to, ping, purpose);
     }
 
     /// Sends a ping that carries exactly `gossip`.
@@ -106,7 +106,7 @@ impl Prober {
             period: cx.period_phase(),
             gossip,
         };
-        cx.send(to, &Message::Ping(ping));
+        self.send_ping(cx, to, ping, purpose);
     }
 
     /// Pings `member` over TCP, which works where UDP is blocked. Skipped while too many streams
@@ -210,11 +210,16 @@ impl Prober {
     }
 
     /// Closes an acknowledged probe and updates the round-trip, loss and path estimates.
-    pub fn record_ack(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) -> ProbeOutcome {
+    pub fn record_ack(
+        &mut self,
+        cx: &mut Context,
+        seq: ProbeSeq,
+        probe: &Probe,
+        transport: Transport,
+    ) -> ProbeOutcome {
         self.close_probe(cx, seq);
         let member = probe.target.member;
         let round_trip = cx.now.since(probe.sent_at);
-        let kind = probe_kind(probe.purpose);
 
         // A late ack raises the timeout but does not affect the loss estimate.
         if !probe.timed_out && probe.purpose.measures_loss() {
@@ -231,7 +236,7 @@ impl Prober {
         let now = cx.now;
         let period = cx.config.probe_period;
         if let Some(contact) = cx.record_reply(member, probe.sent_at)
-            && kind == ProbeKind::Direct
+            && transport == Transport::Datagram
         {
             contact.path_delay.record(probe.sent_at, now);
 
@@ -247,6 +252,7 @@ impl Prober {
         }
 
         self.record_path_ack(cx, probe);
+        self.record_transport(cx, member, transport);
         if probe.timed_out {
             ProbeOutcome::Late
         } else {

@@ -70,7 +70,13 @@ impl Prober {
 
         let seq = request.seq;
         self.ping_over_tcp_for(cx, piggyback, member, Purpose::TcpRelay { stream, seq });
-        self.ping_at_priority(cx, piggyback, member, Purpose::Contact, Priority::Exempt);
+        self.ping_at_priority(
+            cx,
+            piggyback,
+            member,
+            Purpose::Path { large: false },
+            Priority::Exempt,
+        );
     }
 
     /// Sends the outcome of `probe` to the member that has requested it over TCP.

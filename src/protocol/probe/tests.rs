@@ -26,7 +26,10 @@ fn a_late_ack_counts_and_is_not_packet_loss() {
     let result = prober.on_timeout(cx, &mut piggyback, seq, Punctuality::OnTime);
     assert!(matches!(result, Some((_, ProbeOutcome::Missed))));
     let probe = prober.pending_probe(seq).unwrap();
-    assert_eq!(prober.record_ack(cx, seq, &probe), ProbeOutcome::Late);
+    assert_eq!(
+        prober.record_ack(cx, seq, &probe, Transport::Datagram),
+        ProbeOutcome::Late
+    );
     prober.count_losses(cx, member(1), cx.now);
     assert_eq!((cx.loss.share(), prober.pending_count()), (loss, 0));
 }

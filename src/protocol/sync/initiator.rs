@@ -51,6 +51,11 @@ impl AntiEntropy {
         follow_ups: u8,
     ) {
         cx.stats.exchanges += 1;
+        let path = if cx.needs_tcp(member) {
+            Path::Streams
+        } else {
+            path
+        };
         let salt = Salt(cx.rngs.exchange.next_u64());
         self.session = Some(Session::new(member, salt, path, follow_ups));
         self.send_digest(cx, prober);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Entry, Table, entry};
-use crate::member::NameHash;
+use crate::member::{NameHash, Record, Status};
 use crate::time::Instant;
 use crate::wire::RecordUpdate;
 
@@ -74,6 +74,19 @@ impl<A> Table<A> {
             })
         };
         other_is_ahead || other_is_behind()
+    }
+
+    /// Whether the fingerprint `other` differs only because that table holds `member` dead, or has unlisted it.
+    #[must_use]
+    pub fn differs_by_death(&self, member: NameHash, other: u64) -> bool {
+        let Some(entry) = self.get(member) else {
+            return false;
+        };
+        let mut dead = Record::clone(&entry.record);
+        dead.standing = dead.standing.with_status(Status::Dead);
+
+        let without = self.fingerprint.wrapping_sub(entry.listed_hash());
+        other == without || other == without.wrapping_add(entry::record_hash(&dead))
     }
 
     /// Whether the update dates a known death or leave much later than this table does.

@@ -112,6 +112,13 @@ impl World {
         }
     }
 
+    /// Shows the running watchers of a process only a FIN, as a proxy that keeps running would.
+    pub fn forge_close(&mut self, id: ProcessId) {
+        for stream in self.exits.accepted_by(id) {
+            self.forge_end(stream, WatchEnd::Closed, false);
+        }
+    }
+
     /// Forges FINs, resets and refusals on random watches from now on, once per `mean` on average.
     pub fn forge_exits(&mut self, mean: Duration) {
         if self.exits.forge_interval.replace(mean).is_none() {

@@ -364,3 +364,26 @@ fn distance_alone_causes_no_back_off() {
         }
     }
 }
+
+#[test]
+fn a_flapping_link_lengthens_no_allowance() {
+    for sizes in [[3, 3], [10, 10], [20, 3]] {
+        let mut sites = Sites::new(1, &sizes, Tags::Zone);
+        for length in [1.2, 2.5, 4.0].repeat(15) {
+            sites.impair(&[0], 1.0);
+            sites.world.run_for(seconds(length));
+            sites.repair();
+            sites.world.run_for(seconds(4.87));
+        }
+
+        assert!(sites.world.total(|stats| stats.refutations) > 20);
+        for process in sites.world.up() {
+            let allowance = process.node.allowance(&process.name).unwrap();
+            assert_eq!(
+                allowance.longest_stall, None,
+                "{} of {}",
+                process.name, sites.case
+            );
+        }
+    }
+}

@@ -9,7 +9,7 @@ use rumord_sim::{Latency, Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{quiet_cluster, seconds, settled, settled_with_watches};
 
-const MINIMUM: Duration = Duration::from_millis(250);
+pub const MINIMUM: Duration = Duration::from_millis(250);
 const MAXIMUM: Duration = Duration::from_millis(2500);
 
 /// Stalls each of `members` this many `times`, a few seconds apart, for evenly spread `lengths`.
@@ -33,7 +33,7 @@ fn trained(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-fn allowance(world: &World, observer: ProcessId, member: ProcessId) -> Duration {
+pub fn allowance(world: &World, observer: ProcessId, member: ProcessId) -> Duration {
     let name = &world.process(member).name;
     world
         .process(observer)
@@ -48,7 +48,7 @@ fn suspicions(world: &World) -> u64 {
 }
 
 /// The seconds until any running node gives `member` this `status`.
-fn time_until(world: &mut World, member: ProcessId, status: Status) -> f64 {
+pub fn time_until(world: &mut World, member: ProcessId, status: Status) -> f64 {
     let is_seen = |world: &World| {
         let mut observers = world.up();
         observers.any(|observer| world.status(observer.id, member) == Some(status))
@@ -119,10 +119,10 @@ fn the_allowance_is_proportional_to_the_threshold_up_to_its_cap() {
 }
 
 #[test]
-fn cuts_loss_distance_and_long_pauses_teach_nothing() {
+fn single_cuts_loss_distance_and_long_pauses_teach_nothing() {
     let (mut world, nodes) = settled(1, 5);
-    for _ in 0..5 {
-        let cut = world.partition(&nodes[..1]);
+    for &member in &nodes {
+        let cut = world.partition(&[member]);
         world.run_for(seconds(2.0));
         cut.into_iter().for_each(|rule| world.lift(rule));
         world.pause(nodes[1], seconds(4.0));
@@ -146,6 +146,26 @@ fn cuts_loss_distance_and_long_pauses_teach_nothing() {
     for &member in &nodes {
         assert_eq!(allowance(&world, nodes[4], member), MINIMUM);
     }
+}
+
+#[test]
+fn a_long_pause_tolerance_allows_at_most_five_periods() {
+    let config = Config {
+        pause_tolerance: seconds(60.0),
+        ..Config::lan()
+    };
+    let mut world = World::new(Options {
+        config,
+        ..Options::seeded(1)
+    });
+    let nodes = world.start_full(5);
+    world.run_for(seconds(10.0));
+    stall(&mut world, &nodes[1..2], 20.0..20.1, 1);
+    stall(&mut world, &nodes[2..3], 4.0..4.5, 1);
+    assert_eq!(allowance(&world, nodes[0], nodes[2]), seconds(5.0));
+
+    world.fail_host(nodes[1]);
+    assert!(time_until(&mut world, nodes[1], Status::Suspect) < 2.0);
 }
 
 #[test]
@@ -210,6 +230,19 @@ fn an_exit_gets_no_allowance() {
         let time = time_until(&mut world, nodes[1], Status::Suspect);
         assert!(time < 0.3, "{time} among {count}");
     }
+}
+
+/// A proxy closes the watches when the process exits, but refuses no connection.
+#[test]
+fn a_closed_watch_without_a_refusal_gets_the_minimum() {
+    let (mut world, nodes) = trained(1, 4);
+    world.forge_close(nodes[1]);
+    world.run_for(seconds(60.0));
+    assert_eq!(allowance(&world, nodes[0], nodes[1]), MAXIMUM);
+
+    world.pause(nodes[1], seconds(60.0));
+    world.forge_close(nodes[1]);
+    assert!(time_until(&mut world, nodes[1], Status::Suspect) < 0.3);
 }
 
 #[test]

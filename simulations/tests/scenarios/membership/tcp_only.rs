@@ -1,9 +1,10 @@
 //! Failure detection behind firewalls that pass only TCP.
 
-use rumord::protocol::SuspicionOutcome;
+use rumord::protocol::{Direction, EventKind, SuspicionOutcome, Transport};
 use rumord::time::Instant;
+use rumord::wire::MessageKind;
 use rumord_sim::net::rules::Carried;
-use rumord_sim::{ProcessId, World};
+use rumord_sim::{ProcessId, Restart, World};
 
 use crate::support::{deaths, other_deaths, seconds, settled_with_watches, summary};
 
@@ -100,4 +101,85 @@ fn a_relay_vouches_for_a_member_that_it_reaches_only_over_udp() {
             .get(SuspicionOutcome::Raised),
         0
     );
+}
+
+#[test]
+fn a_healing_partition_kills_no_neighbour() {
+    for (seed, count) in (1..).zip([4, 4, 8, 8, 20]) {
+        let (mut world, nodes) = firewalled(seed, count, count);
+        world.run_for(seconds(60.0));
+        let sides = Vec::from_iter(nodes.chunks(count / 2));
+        let cut = world.partition(sides[0]);
+        world.run_for(seconds(40.0));
+
+        cut.into_iter().for_each(|rule| world.lift(rule));
+        world.run_for(seconds(60.0));
+        assert!(world.all_alive());
+        for side in sides {
+            let deaths = side
+                .iter()
+                .flat_map(|&id| world.news_of(id, EventKind::MemberDead, Instant::ORIGIN));
+            assert_eq!(
+                deaths.filter(|news| side.contains(&news.observer)).count(),
+                0,
+                "{count}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_restarted_cluster_finds_its_saved_peers() {
+    let (mut world, nodes) = firewalled(1, 4, 4);
+    nodes.iter().for_each(|&id| world.fail_host(id));
+    for id in nodes {
+        world.run_for(seconds(7.0));
+        world.restart_through(id, Restart::default(), Vec::new());
+    }
+    assert!(world.run_until(seconds(15.0), World::all_alive).is_some());
+}
+
+#[test]
+fn sites_with_only_tcp_between_them_merge_after_restarts_during_a_cut() {
+    let (mut world, nodes) = firewalled(1, 4, 0);
+    for (one, other) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
+        world.cut(nodes[one], nodes[other], Carried::Datagrams);
+        world.cut(nodes[other], nodes[one], Carried::Datagrams);
+    }
+
+    let cut = world.partition(&nodes[..2]);
+    for id in nodes {
+        world.run_for(seconds(20.0));
+        world.exit(id);
+        world.restart_through(id, Restart::default(), Vec::new());
+    }
+    world.run_for(seconds(20.0));
+
+    cut.into_iter().for_each(|rule| world.lift(rule));
+    assert!(world.run_until(seconds(60.0), World::all_alive).is_some());
+}
+
+/// The TCP pings that all members send within a minute.
+fn tcp_pings(world: &mut World) -> u64 {
+    let key = (Direction::Sent, MessageKind::Ping, Transport::Stream);
+    let before = world.total(|stats| stats.messages.get(key));
+    world.run_for(seconds(60.0));
+    world.total(|stats| stats.messages.get(key)) - before
+}
+
+#[test]
+fn failed_hosts_get_few_streams() {
+    let (mut world, nodes) = firewalled(1, 60, 60);
+    nodes.iter().for_each(|&id| world.fail_host(id));
+    world.restart_through(nodes[0], Restart::default(), Vec::new());
+    let pings = tcp_pings(&mut world);
+    assert!((60..=120).contains(&pings), "{pings}");
+}
+
+#[test]
+fn dead_members_get_no_streams_where_udp_works() {
+    let (mut world, nodes) = firewalled(1, 8, 0);
+    nodes[..3].iter().for_each(|&id| world.fail_host(id));
+    world.run_for(seconds(30.0));
+    assert_eq!(tcp_pings(&mut world), 5, "one routine check per survivor");
 }

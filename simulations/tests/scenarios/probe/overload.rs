@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumord::protocol::{Config, EventKind};
+use rumord::situation;
 use rumord::time::Instant;
 use rumord_sim::engine::world::CpuId;
 use rumord_sim::net::bottleneck::Bottleneck;
@@ -118,6 +119,23 @@ fn traffic_returns_to_idle_after_link_congestion() {
         limit_network(&mut world, 12);
         assert_returns_to_idle(&mut world);
         assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
+    }
+}
+
+/// Acks over TCP start syncs only with members that are taken to need TCP.
+#[test]
+fn overload_is_not_taken_for_a_firewall() {
+    for is_cpu_slow in [true, false] {
+        let (mut world, nodes) = cluster(1, MEMBERS);
+        if is_cpu_slow {
+            let cpu = share_cpu(&mut world, &nodes);
+            world.set_message_cost(cpu, MESSAGE_COST * 10);
+        } else {
+            limit_network(&mut world, 2);
+        }
+
+        let ((), situations) = situation::record(|| world.run_for(seconds(60.0)));
+        assert!(!situations.contains("member-needs-tcp"), "{is_cpu_slow}");
     }
 }
 

@@ -1,0 +1,169 @@
+//! Real agents on lasting networks that the simulator cannot describe: NAT, proxies and tunnels.
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use support::event_log::user_events;
+use support::netns::{Host, Lab, status, v4};
+use support::{count, member, poll, tools};
+
+use crate::cluster::all_alive;
+use crate::proxy::Proxy;
+use crate::reachability::pass_only_tcp;
+use crate::wireguard::Tunnel;
+
+const HOSTS: usize = 4;
+
+/// Starts the agent of the host with this `number`, which replaces each `#` in `flags`.
+fn start(lab: &mut Lab, number: usize, flags: &str) {
+    let flags = flags.replace('#', &number.to_string());
+    lab.hosts[number - 1].start(
+        &format!("n{number}"),
+        &Vec::from_iter(flags.split_whitespace()),
+    );
+}
+
+fn await_status(hosts: &[Host], name: &str, expected: &str) {
+    for host in hosts {
+        host.wait_for(&format!("{name} {expected}"), |table| {
+            status(table, name) == expected
+        });
+    }
+}
+
+fn life_cycle(lab: &mut Lab, flags: &str) {
+    (1..=HOSTS).for_each(|number| start(lab, number, flags));
+    all_alive(lab);
+
+    tools::clean(&lab.hosts[3].client(&["tags", "set", "role=db"]));
+    tools::clean(&lab.hosts[3].client(&["event", "deploy", &"x".repeat(1200)]));
+    for host in &lab.hosts {
+        host.wait_for("the tag", |table| {
+            member(table, "n4")["tags"]["role"] == "db"
+        });
+        host.ask(|agent| poll("the event", || user_events(agent).pop()));
+    }
+
+    lab.hosts[3].ask(|agent| agent.signal(Signal::STOP));
+    await_status(&lab.hosts[..3], "n4", "dead");
+    lab.hosts[3].ask(|agent| agent.signal(Signal::CONT));
+    all_alive(lab);
+
+    lab.hosts[3].kill();
+    await_status(&lab.hosts[..3], "n4", "dead");
+    start(lab, 4, flags);
+    all_alive(lab);
+
+    for (host, others) in lab.hosts.iter().zip([">", ">", "<=", "<="]) {
+        host.nft(&format!(
+            "table ip cut {{\nchain arriving {{\ntype filter hook input priority -10;\n\
+             iifname eth0 ip saddr {others} {} drop\n}}\n}}\n",
+            v4(2)
+        ));
+    }
+    lab.on_all(|host| host.wait_for("the partition", |table| count(table, "dead") == 2));
+    lab.on_all(|host| host.nft("delete table ip cut\n"));
+    all_alive(lab);
+
+    let left = tools::clean(&lab.hosts[3].client(&["leave"]));
+    assert!(left.contains("acknowledged by 3 of 3"), "{left}");
+    await_status(&lab.hosts[..3], "n4", "left");
+}
+
+pub fn life_cycle_where_only_tcp_passes() {
+    let mut lab = Lab::new(HOSTS);
+    pass_only_tcp(&lab, HOSTS);
+    life_cycle(&mut lab, "--join 10.77.0.1");
+}
+
+pub fn life_cycle_behind_forwarded_ports() {
+    let mut lab = Lab::new(HOSTS);
+    for host in &lab.hosts {
+        host.nft(
+            "table ip gateway {\nchain arriving {\ntype nat hook prerouting priority -100;\n\
+             meta l4proto { tcp, udp } th dport 17480 redirect to :7480\n}\n\
+             chain leaving {\ntype nat hook postrouting priority 100;\n\
+             oifname eth0 masquerade random\n}\n}\n",
+        );
+    }
+    life_cycle(
+        &mut lab,
+        "--join 10.77.0.1:17480 --advertise 10.77.0.#:17480",
+    );
+}
+
+pub fn life_cycle_behind_tcp_proxies() {
+    let mut lab = Lab::new(HOSTS);
+    let proxy = |(host, number)| Proxy::start(host, SocketAddr::new(v4(number), 7480));
+    let _proxies = Vec::from_iter(lab.hosts.iter().zip(1..).map(proxy));
+    life_cycle(&mut lab, "--join 10.77.0.1");
+}
+
+pub fn life_cycle_over_wireguard() {
+    let mut lab = Lab::new(HOSTS);
+    let _tunnels = Vec::from_iter((1..=HOSTS).map(|number| Tunnel::up(&lab, number)));
+    life_cycle(&mut lab, "--join 100.64.0.1 --advertise wg0");
+}
+
+fn await_address(lab: &Lab, number: usize, network: &str) {
+    let name = format!("n{number}");
+    let address = format!("{network}.{number}:7480");
+    lab.hosts[number - 1].wait_for(&address, |table| member(table, &name)["address"] == address);
+}
+
+pub fn a_host_returns_to_its_tunnel_after_a_restart_of_the_interface() {
+    let mut lab = Lab::new(3);
+    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
+    let mut tunnels = Vec::from_iter((1..=3).map(|number| Some(Tunnel::up(&lab, number))));
+    (1..=3).for_each(|number| start(&mut lab, number, "--join 100.64.0.1"));
+
+    for restarted in [3..=3, 1..=1, 1..=3] {
+        all_alive(&lab);
+        restarted
+            .clone()
+            .for_each(|number| tunnels[number - 1] = None);
+        restarted
+            .clone()
+            .for_each(|number| await_address(&lab, number, "10.77.0"));
+        thread::sleep(Duration::from_secs(3));
+
+        restarted.for_each(|number| tunnels[number - 1] = Some(Tunnel::up(&lab, number)));
+        (1..=3).for_each(|number| await_address(&lab, number, "100.64.0"));
+    }
+    all_alive(&lab);
+}
+
+pub fn an_advertised_tunnel_is_never_left() {
+    let mut lab = Lab::new(2);
+    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
+    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    (1..=2).for_each(|number| start(&mut lab, number, "--join 100.64.0.1 --advertise wg0"));
+    all_alive(&lab);
+
+    drop(second);
+    await_status(&lab.hosts[..1], "n2", "dead");
+    await_address(&lab, 2, "100.64.0");
+    let _second = Tunnel::up(&lab, 2);
+    all_alive(&lab);
+}
+
+pub fn unreachable_private_addresses_cause_one_isolation() {
+    let mut lab = Lab::new(3);
+    start(&mut lab, 1, "--advertise 10.77.0.10#");
+    (2..=3).for_each(|number| start(&mut lab, number, "--join 10.77.0.1 --advertise 10.77.0.10#"));
+
+    let joiner = &lab.hosts[2];
+    poll("the isolation", || {
+        (joiner.events("isolated") > 0).then_some(())
+    });
+    let advice = String::from_utf8(joiner.client(&["doctor"]).stdout).unwrap();
+    assert!(
+        advice.contains("--advertise with its outside address"),
+        "{advice}"
+    );
+
+    thread::sleep(Duration::from_secs(10));
+    assert_eq!(joiner.events("isolated"), 1);
+}
