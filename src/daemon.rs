@@ -66,6 +66,8 @@ pub(crate) mod subprocess;
 pub mod telemetry;
 #[cfg(feature = "daemon")]
 mod throttle;
+#[cfg(feature = "store")]
+mod wal;
 
 #[cfg(feature = "store")]
 pub use self::embedded::{EmbeddedAgent, OpenError};

@@ -20,6 +20,8 @@ mod logging;
 mod membership;
 mod metadata;
 mod overload;
+#[cfg(target_os = "linux")]
+mod power_cuts;
 mod problems;
 mod query_handlers;
 mod reload;

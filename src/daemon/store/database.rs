@@ -1,5 +1,6 @@
 //! Opens, creates and migrates the database.
 
+use std::ffi::c_int;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction};
+use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use super::call_rows;
 use super::clock::{self, Clock, Reading};
@@ -17,6 +18,7 @@ use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
 use super::{StoreError, event_rows, stamps, winner_rows};
 use crate::daemon::files::{PRIVATE, rename_durably};
+use crate::daemon::wal;
 use crate::node::Restored;
 
 /// File name in the data directory.
@@ -220,9 +222,11 @@ fn header(path: &Path) -> io::Result<Header> {
 fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     files::restrict_permissions(path);
     let mut connection = connect(path)?;
+    rewrite_wal(&mut connection, path)?;
+
     let verdict: String = connection.query_row("pragma quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
-        return Err(damage(&verdict));
+        return Err(failure(rusqlite::ffi::SQLITE_CORRUPT, verdict));
     }
     if !wal {
         // `VACUUM INTO` writes backups in rollback mode. The agent may have issued more event ids
@@ -309,6 +313,12 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
+/// Must precede the first write of a connection to an existing database. See [`wal`].
+pub(super) fn rewrite_wal(connection: &mut Connection, path: &Path) -> rusqlite::Result<()> {
+    let _write_lock = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    wal::rewrite(path).map_err(|error| failure(rusqlite::ffi::SQLITE_IOERR, error.to_string()))
+}
+
 /// Creates an empty database atomically: a crash never leaves a partial file at `path`.
 pub(super) fn create(path: &Path, identity: &Identity) -> Result<Connection, WriteError> {
     let staged = stage(path)?;
@@ -376,7 +386,6 @@ pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
     }
 }
 
-fn damage(reason: &str) -> rusqlite::Error {
-    let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_CORRUPT);
-    rusqlite::Error::SqliteFailure(code, Some(reason.into()))
+fn failure(code: c_int, reason: String) -> rusqlite::Error {
+    rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), Some(reason))
 }

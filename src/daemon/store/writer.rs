@@ -76,6 +76,8 @@ pub(super) struct Writer {
     medium: Medium,
     /// None after a failure, until it could be opened again.
     connection: Option<Connection>,
+    /// Whether the connection has read a WAL that may not be on disk.
+    has_unsynced_wal: bool,
     open_files: OpenFiles,
     /// The directory lock, if the original lock file was deleted.
     replacement_lock: Option<File>,
@@ -124,6 +126,7 @@ impl Writer {
         Ok(Writer {
             lag_ms: shared.clock.now().lag_behind(seen),
             open_files: medium.open_files(),
+            has_unsynced_wal: false,
             replacement_lock: None,
             medium,
             connection: Some(connection),

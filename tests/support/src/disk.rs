@@ -1,4 +1,4 @@
-//! A disk whose `fsync` hangs or fails on demand.
+//! A disk whose `fsync` hangs, fails or does nothing on demand.
 
 use crate::{Agent, Dir, Starting, tools};
 
@@ -10,6 +10,7 @@ const FAULTY_FSYNC: &str = r#"
 int fsync(int fd) {
     while (access(getenv("HANGING"), F_OK) == 0) usleep(10000);
     if (access(getenv("FULL"), F_OK) == 0) return errno = ENOSPC, -1;
+    if (getenv("SKIP_FSYNC")) return 0;
     return syscall(SYS_fsync, fd);
 }
 int fdatasync(int fd) { return fsync(fd); }

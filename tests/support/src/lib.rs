@@ -23,6 +23,7 @@ pub mod namespace;
 pub mod netns;
 pub mod problems;
 pub mod process;
+pub mod recipes;
 mod release;
 pub mod system;
 pub mod terminal;

@@ -19,6 +19,7 @@ use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::DiskSpeed;
 use crate::daemon::mutex::locked;
+use crate::daemon::wal;
 
 const FILE_NAME: &str = "locks.db";
 const SCHEMA_VERSION: i64 = 1;
@@ -202,6 +203,8 @@ fn connect(
         .create(true)
         .mode(0o600)
         .open(path)?;
+    wal::rewrite(path)?;
+
     let mut connection = Connection::open(path)?;
     let voter = prepare(&mut connection, fresh_id)?;
     if watermark.is_ahead_of(voter, commits(&connection)?) {

@@ -26,7 +26,7 @@ impl Writer {
         work: impl FnOnce(&mut Self) -> Result<T, WriteError>,
     ) -> Result<T, String> {
         let _watched = self.shared.watchdog.watch();
-        match self.ensure_open().and_then(|()| work(self)) {
+        match self.ensure_writable().and_then(|()| work(self)) {
             Ok(result) => {
                 self.recovered();
                 Ok(result)
@@ -48,6 +48,17 @@ impl Writer {
         {
             self.failed(&error, &error.to_string());
         }
+    }
+
+    fn ensure_writable(&mut self) -> Result<(), WriteError> {
+        self.ensure_open()?;
+        if self.has_unsynced_wal
+            && let (Medium::File(path), Some(connection)) = (&self.medium, &mut self.connection)
+        {
+            database::rewrite_wal(connection, path)?;
+            self.has_unsynced_wal = false;
+        }
+        Ok(())
     }
 
     fn ensure_open(&mut self) -> Result<(), WriteError> {
@@ -87,6 +98,7 @@ impl Writer {
 
     fn set_connection(&mut self, connection: Connection) {
         self.connection = Some(connection);
+        self.has_unsynced_wal = true;
         self.open_files = self.medium.open_files();
         self.pruner = Pruner::default();
     }

@@ -5,28 +5,12 @@ mod deployment;
 mod nginx;
 mod upstreams;
 
+use std::env;
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 
+use support::recipes::{blocks, relocate};
 use support::{Dir, binary, tools};
-
-/// Each code block in `language` on a page of the manual.
-fn blocks(page: &str, language: &str) -> Vec<String> {
-    let text =
-        fs::read_to_string(tools::repository(&format!("docs/recipes/{page}.md"))).expect(page);
-    let opening = format!("{language}\n");
-    text.split("```")
-        .filter_map(|it| it.strip_prefix(&opening))
-        .map(String::from)
-        .collect()
-}
-
-/// Replaces a path or an address, which must occur, so that no recipe touches the real one.
-fn relocate(recipe: &str, from: &str, to: &str) -> String {
-    assert!(recipe.contains(from), "{from} is not in {recipe}");
-    recipe.replace(from, to)
-}
 
 /// Writes a script. A child does that, because a file that this process has open for writing can
 /// leak into another test's fork, and then cannot be executed.

@@ -1,0 +1,305 @@
+//! Agents keep what they have acknowledged when unsynced data is lost. `kill -9` alone loses none.
+
+mod volume;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use support::event_log::user_events;
+use support::locks::{Api, voters};
+use support::recipes::{blocks, relocate};
+use support::{Agent, Starting, all_alive, disk, member, poll, tools};
+
+use volume::{Filesystem, Volume};
+
+/// Three voters whose data directories share a volume.
+struct Rack {
+    agents: Vec<Agent>,
+    volume: Volume,
+    environment: Vec<String>,
+    /// The number of requests so far, which makes their names unique.
+    requests: AtomicUsize,
+}
+
+/// A write that the first agent has acknowledged.
+#[derive(Debug)]
+enum Write {
+    Event(String),
+    Service(String),
+    Lock(String, Value),
+}
+
+impl Rack {
+    fn new(filesystem: Filesystem, environment: Vec<String>) -> Self {
+        let mut rack = Rack {
+            agents: Vec::new(),
+            volume: Volume::new(filesystem),
+            environment,
+            requests: AtomicUsize::new(0),
+        };
+        rack.agents.push(rack.launch(0, &[]));
+        for index in 1..3 {
+            rack.agents
+                .push(rack.launch(index, &["--join", &rack.agents[0].gossip]));
+        }
+
+        all_alive(&rack.agents);
+        voters(&rack.agents[0], &["init", "n1", "n2", "n3"]);
+        rack
+    }
+
+    fn launch(&self, index: usize, flags: &[&str]) -> Agent {
+        let name = format!("n{}", index + 1);
+        let wrapper = [
+            &self.volume.wrapper()[..],
+            &["env".into()],
+            &self.environment,
+        ]
+        .concat();
+        let wrapper = Vec::from_iter(wrapper.iter().map(String::as_str));
+
+        let data = self.volume.path(&name);
+        let flags = [flags, &["--voter", "--data-dir", &data]].concat();
+        Starting::spawn_by(&wrapper, &name, &flags).ready()
+    }
+
+    /// Kills all agents, runs `meanwhile`, and starts them again.
+    fn restart(&mut self, meanwhile: impl FnOnce(&Volume)) {
+        self.agents.iter_mut().for_each(Agent::kill);
+        meanwhile(&self.volume);
+        for index in 0..self.agents.len() {
+            let flags = [
+                "--bind",
+                &self.agents[index].gossip,
+                "--join",
+                &self.agents[0].gossip,
+            ];
+            self.agents[index] = self.launch(index, &flags);
+        }
+    }
+
+    fn next_name(&self) -> String {
+        format!("w{}", self.requests.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn post_event(&self) -> Option<Write> {
+        let name = self.next_name();
+        let answer = self.agents[0].post(
+            "/v1/events",
+            &json!({"name": name, "payload": "x".repeat(4000)}).to_string(),
+        )?;
+        (answer.status == 201).then_some(Write::Event(name))
+    }
+
+    fn register(&self) -> Option<Write> {
+        let name = self.next_name();
+        let answer = self.agents[0].put(
+            &format!("/v1/self/services/{name}?persist"),
+            r#"{"port": 80}"#,
+        )?;
+        (answer.status < 300).then_some(Write::Service(name))
+    }
+
+    fn acquire(&self) -> Option<Write> {
+        let path = format!("/v1/locks/{}", self.next_name());
+        let claim = json!({"holder": "a-holder-of-many-locks", "ttl": "5m"});
+        let (status, lock) = Api::new(&self.agents[0].http).try_send("POST", &path, &claim)?;
+        (status == 200).then(|| Write::Lock(path, lock["token"].clone()))
+    }
+
+    /// Makes `count` acknowledged writes of one kind.
+    fn repeat(&self, count: usize, write: fn(&Self) -> Option<Write>) -> Vec<Write> {
+        Vec::from_iter((0..count).map(|_| poll("a write", || write(self))))
+    }
+
+    /// Makes all kinds of writes at once, and kills the agents while more are in flight.
+    fn write_until_killed(&self) -> Vec<Write> {
+        thread::scope(|scope| {
+            let others = [Self::post_event, Self::acquire].map(|write| {
+                let first = self.repeat(1, write);
+                scope.spawn(move || {
+                    Vec::from_iter(first.into_iter().chain((0..500).map_while(|_| write(self))))
+                })
+            });
+            let mut writes = self.repeat(20, Self::register);
+
+            self.agents
+                .iter()
+                .for_each(|agent| agent.signal(Signal::KILL));
+            writes.extend(others.into_iter().flat_map(|thread| thread.join().unwrap()));
+            writes
+        })
+    }
+
+    fn node_ids(&self) -> Vec<Value> {
+        Vec::from_iter(
+            self.agents
+                .iter()
+                .map(|agent| agent.json("/v1/self")["node_id"].clone()),
+        )
+    }
+
+    #[track_caller]
+    fn assert_kept(&self, writes: &[Write]) {
+        let agent = &self.agents[0];
+        let events = user_events(agent);
+        for write in writes {
+            let is_kept = match write {
+                Write::Event(name) => events.iter().any(|event| event["name"] == *name),
+                Write::Service(name) => {
+                    agent
+                        .get(&format!("/v1/self/services/{name}"))
+                        .unwrap()
+                        .status
+                        == 200
+                }
+                Write::Lock(path, token) => {
+                    Api::new(&agent.http).send("GET", path, &Value::Null).1["token"] == *token
+                }
+            };
+            assert!(is_kept, "lost {write:?}");
+        }
+    }
+}
+
+fn cut_power_under_load(filesystem: Filesystem, environment: Vec<String>) {
+    let mut rack = Rack::new(filesystem, environment);
+    let ids = rack.node_ids();
+    rack.volume.run("sync -f disk");
+    tools::clean(&rack.agents[0].command_line("tags set --persist role=db"));
+
+    let mut writes = Vec::new();
+    for _ in 0..2 {
+        writes.extend(rack.write_until_killed());
+        rack.restart(Volume::cut_power);
+        rack.assert_kept(&writes);
+    }
+
+    all_alive(&rack.agents);
+    assert_eq!(rack.node_ids(), ids);
+    rack.agents[1].wait_for("the tag", |table| {
+        member(table, "n1")["tags"]["role"] == "db"
+    });
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn three_voters_keep_all_writes_on_ext4() {
+    cut_power_under_load(Filesystem::Ext4, Vec::new());
+}
+
+#[test]
+#[ignore = "needs root, loop devices and mkfs.xfs"]
+fn three_voters_keep_all_writes_on_xfs() {
+    cut_power_under_load(Filesystem::Xfs, Vec::new());
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+#[should_panic = "lost "]
+fn writes_are_lost_without_fsync() {
+    let dir = disk::faulty();
+    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
+    cut_power_under_load(Filesystem::Ext4, vec![preload, "SKIP_FSYNC=1".into()]);
+}
+
+/// Writes until the storage is exhausted. `meanwhile` runs before it has room again.
+fn fail_fsync(
+    rack: &Rack,
+    write: fn(&Rack) -> Option<Write>,
+    meanwhile: impl FnOnce(),
+) -> Vec<Write> {
+    let mut writes = rack.repeat(5, write);
+    let _exhausted = rack.volume.exhaust_storage();
+    poll("a failed write", || {
+        write(rack)
+            .map(|it| writes.push(it))
+            .is_none()
+            .then_some(())
+    });
+    meanwhile();
+    writes
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn events_outlast_a_failed_fsync() {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let mut writes = fail_fsync(&rack, Rack::post_event, || {
+        poll("further failures", || {
+            let failures = rack.agents[0].metric("rumord_store_failures_total", &[]);
+            (rack.post_event().is_none() && failures >= 3.0).then_some(())
+        });
+    });
+
+    writes.extend(rack.repeat(5, Rack::post_event));
+    rack.restart(Volume::cut_power);
+    rack.assert_kept(&writes);
+}
+
+fn outlast_a_restart(write: fn(&Rack) -> Option<Write>) {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let mut writes = fail_fsync(&rack, write, || {
+        // Elections make every voter write.
+        thread::sleep(Duration::from_secs(3));
+        rack.agents
+            .iter()
+            .for_each(|agent| agent.signal(Signal::KILL));
+    });
+    rack.restart(|_| {});
+
+    writes.extend(rack.repeat(5, write));
+    rack.restart(Volume::cut_power);
+    rack.assert_kept(&writes);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn events_outlast_a_failed_fsync_and_a_restart() {
+    outlast_a_restart(Rack::post_event);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn locks_outlast_a_failed_fsync_and_a_restart() {
+    outlast_a_restart(Rack::acquire);
+}
+
+#[test]
+#[ignore = "needs root, loop devices and mkfs.xfs"]
+fn agents_start_on_a_nearly_full_disk_with_a_snapshot() {
+    let mut rack = Rack::new(Filesystem::Xfs, Vec::new());
+    let mut writes = rack.repeat(150, Rack::post_event);
+    rack.restart(|volume| {
+        volume.run(
+            r#"mkdir disk/snapshot; cp -r --reflink=always disk/n? disk/snapshot; sync -f disk
+            fallocate -l $(($(df -k --output=avail disk | tail -1) - 5000))k "$PWD/disk/filler""#,
+        );
+    });
+
+    writes.extend(rack.repeat(1, Rack::post_event));
+    rack.assert_kept(&writes);
+}
+
+#[test]
+#[ignore = "needs root, loop devices, mkfs.xfs and Python"]
+fn the_script_for_nginx_leaves_a_whole_file() {
+    let volume = Volume::new(Filesystem::Xfs);
+    let script = relocate(&blocks("nginx", "python")[0], "/etc/nginx/conf.d", "disk");
+    // Any later sync on the filesystem makes the rename durable.
+    let script = relocate(&script, r#""nginx", "-s", "reload""#, r#""sync", "disk""#);
+    let instances = json!({"instances": [{"address": "192.0.2.1", "port": 80, "weight": 1}]});
+    volume.run(&format!(
+        "cat >script <<'END'\n{script}END\necho '{instances}' | python3 script web"
+    ));
+
+    volume.cut_power();
+    assert!(
+        volume
+            .run("cat disk/upstream-web.conf")
+            .contains("192.0.2.1:80")
+    );
+}
