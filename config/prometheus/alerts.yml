@@ -211,6 +211,26 @@ groups:
           description: "They are running, but their settings, keys or certificates would stop the next start."
           runbook: "`rumord doctor` on a host with the problem start-blocked shows the cause."
 
+      - alert: RumordKeyFileStale
+        expr: count by (job) (rumord_problems{kind="key-file-stale"} > 0 unless on (job, instance) rumord_reload_failing == 1)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The key files of {{ $value }} agents of {{ $labels.job }} are out of date"
+          description: "The agents use their saved keyrings, and may be unable to rejoin without them."
+          runbook: "`rumord doctor` on a host with the problem key-file-stale names the key to put first."
+
+      - alert: RumordDataDiscarded
+        expr: max by (job, instance) (rumord_problems{kind="data-discarded"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has discarded a damaged file"
+          description: "It has lost its stored events and pending deliveries, or its persistent services and tags."
+          runbook: "`rumord doctor` says what was lost. Check the disk, and remove the damaged file to end this alert."
+
       - alert: RumordJoinCommandFailing
         expr: count by (job) (rumord_problems{kind="join-command-failing"} > 0 unless on (job, instance) rumord:alone)
         for: 15m

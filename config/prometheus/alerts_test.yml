@@ -530,6 +530,38 @@ tests:
               description: "They are running, but their settings, keys or certificates would stop the next start."
               runbook: "`rumord doctor` on a host with the problem start-blocked shows the cause."
 
+  - name: a stale key file
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="key-file-stale"}', values: 1x20}
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: RumordKeyFileStale
+      - eval_time: 16m
+        alertname: RumordKeyFileStale
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord}
+            exp_annotations:
+              summary: "The key files of 1 agents of rumord are out of date"
+              description: "The agents use their saved keyrings, and may be unable to rejoin without them."
+              runbook: "`rumord doctor` on a host with the problem key-file-stale names the key to put first."
+
+  - name: a discarded database
+    interval: 1m
+    input_series:
+      - {series: 'rumord_problems{job="rumord", instance="a", kind="data-discarded"}', values: 0x3 1x5}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RumordDataDiscarded
+      - eval_time: 6m
+        alertname: RumordDataDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a}
+            exp_annotations:
+              summary: "a has discarded a damaged file"
+              description: "It has lost its stored events and pending deliveries, or its persistent services and tags."
+              runbook: "`rumord doctor` says what was lost. Check the disk, and remove the damaged file to end this alert."
+
   - name: a failing join command
     interval: 1m
     input_series:

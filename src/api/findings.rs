@@ -66,6 +66,8 @@ kinds! {
     "warning" {
         ReloadFailed = "reload-failed",
         StartBlocked = "start-blocked",
+        KeyFileStale = "key-file-stale",
+        DataDiscarded = "data-discarded",
         DefinitionSkipped = "definition-skipped",
         JoinCommandFailing = "join-command-failing",
         ListenerMissing = "listener-missing",

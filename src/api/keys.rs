@@ -20,7 +20,7 @@ pub(crate) struct Keys {
     /// Members that did not report their keys.
     pub(crate) silent: Vec<String>,
     pub(crate) keys: Vec<Key>,
-    /// The key file's problem that would stop the next start. Only a listing checks the file.
+    /// The reason why the key file is unusable or out of date. Only a listing checks the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) key_file_problem: Option<String>,

@@ -95,7 +95,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     if matches!(command, Command::Use(_)) {
         let primary = escape(&keyring.primary);
         print_stderr(&format!(
-            "note: make sure that key {primary} is first in the key file of every host, or its next start fails"
+            "note: make sure that key {primary} is first in the key file of every host"
         ));
     }
     Ok(())

@@ -72,7 +72,7 @@ pub(crate) async fn run_configured(
     let credentials = startup::load_credentials(&settings)?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
-    let keyring = startup::load_keys(&settings)?;
+    let (keyring, first_key) = startup::load_keys(&settings)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 
@@ -143,7 +143,7 @@ pub(crate) async fn run_configured(
         leave_timeout: settings.leave_timeout,
         on_sigterm: OnSigterm::of(&settings),
     };
-    reloading.spawn(reloader.serve(settings, inbox));
+    reloading.spawn(reloader.serve(settings, first_key, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
@@ -180,8 +180,8 @@ fn problem_sources(
 }
 
 impl http::ProblemSource for dns::Unresolved {
-    fn problem(&self) -> http::Pending<Option<Finding>> {
-        Box::pin(std::future::ready(self.finding()))
+    fn problems(&self) -> http::Pending<Vec<Finding>> {
+        Box::pin(std::future::ready(Vec::from_iter(self.finding())))
     }
 }
 

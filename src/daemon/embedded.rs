@@ -28,7 +28,7 @@ pub enum OpenError {
     /// The saved keyring cannot be read.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
-    /// The cluster has rotated its keys, and the builder's first key is not the primary one.
+    /// The saved keyring has never had the builder's first key.
     #[error(
         "{}: the primary key is {saved}, but the first configured key is {given}; configure the \
          primary key, or move the saved keyring away",
@@ -190,16 +190,21 @@ fn restore_keyring(options: &mut NodeConfig, file: &RingFile) -> Result<(), Open
         return Ok(());
     };
     let saved = ring.primary().0;
-    match options
+    let given = options
         .keyring
-        .replace(Arc::new(ring))
-        .map(|ring| ring.primary().0)
-    {
-        Some(given) if given != saved => Err(OpenError::KeyConflict {
+        .as_ref()
+        .map_or(saved, |ring| ring.primary().0);
+    if !super::keyring::knows(&ring, given) {
+        return Err(OpenError::KeyConflict {
             path: file.path().into(),
             saved,
             given,
-        }),
-        _ => Ok(()),
+        });
     }
+
+    if given != saved {
+        tracing::warn!("the configured gossip keys are out of date; put key {saved} first");
+    }
+    options.keyring = Some(Arc::new(ring));
+    Ok(())
 }

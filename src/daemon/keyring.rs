@@ -63,7 +63,7 @@ pub enum KeyringError {
         /// The reason why it is invalid.
         reason: String,
     },
-    /// The key file and the saved keyring have different primary keys.
+    /// The saved keyring has never had the first key of the key file.
     #[error(
         "{}: the first key is {given}, but the primary key in {} is {kept}; put that key first, \
          or move the saved keyring away to start from the key file",
@@ -82,7 +82,7 @@ pub enum KeyringError {
 }
 
 /// Returns the saved keyring if there is one, otherwise the keys in `key_file`. Logs the source and
-/// the primary key's id.
+/// the primary key's id. The key file may be from before a rotation.
 ///
 /// # Errors
 /// A file cannot be used, or the two contradict each other.
@@ -97,13 +97,38 @@ pub fn load(
 pub(super) struct Loaded {
     source: PathBuf,
     ring: Keyring,
+    /// The first key in the key file.
+    first: Option<KeyId>,
 }
 
 impl Loaded {
+    /// Whether the key file starts with another key than the primary one.
+    pub(super) fn has_stale_file(&self) -> bool {
+        self.first
+            .is_some_and(|first| first != self.ring.primary().0)
+    }
+
+    /// The first key in the key file, unless that is newer than the primary key. A reload rotates to any other
+    /// first key, so it can finish an interrupted rotation but does not undo one.
+    #[cfg(feature = "daemon")]
+    pub(super) fn settled_key(&self) -> KeyId {
+        let (primary, primary_at) = self.ring.primary();
+        let is_newer = |id| {
+            let mut entries = self.ring.entries();
+            entries.any(|(other, entry)| other == id && !entry.removed && entry.at > primary_at)
+        };
+        self.first.filter(|&id| !is_newer(id)).unwrap_or(primary)
+    }
+
     /// Logs that the keyring is taken into use.
     pub(super) fn announce(self) -> Keyring {
         let (keys, primary) = (self.ring.keys().count(), self.ring.primary().0);
         tracing::info!(source = %self.source.display(), keys, %primary, "loaded the gossip encryption keys");
+        if self.has_stale_file() {
+            tracing::warn!(
+                "the key file does not start with the saved primary key; run `rumord doctor`"
+            );
+        }
         self.ring
     }
 }
@@ -121,23 +146,35 @@ pub(super) fn read(
         Some(file) => file.read()?.map(|ring| (file, ring)),
         None => None,
     };
-    if let (Some((path, given)), Some((file, kept))) = (&given, &kept) {
-        let (given, kept) = (given.primary().0, kept.primary().0);
-        if given != kept {
-            return Err(KeyringError::Conflict {
-                path: path.to_path_buf(),
-                given,
-                ring: file.path().to_path_buf(),
-                kept,
-            });
-        }
+
+    let first = given.as_ref().map(|(_, ring)| ring.primary().0);
+    if let (Some(path), Some(first), Some((file, kept))) = (key_file, first, &kept)
+        && !knows(kept, first)
+    {
+        return Err(KeyringError::Conflict {
+            path: path.to_path_buf(),
+            given: first,
+            ring: file.path().to_path_buf(),
+            kept: kept.primary().0,
+        });
     }
+
     let (source, ring) = match (given, kept) {
         (_, Some((file, ring))) => (file.path().to_path_buf(), ring),
         (Some((path, ring)), None) => (path.to_path_buf(), ring),
         (None, None) => return Ok(None),
     };
-    Ok(Some(Loaded { source, ring }))
+    Ok(Some(Loaded {
+        source,
+        ring,
+        first,
+    }))
+}
+
+/// Whether `ring` has or had the key `id`. A configuration with that key first belongs to the same cluster,
+/// and has only missed a rotation.
+pub(super) fn knows(ring: &Keyring, id: KeyId) -> bool {
+    ring.key(id).is_some() || ring.has_removed(id)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The steps of a start that can fail. [`check`] runs them for a start that has yet to happen.
 
 pub(crate) mod check;
+mod discarded;
 mod error;
 mod listeners;
 pub(super) mod next;
@@ -18,7 +19,7 @@ use super::keyring::{self, KeyringError, Loaded, RingFile};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
-use crate::member::{Generation, Keyring, Metadata, NodeId};
+use crate::member::{Generation, KeyId, Keyring, Metadata, NodeId};
 use crate::node::StartError;
 
 /// Whether any address accepts writes.
@@ -80,18 +81,25 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
     let kept = dir.map(RingFile::of);
     let is_unrotated =
         |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
-    match keyring::read(given, kept.as_ref()) {
-        Err(KeyringError::Conflict { .. })
-            if kept.as_ref().is_some_and(is_unrotated)
-                && dir.is_some_and(SqliteStore::knows_no_member) =>
-        {
-            Ok((keyring::read(given, None)?, kept))
-        }
-        loaded => Ok((loaded?, None)),
+
+    let loaded = keyring::read(given, kept.as_ref());
+    let differs = match &loaded {
+        Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
+        Err(error) => matches!(error, KeyringError::Conflict { .. }),
+    };
+    if differs
+        && kept.as_ref().is_some_and(is_unrotated)
+        && dir.is_some_and(SqliteStore::knows_no_member)
+    {
+        return Ok((keyring::read(given, None)?, kept));
     }
+    Ok((loaded?, None))
 }
 
-pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
+/// Returns the keyring, and its [settled key](Loaded::settled_key).
+pub(super) fn load_keys(
+    settings: &AgentConfig,
+) -> Result<(Option<Keyring>, Option<KeyId>), RunError> {
     let (ring, obsolete) = choose_keys(settings)?;
     if let Some(file) = obsolete {
         let aside = file.path().with_extension("json.unused");
@@ -101,7 +109,8 @@ pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunEr
             "the key file replaces the saved keyring, which no known member uses"
         );
     }
-    Ok(ring.map(Loaded::announce))
+    let first = ring.as_ref().map(Loaded::settled_key);
+    Ok((ring.map(Loaded::announce), first))
 }
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the

@@ -116,10 +116,15 @@ fn reload(facts: &Facts) -> Option<Check> {
     })
 }
 
-/// Warns about a key file that would stop the next start. Since 0.5.0, agents list that as a problem.
+/// Warns about a key file that is unusable or out of date. Since 0.5.0, agents list that as a problem.
 fn key_file(facts: &Facts) -> Option<Check> {
     let mut problems = facts.problems.iter();
-    if problems.any(|problem| problem.kind() == Some(FindingKind::StartBlocked)) {
+    if problems.any(|problem| {
+        matches!(
+            problem.kind(),
+            Some(FindingKind::StartBlocked | FindingKind::KeyFileStale)
+        )
+    }) {
         return None;
     }
 

@@ -41,7 +41,8 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         | Kind::Evicted
         | Kind::StoreFailing => ("state", "state"),
         Kind::ReloadFailed => ("reload", "reload"),
-        Kind::StartBlocked => ("start", kind.as_str()),
+        Kind::StartBlocked | Kind::KeyFileStale => ("start", kind.as_str()),
+        Kind::DataDiscarded => ("data", kind.as_str()),
         Kind::AddressUnreachable | Kind::LoopbackAddress => ("address", "advertise"),
         Kind::DefinitionSkipped => ("definitions", "definitions"),
         Kind::JoinCommandFailing => ("join", kind.as_str()),

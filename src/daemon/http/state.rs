@@ -350,14 +350,14 @@ impl Process {
     }
 }
 
-/// A part of the agent that knows of one problem.
+/// A part of the agent that knows of problems.
 pub(crate) trait ProblemSource: Send + Sync {
-    fn problem(&self) -> Pending<Option<api::Finding>>;
+    fn problems(&self) -> Pending<Vec<api::Finding>>;
 }
 
 impl ProblemSource for watch::Receiver<Option<api::Finding>> {
-    fn problem(&self) -> Pending<Option<api::Finding>> {
-        Box::pin(std::future::ready(self.borrow().clone()))
+    fn problems(&self) -> Pending<Vec<api::Finding>> {
+        Box::pin(std::future::ready(Vec::from_iter(self.borrow().clone())))
     }
 }
 

@@ -19,7 +19,7 @@ pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError>
     with_text(path, |text| parse(path, text))
 }
 
-/// The problem with the file at `path` that would stop a start with the primary key `primary`.
+/// The problem with the file at `path`, if it is unusable or does not start with `primary`.
 #[cfg(feature = "daemon")]
 pub(in crate::daemon) fn start_problem(path: &Path, primary: KeyId) -> Option<String> {
     // Reading a pipe could block, and says nothing about the next start.
@@ -45,7 +45,13 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
         Err(error) => return Some(error.to_string()),
     };
     let kept = super::RingFile::of(data_dir?).read().ok()??;
-    outdated(path, &given, kept.primary().0)
+    let advice = outdated(path, &given, kept.primary().0)?;
+    match super::knows(&kept, given.primary().0) {
+        true => Some(advice),
+        false => Some(format!(
+            "{advice}. The difference would stop the next start"
+        )),
+    }
 }
 
 /// Advice for a file whose first key is not `primary`.
@@ -60,8 +66,9 @@ pub(in crate::daemon) fn outdated(path: &Path, given: &Keyring, primary: KeyId) 
     };
     (first != primary).then(|| {
         format!(
-            "{}: the first key is {first}, but the primary key is {primary}, which would stop the \
-             next start; put {primary} first in {place}",
+            "{}: the first key is {first}, but the primary key is {primary}, so one of them is out \
+             of date; put {primary} first in {place}, or, if the cluster uses {first}, restart without the \
+             saved keyring.json",
             path.display()
         )
     })

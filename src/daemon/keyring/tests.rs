@@ -145,13 +145,21 @@ fn different_primary_keys_are_an_error() {
         Some(ring.clone()),
         "the ring holds more than the file"
     );
-    assert_eq!(load(None, Some(&kept)).expect("a ring"), Some(ring));
-    let other = key_file(&dir, &lines(&[&new, &old]), 0o600);
+    assert_eq!(load(None, Some(&kept)).expect("a ring"), Some(ring.clone()));
+
+    let stale = key_file(&dir, &lines(&[&new, &old]), 0o600);
+    assert_eq!(
+        load(Some(&stale), Some(&kept)).expect("a known key"),
+        Some(ring)
+    );
+
+    let unknown = random_key();
+    let other = key_file(&dir, &lines(&[&unknown, &old]), 0o600);
     let error = load(Some(&other), Some(&kept))
         .expect_err("they differ")
         .to_string();
     for part in [
-        new.id().to_string(),
+        unknown.id().to_string(),
         old.id().to_string(),
         "keyring.json".into(),
         "put that key first".into(),

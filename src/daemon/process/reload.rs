@@ -24,6 +24,7 @@ use crate::daemon::settings::{AgentConfig, Settings, SettingsError, without_valu
 use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::{LogLevel, Metrics};
+use crate::member::KeyId;
 use crate::node::Node;
 
 /// A function that loads the settings again from their original sources.
@@ -94,9 +95,15 @@ pub(in crate::daemon) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever `inbox` has a request, starting from the current `settings`.
-    pub(in crate::daemon) async fn serve(mut self, mut settings: AgentConfig, mut inbox: Inbox) {
-        let mut keys = KeyFile::of(&settings, &self.node);
+    /// Reloads whenever `inbox` has a request, starting from the current `settings`. A key file that
+    /// starts with `first_key` causes no rotation.
+    pub(in crate::daemon) async fn serve(
+        mut self,
+        mut settings: AgentConfig,
+        first_key: Option<KeyId>,
+        mut inbox: Inbox,
+    ) {
+        let mut keys = KeyFile::of(&settings, first_key);
         loop {
             let reply = tokio::select! {
                 () = inbox.hangups.notified() => None,

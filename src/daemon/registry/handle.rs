@@ -119,7 +119,13 @@ impl Registry {
             definition.instance.id.clone(),
             keys::of_instance(&definition),
         );
-        let edit = self.edit(Kind::Addition, keys, move |state| {
+
+        let kind = match options.origin {
+            Some(Origin::Persistent) => Kind::Addition,
+            _ => Kind::Replacement,
+        };
+
+        let edit = self.edit(kind, keys, move |state| {
             state.may_register(&scopes, &definition)?;
             let old = state
                 .instances
@@ -288,7 +294,7 @@ impl Registry {
 
     async fn submit(&self, bytes: Option<usize>, edit: Edit) -> Result<Edited, RegistryError> {
         let mailbox = match edit.kind {
-            Kind::Addition => &self.additions,
+            Kind::Addition | Kind::Replacement => &self.additions,
             Kind::Update | Kind::Drain => &self.updates,
         };
         mailbox.ask(bytes, |reply| Request::Edit(edit, reply)).await

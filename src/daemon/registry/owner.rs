@@ -122,7 +122,11 @@ impl Owner {
 
         let needs_disk = self.saver.is_some()
             && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
-        let is_addition = edit.kind == Kind::Addition;
+        let is_addition = match edit.kind {
+            Kind::Addition => true,
+            Kind::Replacement => !next.adds_ttl_check_to(&self.state),
+            Kind::Update | Kind::Drain => false,
+        };
         if is_addition
             && needs_disk
             && let Some(saver) = &mut self.saver

@@ -195,6 +195,11 @@ impl State {
         self.unpublished.insert(Some(key.to_owned()));
     }
 
+    pub(super) fn adds_ttl_check_to(&self, before: &State) -> bool {
+        let mut checks = self.checks.iter();
+        checks.any(|(id, check)| check.is_ttl() && !before.checks.contains_key(id))
+    }
+
     /// Refuses growth beyond the budget. Files of earlier releases may exceed it already.
     pub(super) fn check_budget(&self, before: &State) -> Result<(), ServiceError> {
         let count = self.definitions_bytes();

@@ -1,4 +1,5 @@
-//! Lists whatever would stop the agent's next start as a problem.
+//! Lists the problems of the agent's files: whatever would stop its next start, a stale key file and
+//! discarded data.
 //!
 //! The check runs when the problems are read, so that it is current and costs an idle agent nothing.
 
@@ -9,10 +10,11 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::check::Running;
+use super::discarded;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::files::is_special;
 use crate::daemon::http::{Pending, ProblemSource};
-use crate::daemon::keyring::key_file;
+use crate::daemon::keyring::{RingFile, key_file};
 use crate::daemon::mutex::locked;
 use crate::daemon::settings::{AgentConfig, without_value};
 use crate::member::KeyId;
@@ -34,7 +36,7 @@ struct Parts {
     node: Node,
     /// The earliest time of the next check. It is locked during one.
     due: Arc<Mutex<Instant>>,
-    latest: std::sync::Mutex<Option<Finding>>,
+    latest: std::sync::Mutex<Vec<Finding>>,
 }
 
 impl NextStart {
@@ -44,7 +46,7 @@ impl NextStart {
             settings: settings.clone(),
             node: node.clone(),
             due: Arc::new(Instant::now().into()),
-            latest: None.into(),
+            latest: Vec::new().into(),
         }))
     }
 
@@ -68,7 +70,7 @@ impl NextStart {
 }
 
 impl ProblemSource for NextStart {
-    fn problem(&self) -> Pending<Option<Finding>> {
+    fn problems(&self) -> Pending<Vec<Finding>> {
         let this = self.clone();
         Box::pin(async move {
             let _ = timeout(WAIT_MAX, this.refresh()).await;
@@ -78,8 +80,8 @@ impl ProblemSource for NextStart {
 }
 
 impl Parts {
-    /// The reason why a start would fail, in the form `cause; remedy`.
-    fn obstacle(&self, primary: Option<KeyId>) -> Option<String> {
+    /// The problem that the next start would have, in the form `cause; remedy`.
+    fn obstacle(&self, primary: Option<KeyId>) -> Option<(FindingKind, String)> {
         // A pipe can be read only once, and says nothing about the next start.
         let has_pipe = |config: &AgentConfig| {
             config
@@ -93,33 +95,55 @@ impl Parts {
         let next = match (self.running.reread)() {
             Ok(next) if has_pipe(&next) => return None,
             Ok(next) => next,
-            Err(error) => return Some(error.to_string()),
+            Err(error) => return Some((FindingKind::StartBlocked, error.to_string())),
         };
         let check = match next.has_resources_of(&self.settings) {
             true => super::check::of_files(&next),
             false => self.running.check(&next),
         };
-        // Without a data directory, an old key does not stop the process, but keeps it from joining.
+
         let keys = next.key_file.as_deref().zip(primary);
-        let is_rotated = || check.is_err() || next.data_dir.is_none();
-        let outdated = keys
-            .filter(|_| is_rotated())
-            .and_then(|(file, id)| key_file::start_problem(file, id));
-        outdated.or(check.err().map(|error| error.to_string()))
+        let outdated = || keys.and_then(|(file, id)| key_file::start_problem(file, id));
+        let is_saved = next
+            .data_dir
+            .as_ref()
+            .is_some_and(|dir| RingFile::of(dir).path().exists());
+        Some(match check {
+            Err(error) => (FindingKind::StartBlocked, error.to_string()),
+            // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
+            Ok(()) if !is_saved => (FindingKind::StartBlocked, outdated()?),
+            Ok(()) => (FindingKind::KeyFileStale, outdated()?),
+        })
     }
 
-    fn record(&self, obstacle: Option<String>) {
-        let finding = obstacle.clone().map(|message| {
-            let title = "The agent's next start would fail";
-            let mut message = without_value(message);
-            if !message.contains("; ") {
-                message += "; run `rumord config check`, and correct what it names";
+    fn record(&self, obstacle: Option<(FindingKind, String)>) {
+        let mut all = Vec::new();
+        if let Some((kind, cause)) = obstacle {
+            let finding = describe(kind, cause.clone());
+            if kind == FindingKind::StartBlocked && !locked(&self.latest).contains(&finding) {
+                tracing::warn!("the next start would fail: {cause}");
             }
-            Finding::from_message(FindingKind::StartBlocked, title, &message)
-        });
-        let previous = std::mem::replace(&mut *locked(&self.latest), finding.clone());
-        if let Some(obstacle) = obstacle.filter(|_| previous != finding) {
-            tracing::warn!("the next start would fail: {obstacle}");
+            all.push(finding);
         }
+
+        all.extend(
+            self.settings
+                .data_dir
+                .iter()
+                .flat_map(|dir| discarded::find(dir)),
+        );
+        *locked(&self.latest) = all;
     }
+}
+
+fn describe(kind: FindingKind, cause: String) -> Finding {
+    let title = match kind {
+        FindingKind::KeyFileStale => "The key file does not start with the primary key",
+        _ => "The agent's next start would fail",
+    };
+    let mut message = without_value(cause);
+    if !message.contains("; ") {
+        message += "; run `rumord config check`, and correct what it names";
+    }
+    Finding::from_message(kind, title, &message)
 }

@@ -232,16 +232,16 @@ fn a_rotation_by_commands_alerts_until_the_key_files_follow() {
     });
     assert!(String::from_utf8_lossy(&used.stderr).contains("first in the key file of every host"));
     for agent in &agents {
-        let problem = await_problem(agent, "start-blocked", "next start").to_string();
+        let problem = await_problem(agent, "key-file-stale", "key file").to_string();
         assert!(
             problem.contains("first in the file") && !problem.contains(&new),
             "{problem}"
         );
     }
-    assert!(failed_checks(&agents[1]).contains("next start"));
-    recording.outage(&scrape(&agents), r#"alertname="RumordStartBlocked""#, 15);
+    assert!(failed_checks(&agents[1]).contains("out of date"));
+    recording.outage(&scrape(&agents), r#"alertname="RumordKeyFileStale""#, 15);
     key_file(&dir, "keys", &[&new, &old]);
-    await_absence(&agents, "start-blocked");
+    await_absence(&agents, "key-file-stale");
     recording.quiet(&scrape(&agents), 20);
     recording.verify();
 }

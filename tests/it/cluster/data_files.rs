@@ -9,6 +9,9 @@ use rusqlite::config::DbConfig;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::event_log::{head, user_events};
+use support::problems::{await_problem, has_problem};
+use support::recipes::{blocks, relocate};
+use support::tools::{self, clean};
 use support::{Agent, Answer, Dir, key_file, keygen, poll, unstartable};
 
 /// A data directory, with room beside it for a backup.
@@ -255,4 +258,89 @@ fn agent_restricts_its_own_files_at_startup() {
         let mode = fs::metadata(file).expect(file).permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{file}");
     }
+}
+
+#[test]
+fn a_discarded_file_is_a_problem_until_it_is_removed() {
+    let data = Data::new();
+    let mut agent = data.start();
+    fs::write(data.file("rumord.db.damaged-1700000000"), "").unwrap();
+    assert!(!has_problem(&agent, "data-discarded"));
+
+    for (name, loss) in [("rumord.db", "events"), ("services.json", "services")] {
+        agent.kill();
+        fs::write(data.file(name), "garbage").unwrap();
+        data.start().kill();
+
+        agent = data.start();
+        let problem = await_problem(&agent, "data-discarded", name);
+        assert!(problem["detail"].to_string().contains(loss), "{problem}");
+
+        let (_, pattern) = problem["remedy"]
+            .as_str()
+            .unwrap()
+            .split_once("remove ")
+            .unwrap();
+        fs::remove_file(pattern.trim_end_matches('*')).unwrap();
+        poll("the end of the problem", || {
+            (!has_problem(&agent, "data-discarded")).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_running_backup_stops_neither_a_start_nor_writes() {
+    let data = Data::new();
+    let mut agent = data.start();
+    send(&agent, "before");
+    let reader = data.connect();
+    reader.execute_batch("begin").unwrap();
+    reader
+        .query_row("select * from node", [], |_| Ok(()))
+        .unwrap();
+
+    send(&agent, "during");
+    agent.kill();
+    let agent = data.start();
+    send(&agent, "after");
+    assert_eq!(payloads(&agent), ["before", "during", "after"]);
+}
+
+#[test]
+#[ignore = "needs sqlite3"]
+fn the_backup_recipe_restores_a_lost_disk() {
+    tools::require("sqlite3");
+    let data = Data::new();
+    let run = |index: usize, argument: &str| {
+        let script = relocate(
+            &blocks("backup", "sh")[index],
+            "/var/lib/rumord",
+            &data.path,
+        );
+        let script = script
+            .replace("/var/backups", &data.dir.path(""))
+            .replace("systemctl", "true");
+        tools::run("sh", &["-es", argument], &script)
+    };
+
+    let mut agent = data.start();
+    clean(&run(0, ""));
+    send(&agent, "v1");
+    clean(&agent.command_line("tags set --persist role=db"));
+    agent.put("/v1/self/services/web?persist", r#"{"port": 80}"#);
+    let id = node_id(&agent);
+    let backup = clean(&run(0, ""));
+
+    agent.kill();
+    fs::remove_dir_all(&data.path).unwrap();
+    fs::create_dir(&data.path).unwrap();
+    assert!(!run(0, "").status.success() && !data.has_file("rumord.db"));
+
+    data.start().kill();
+    clean(&run(1, backup.trim()));
+
+    let agent = data.start();
+    assert_eq!((node_id(&agent), payloads(&agent)), (id, vec![json!("v1")]));
+    assert_eq!(agent.json("/v1/members/n1")["tags"]["role"], "db");
+    assert_eq!(agent.json("/v1/self/services/web")["port"], 80);
 }

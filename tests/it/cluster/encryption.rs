@@ -3,8 +3,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::kinds;
+use support::problems::await_problem;
 use support::tools::{clean, failed};
 use support::{
     Agent, Cluster, Dir, all_alive, count, key_file, keygen, member, own_address, poll, unstartable,
@@ -161,18 +163,71 @@ fn the_keys_of_a_running_cluster_are_rotated() {
         }
     }
 
-    // The outdated key file is refused. Without it, the stored keyring is used.
+    // Without a key file, the stored keyring is used.
     let (data, join) = (dir.path("n3"), agents[0].gossip.clone());
-    let mut n3 = agents.pop().unwrap();
-    n3.kill();
-    let flags = ["--data-dir", &data, "--join", &join];
-    let error = unstartable(&[&flags[..], &["--key-file", &file]].concat());
-    assert!(
-        error.contains("keyring.json") && error.contains(&old_id),
-        "{error}"
-    );
-    let n3 = Agent::start("n3", &flags);
+    agents[2].kill();
+    let n3 = Agent::start("n3", &["--data-dir", &data, "--join", &join]);
     all_alive([&agents[0], &agents[1], &n3]);
+}
+
+#[test]
+fn a_key_file_from_before_a_rotation_stops_no_start_and_undoes_nothing() {
+    let dir = Dir::new();
+    let [old, new] = [keygen(), keygen()];
+    let file = key_file(&dir, "keys", &[&old]);
+    let data = dir.path("data");
+    let flags = ["--key-file", &file, "--data-dir", &data];
+    let mut agent = Agent::start("n1", &flags);
+    clean(&agent.command(&["keys", "install", &new]));
+
+    for change in [["keys", "use", &new], ["keys", "remove", &old]] {
+        clean(&agent.command(&change));
+        let rotated = primary(&agent);
+        agent.kill();
+
+        agent = Agent::start("n1", &flags);
+        await_problem(&agent, "key-file-stale", "key file");
+        assert!(agent.command(&["reload"]).status.success());
+        assert_eq!(primary(&agent), rotated);
+    }
+
+    let _outdated = Agent::start("n2", &["--key-file", &file, "--join", &agent.gossip]);
+    poll("the refusal of the removed key", || {
+        let rejected = agent.metric("rumord_rejected_total", &[]);
+        (rejected > 0.0).then_some(())
+    });
+    assert_eq!(count(&agent.json("/v1/members"), "alive"), 1);
+    agent.kill();
+
+    key_file(&dir, "keys", &[&keygen(), &new]);
+    assert!(unstartable(&flags).contains("keyring.json"));
+    key_file(&dir, "keys", &[]);
+    assert!(unstartable(&flags).contains("contains 0 keys"));
+}
+
+#[test]
+fn a_reload_finishes_a_rotation_that_a_restart_has_interrupted() {
+    let cluster = Cluster::new(&[]).persistent().encrypted();
+    let mut agents: [Agent; 2] = cluster.start();
+    let new = keygen();
+    clean(&agents[0].command(&["keys", "install", &new]));
+    let before = primary(&agents[0]);
+
+    agents[0].signal(Signal::TERM);
+    agents[0].wait_for_end();
+    key_file(&cluster.dir, "keys", &[&new]);
+    cluster.restart(&mut agents, 0);
+    all_alive(&agents);
+    let problem = await_problem(&agents[0], "key-file-stale", "key file");
+    assert!(
+        problem["remedy"].to_string().contains("keyring.json"),
+        "{problem}"
+    );
+
+    poll("the rotation", || {
+        agents[0].command(&["reload"]);
+        (primary(&agents[1]) != before).then_some(())
+    });
 }
 
 /// hashicorp/serf#194, hashicorp/memberlist#11: a member that was down during a rotation could not

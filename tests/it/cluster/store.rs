@@ -94,7 +94,7 @@ fn a_restarted_agent_changes_no_primary_key_before_it_has_found_its_peers() {
     let old = std::fs::read_to_string(&file).unwrap();
     support::write_keys(&file, &[&key, old.trim()]);
     let error = refusal(&first, &["reload"]);
-    assert!(error.contains("would stop the next start"), "{error}");
+    assert!(error.contains("is out of date"), "{error}");
     support::write_keys(&file, &[old.trim()]);
 
     // A new member is no proof that the former ones are gone.

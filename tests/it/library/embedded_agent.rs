@@ -72,12 +72,12 @@ fn the_example_service_answers_queries_and_survives_a_restart() {
     runtime.block_on(second.shut_down()).unwrap();
     agent.wait_for("the leave", |table| count(table, "left") == 1);
 
-    let outdated = start(&runtime, &dir, "w2", &key, &[]).err();
+    let foreign = start(&runtime, &dir, "w2", &keygen(), &[]).err();
     assert!(
-        matches!(outdated, Some(OpenError::KeyConflict { .. })),
-        "{outdated:?}"
+        matches!(foreign, Some(OpenError::KeyConflict { .. })),
+        "{foreign:?}"
     );
-    let second = start(&runtime, &dir, "w2", &new_key, &[]).unwrap();
+    let second = start(&runtime, &dir, "w2", &key, &[]).unwrap();
     wait_for_alive(&second, 3);
     let after = second.agent.member("w2").unwrap();
     assert_eq!(after.node_id, before.node_id);

@@ -170,3 +170,44 @@ async fn a_scoped_token_is_enough_and_a_refusal_names_its_cause() {
         assert!(error.to_string().contains(cause), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn a_program_replaces_its_saved_predecessor_while_the_disk_is_full() {
+    let dir = support::disk::faulty();
+    let agent = support::disk::start_on(&dir, &[]);
+    for name in ["web", "drained"] {
+        drop(
+            client(&agent)
+                .register(ServiceInstance::new(name, 80))
+                .await
+                .unwrap(),
+        );
+    }
+    run(&agent, "service disable drained");
+
+    let fixed_check = |port: u16| format!(r#"{{"port": {port}, "checks": [{{"ttl": "1m"}}]}}"#);
+    agent.put("/v1/self/services/db?persist", &fixed_check(80));
+
+    dir.write("full", "");
+    // This client could not notice if the agent lost its change.
+    assert_eq!(
+        agent
+            .put("/v1/self/services/db", &fixed_check(81))
+            .unwrap()
+            .status,
+        503
+    );
+
+    for (name, is_routable) in [("web", true), ("drained", false)] {
+        let _successor = client(&agent)
+            .register(ServiceInstance::new(name, 81))
+            .await
+            .unwrap();
+        let instance = listed(&agent, name);
+        assert!(
+            instance["port"] == 81 && instance["routable"] == is_routable,
+            "{instance}"
+        );
+    }
+}

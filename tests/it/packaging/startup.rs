@@ -167,18 +167,16 @@ fn config_check_warns_about_a_key_file_from_before_a_rotation() {
     support::poll("a warning about the key file", || {
         let stderr = check(&dir, "", &own, &[]).stderr;
         String::from_utf8_lossy(&stderr)
-            .contains("would stop the next start")
+            .contains("is out of date")
             .then_some(())
     });
     let other = dir.write(
         "other.toml",
         &format!("key_file = '{keys}'\ndata_dir = '{data}'"),
     );
-    assert_result(
-        &check(&dir, "", &other, &[]),
-        0,
-        "would stop the next start",
-    );
+    assert_result(&check(&dir, "", &other, &[]), 0, "is out of date");
+    support::write_keys(&keys, &[&keygen()]);
+    assert_result(&check(&dir, "", &own, &[]), 0, "would stop the next start");
     support::write_keys(&keys, &[&new]);
     assert_result(&check(&dir, "", &own, &[]), 0, "");
 }

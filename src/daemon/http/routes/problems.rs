@@ -100,7 +100,7 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     #[cfg(feature = "daemon")]
     all.extend(app.process.credentials.expiry().finding());
     for source in &app.process.reported {
-        all.extend(source.problem().await);
+        all.extend(source.problems().await);
     }
 
     all.extend(of_members(app, snapshot).await);

@@ -25,11 +25,10 @@ pub(super) struct KeyFile {
 }
 
 impl KeyFile {
-    /// Records the state at startup, when the file's first key is the primary key.
-    pub(super) fn of(settings: &AgentConfig, node: &Node) -> Self {
+    pub(super) fn of(settings: &AgentConfig, first: Option<KeyId>) -> Self {
         KeyFile {
             path: settings.key_file.clone(),
-            first: node.snapshot().node.sealing.primary,
+            first,
         }
     }
 
@@ -48,11 +47,11 @@ impl KeyFile {
 
         let settings = settings.clone();
         let loaded = read_files("the keys", move || startup::load_keys(&settings)).await;
-        let Ok(Ok(Some(ring))) = loaded else {
+        let Ok(Ok((Some(ring), _))) = loaded else {
             return false;
         };
 
-        let is_replaced = node.replace_unshared_keyring(ring).await;
+        let is_replaced = ring.primary().0 == first && node.replace_unshared_keyring(ring).await;
         if is_replaced {
             tracing::warn!(primary = %first, "replaced the gossip keys, with which no member was reached");
             self.first = Some(first);
