@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{Generation, Incarnation, NodeName};
+use rumord::member::{Generation, Incarnation, NodeName, Status};
 use rumord::protocol::{Config, Event, EventKind, MemberEvent};
 use rumord::time::Instant;
 
@@ -217,19 +217,21 @@ impl Verdict<'_> {
             .collect()
     }
 
-    /// Whether the observer's latest event about `other` before the verdict was its death.
+    /// Whether the observer listed `other` as dead at the time of the verdict. A death that came with the table
+    /// of a join has no event, so the next change tells.
     fn holds_dead(&self, other: &Process) -> bool {
-        let earlier = self
+        let next_change = self
             .observer
             .events
             .iter()
-            .rev()
-            .filter(|(at, _)| *at < self.at);
-        let mut kinds = earlier.filter_map(|(_, event)| match event {
-            Event::Member(event) if event.member == other.name => Some(event.kind),
-            _ => None,
-        });
-        kinds.next() == Some(EventKind::MemberDead)
+            .find_map(|(at, event)| match event {
+                Event::Member(event) if *at >= self.at && event.member == other.name => {
+                    Some(event.from)
+                }
+                _ => None,
+            });
+        let status = next_change.unwrap_or_else(|| self.world.status(self.observer.id, other.id));
+        status == Some(Status::Dead)
     }
 
     /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.

@@ -5,6 +5,7 @@ use crate::protocol::ProbeOutcome;
 use crate::protocol::context::Punctuality;
 use crate::protocol::context::testing::{context, member};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::stats::Transport;
 use crate::wire::Message;
 
 /// Sends a ping and advances the time to its timeout.
