@@ -34,6 +34,7 @@
 //! ```
 
 mod agent;
+mod checks;
 mod client;
 mod credentials;
 mod registration;
@@ -51,6 +52,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use agent::{Agent, AgentError};
+pub use checks::AgentCheck;
 pub use client::AgentClient;
 pub use credentials::Credentials;
 pub use registration::{Registration, RegistrationOptions};

@@ -103,6 +103,13 @@ shared_with_followers! {
     }
 }
 
+impl CheckState<'_> {
+    /// The `output` of a TTL check that has not been renewed in time. Registered programs rely on this text.
+    pub(crate) const TTL_EXPIRED: &'static str = "TTL expired";
+    /// The start of the `id` of a registered program's TTL check.
+    pub(crate) const PROGRAM_PREFIX: &'static str = "application:";
+}
+
 impl ServiceInstance<'_> {
     /// The `doubt` of an instance that its agent's own leave has withdrawn.
     pub(crate) const LEAVING: &'static str = "leaving";

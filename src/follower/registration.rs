@@ -2,7 +2,7 @@
 //!
 //! Each registration gives its TTL check a random ID. A successor's registration replaces that check, so a
 //! process owns the instance exactly as long as its check exists. This also holds across restarts of the
-//! agent.
+//! agent. A replaced process takes the ID back from an owner whose TTL has expired, or whose checks keep failing.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::checks::{AgentCheck, millis};
 use super::client::{RETRY_PAUSE, escape, parse, random};
 use super::{AgentClient, AgentError};
 use crate::api;
@@ -26,6 +27,8 @@ const RENEWAL_PERIOD_MAX: Duration = Duration::from_secs(3);
 const RETRY_TIME: Duration = Duration::from_secs(10);
 /// The agent keeps no more of a check's output.
 const REASON_CHARS_MAX: usize = 4096;
+/// The time that an owner gets to renew an expired TTL. The agent may have been away instead of the owner.
+const OWNER_GRACE: Duration = RETRY_PAUSE.saturating_mul(4);
 
 /// The timeouts of a [`Registration`].
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +70,8 @@ impl RegistrationOptions {
 /// therefore takes it out of discovery with `rumord service disable`, and not by removing it.
 ///
 /// A later registration of the same ID takes the instance over. This one then changes nothing until the ID
-/// is free again.
+/// is free again, or the later one has failed: its TTL has expired, or its [`AgentCheck`]s have been critical for
+/// as long. Detecting that needs the scope `read`.
 ///
 /// Call [`deregister`](Self::deregister) before the program exits. Dropping the last clone only ends the
 /// renewals, like a crash.
@@ -80,10 +84,13 @@ struct Registrant {
     client: AgentClient,
     instance: ServiceInstance,
     options: RegistrationOptions,
+    checks: Vec<AgentCheck>,
     check_id: String,
     health: Health,
     reason: String,
     has_ended: bool,
+    /// The time since which another process has owned the ID with a critical [`AgentCheck`].
+    owner_failing_since: Option<Instant>,
 }
 
 /// The agent's copy of an instance that this process owns.
@@ -97,6 +104,8 @@ impl AgentClient {
     /// Registers `instance`, replacing any with the same ID. It starts as passing, unless it has another
     /// [health](ServiceInstance::with_health) or an operator has drained that ID. An agent with a data
     /// directory saves it.
+    ///
+    /// The checks in the definition of a replaced instance are removed, also if an operator wrote it.
     ///
     /// # Errors
     /// The agent refuses the instance or the credentials, or stays unavailable for 10 s.
@@ -114,14 +123,31 @@ impl AgentClient {
         instance: ServiceInstance,
         options: RegistrationOptions,
     ) -> Result<Registration, AgentError> {
+        self.register_checked(instance, options, Vec::new()).await
+    }
+
+    /// Like [`register_with`](Self::register_with), and has the agent run `checks` beside the TTL check. They
+    /// detect a crash sooner, and also a listener that hangs while the program runs. A new instance is critical
+    /// until they have passed.
+    ///
+    /// # Errors
+    /// As for [`register`](Self::register).
+    pub async fn register_checked(
+        &self,
+        instance: ServiceInstance,
+        options: RegistrationOptions,
+        checks: Vec<AgentCheck>,
+    ) -> Result<Registration, AgentError> {
         let worst = instance.checks.iter().max_by_key(|check| check.status);
         let registrant = Registrant {
             client: self.clone(),
             options,
-            check_id: format!("application:{:016x}", random()),
+            checks,
+            check_id: format!("{}{:016x}", api::CheckState::PROGRAM_PREFIX, random()),
             health: worst.map_or(Health::Passing, |check| check.status),
             reason: worst.map(|check| check.output.clone()).unwrap_or_default(),
             has_ended: false,
+            owner_failing_since: None,
             instance,
         };
         retry(|| registrant.register(None)).await?;
@@ -166,6 +192,7 @@ impl Registration {
     pub async fn deregister(&self) -> Result<(), AgentError> {
         let mut registrant = self.0.lock().await;
         registrant.has_ended = true;
+        registrant.checks.clear();
         registrant.health = Health::Critical;
         registrant.reason = "the program has stopped".into();
 
@@ -212,24 +239,54 @@ impl Registrant {
         self.client.send(request, Some(&report)).await.map(drop)
     }
 
-    async fn renew(&self) -> Result<(), AgentError> {
+    async fn renew(&mut self) -> Result<(), AgentError> {
+        let failing_since = self.owner_failing_since.take();
         match self.report().await {
-            Err(error) if error.has_status(StatusCode::NOT_FOUND) => self.restore().await,
+            Err(error) if error.has_status(StatusCode::NOT_FOUND) => {
+                self.restore(failing_since).await
+            }
             Ok(()) if self.health == Health::Critical => self.postpone_removal().await,
             outcome => outcome,
         }
     }
 
-    /// Registers the instance again, unless another process has its ID.
-    async fn restore(&self) -> Result<(), AgentError> {
+    /// Registers the instance again, unless another working process has its ID.
+    async fn restore(&mut self, failing_since: Option<Instant>) -> Result<(), AgentError> {
         let if_absent = (IF_NONE_MATCH, HeaderValue::from_static("*"));
-        match self.register(Some(if_absent)).await {
+        let is_taken = |error: &AgentError| error.has_status(StatusCode::PRECONDITION_FAILED);
+
+        let mut outcome = self.register(Some(if_absent)).await;
+        if outcome.as_ref().is_err_and(is_taken)
+            && let Some(etag) = self.find_failed_owner(failing_since).await
+        {
+            outcome = self.register(Some((IF_MATCH, etag))).await;
+        }
+
+        match outcome {
             Ok(()) => self.report().await,
-            Err(error) if error.has_status(StatusCode::PRECONDITION_FAILED) => {
-                Err(AgentError::Replaced)
-            }
+            Err(error) if is_taken(&error) => Err(AgentError::Replaced),
             Err(error) => Err(error),
         }
+    }
+
+    /// The ETag of the instance, if this process should take it from its owner.
+    async fn find_failed_owner(&mut self, failing_since: Option<Instant>) -> Option<HeaderValue> {
+        // A critical process would only keep a frozen owner out of discovery when that resumes.
+        if self.health == Health::Critical {
+            return None;
+        }
+
+        let (etag, checks) = self.read().await.ok()?;
+        if has_expired(&checks)? {
+            sleep(OWNER_GRACE).await;
+            let (etag, checks) = self.read().await.ok()?;
+            return has_expired(&checks)?.then_some(etag);
+        }
+
+        let is_failing = checks.iter().any(AgentCheck::is_failing);
+        let since = is_failing.then(|| failing_since.unwrap_or_else(Instant::now))?;
+        self.owner_failing_since = Some(since).filter(|since| since.elapsed() < self.options.ttl);
+        self.owner_failing_since.is_none().then_some(etag)
     }
 
     /// The agent also removes the instance of a running program that stays critical, which would end a
@@ -256,6 +313,14 @@ impl Registrant {
 
     /// Returns `None` if another process owns the instance.
     async fn find_own(&self) -> Result<Option<Owned>, AgentError> {
+        let (etag, checks) = self.read().await?;
+        let is_own = checks.iter().any(|check| check.id == self.check_id);
+        let is_drained = checks.iter().any(|check| check.kind == Check::DRAIN_KIND);
+        Ok(is_own.then_some(Owned { etag, is_drained }))
+    }
+
+    /// The ETag and the checks of the agent's instance with this ID.
+    async fn read(&self) -> Result<(HeaderValue, Vec<api::CheckState<'static>>), AgentError> {
         // The ETag is read first, so that it cannot be that of a later owner.
         let definition = self.client.send(Request::get(self.path()), None).await?;
         let etag = definition.headers().get(ETAG);
@@ -265,18 +330,10 @@ impl Registrant {
             .client
             .send(Request::get("/v1/self/checks"), None)
             .await?;
-        let checks: Vec<api::CheckState<'_>> = parse(&checks)?;
-        let Some(own) = checks.iter().find(|check| check.id == self.check_id) else {
-            return Ok(None);
-        };
-
-        let is_drain = |check: &api::CheckState<'_>| {
-            check.instance == own.instance && check.kind == Check::DRAIN_KIND
-        };
-        Ok(Some(Owned {
-            etag: etag.clone(),
-            is_drained: checks.iter().any(is_drain),
-        }))
+        let mut checks: Vec<api::CheckState<'_>> = parse(&checks)?;
+        let is_this = |id: &str| id.eq_ignore_ascii_case(&self.instance.id);
+        checks.retain(|check| check.instance.as_deref().is_some_and(is_this));
+        Ok((etag.clone(), checks))
     }
 
     fn path(&self) -> String {
@@ -284,8 +341,6 @@ impl Registrant {
     }
 
     fn definition(&self) -> Value {
-        let millis = |duration: Duration| format!("{}ms", duration.as_millis());
-
         // A drained instance awaits its program's return for as long as that takes.
         let deregister_after = (!self.has_ended).then_some(self.options.deregister_after);
         let check = json!({
@@ -296,6 +351,9 @@ impl Registrant {
             "deregister_after": deregister_after.map(millis),
         });
 
+        let others = self.checks.iter().map(AgentCheck::definition);
+        let checks = Vec::from_iter([check].into_iter().chain(others));
+
         let instance = &self.instance;
         let mut definition = json!({
             "name": instance.name,
@@ -304,7 +362,7 @@ impl Registrant {
             "weight": instance.weight,
             "tags": instance.tags,
             "meta": instance.meta,
-            "checks": [check],
+            "checks": checks,
         });
 
         // Older agents refuse this field.
@@ -315,11 +373,19 @@ impl Registrant {
     }
 }
 
+/// Whether the TTL of the registration among `checks` has expired. `None` if no program owns the instance.
+fn has_expired(checks: &[api::CheckState<'_>]) -> Option<bool> {
+    let ttl = checks
+        .iter()
+        .find(|check| check.id.starts_with(api::CheckState::PROGRAM_PREFIX))?;
+    Some(ttl.output == api::CheckState::TTL_EXPIRED)
+}
+
 /// Renews the registration until it ends or is dropped. Logs each change of the outcome.
 async fn keep_renewing(registrant: Weak<Mutex<Registrant>>, period: Duration) {
     let mut previous = Ok(());
     while let Some(shared) = registrant.upgrade() {
-        let registrant = shared.lock_owned().await;
+        let mut registrant = shared.lock_owned().await;
         if registrant.has_ended {
             return;
         }

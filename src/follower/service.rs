@@ -138,9 +138,14 @@ impl Poller {
             let next = format!("{path}&index={}", listing.index);
             let mut observation = observe(listing).map_err(AgentError::Response)?;
 
-            let is_empty = observation.candidates.is_empty();
+            let selection = self.feed.selection();
+            let is_empty = !observation
+                .candidates
+                .iter()
+                .any(|candidate| selection.accepts(&candidate.found.instance));
             recovery_end = recovery_end.filter(|&end| is_empty && Instant::now() < end);
             if recovery_end.is_some() {
+                observation.candidates.clear();
                 observation.coverage = Coverage::Only(BTreeSet::new());
             }
 

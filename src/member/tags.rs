@@ -23,6 +23,12 @@ pub(crate) fn split_tag(text: &str) -> (&str, &str) {
     text.split_once('=').unwrap_or((text, ""))
 }
 
+/// Whether `wanted` is the whole `tag` of an instance or its key, ignoring case.
+#[cfg(feature = "runtime")]
+pub(crate) fn matches_instance_tag(tag: &str, wanted: &str) -> bool {
+    tag.eq_ignore_ascii_case(wanted) || split_tag(tag).0.eq_ignore_ascii_case(wanted)
+}
+
 /// Formats a tag as `KEY=VALUE`, or as `KEY` if the value is empty.
 pub(crate) fn join_tag(key: &str, value: &str) -> String {
     match value {

@@ -64,8 +64,15 @@ impl Greeter {
         }
     }
 
+    /// Asserts that every call has succeeded at its first attempt.
     #[track_caller]
     fn assert_no_failure(&self) {
+        assert_eq!(self.lines_with("retrying after"), [""; 0]);
+        self.assert_no_failed_call();
+    }
+
+    #[track_caller]
+    fn assert_no_failed_call(&self) {
         for failure in ["http failed", "grpc failed"] {
             assert_eq!(self.lines_with(failure), [""; 0]);
         }
@@ -182,6 +189,64 @@ pub fn members_fail_no_request() {
 
         client.await_replies(&servers);
         assert_calls_fail_only_after_the_last_stop(&client, servers);
+    });
+}
+
+/// Kills a server, freezes one, and lets a new version crash. `start` takes a host, a number that is unique on
+/// it, and a role.
+fn assert_faults_fail_no_call(start: impl Fn(usize, u16, &str) -> Greeter) {
+    let mut servers = [0, 1, 2].map(|index| start(index, 0, "serve"));
+    let client = start(3, 0, "call");
+    client.await_replies(&servers);
+
+    // Longer than all attempts of a call.
+    let fault_time = Duration::from_secs(7);
+    servers[0].process.signal(Signal::KILL);
+    thread::sleep(fault_time);
+    servers[0] = start(0, 0, "serve");
+    client.await_replies(&servers);
+
+    servers[1].process.signal(Signal::STOP);
+    thread::sleep(fault_time);
+    servers[1].process.signal(Signal::CONT);
+    client.await_replies(&servers);
+
+    let new_version = start(2, 1, "serve 0.0.0.0:8081");
+    client.await_replies(std::slice::from_ref(&new_version));
+    new_version.process.signal(Signal::KILL);
+    thread::sleep(fault_time);
+    client.await_replies(&servers);
+
+    assert!(!client.lines_with("retrying after").is_empty());
+    client.assert_no_failed_call();
+}
+
+pub fn faulty_programs_beside_agents_fail_no_call() {
+    with_program(|program| {
+        let mut lab = Lab::new(4);
+        (0..4).for_each(|index| start_agent(&mut lab, index, &[]));
+        all_alive(&lab);
+        assert_faults_fail_no_call(|index, _, role| {
+            Greeter::start(
+                program,
+                &lab.hosts[index],
+                &format!("--agent {AGENT} {role}"),
+            )
+        });
+    });
+}
+
+pub fn faulty_members_fail_no_call() {
+    with_program(|program| {
+        let lab = Lab::new(4);
+        let seeds = format!("--join {} --join {}", v4(1), v4(2));
+        assert_faults_fail_no_call(|index, number, role| {
+            let flags = format!(
+                "--member m{index}-{number} --bind :{} {seeds} {role}",
+                7480 + number
+            );
+            Greeter::start(program, &lab.hosts[index], &flags)
+        });
     });
 }
 

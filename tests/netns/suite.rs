@@ -56,6 +56,8 @@ fn loaded_cases() -> Vec<Case> {
         sites::a_lossy_link_leaves_a_small_site_its_own_instances,
         greeter::programs_beside_agents_fail_no_request,
         greeter::members_fail_no_request,
+        greeter::faulty_programs_beside_agents_fail_no_call,
+        greeter::faulty_members_fail_no_call,
     ]);
     all.extend(scenario_files::cases());
     all

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rumord::follower::{AgentClient, Credentials, Registration};
+use rumord::follower::{AgentCheck, AgentClient, Credentials, Registration, RegistrationOptions};
 use rumord::node::AddressSpec;
 use rumord::{FollowedService, Node, Selection, ServiceInstance};
 
@@ -66,9 +66,16 @@ impl Cluster {
         }
     }
 
-    pub async fn offer(&self, instance: ServiceInstance) -> Result<Offer<'_>> {
+    /// An agent checks `health_url`. A member runs no checks, but its peers notice when it stops.
+    pub async fn offer(&self, instance: ServiceInstance, health_url: String) -> Result<Offer<'_>> {
         match self {
-            Cluster::Agent(agent) => Ok(Offer::Agent(agent.register(instance).await?)),
+            Cluster::Agent(agent) => {
+                let checks = vec![AgentCheck::http(health_url)];
+                let registration = agent
+                    .register_checked(instance, RegistrationOptions::default(), checks)
+                    .await?;
+                Ok(Offer::Agent(registration))
+            }
             Cluster::Member(node) => {
                 let id = instance.id.clone();
                 node.register_instance(instance).await?;

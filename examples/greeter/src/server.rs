@@ -38,7 +38,9 @@ pub async fn run(
     let server = axum::serve(listener, routes()).with_graceful_shutdown(async { _ = closed.await });
     let server = tokio::spawn(server.into_future());
 
-    let offer = cluster.offer(instance_at(address)).await?;
+    let offer = cluster
+        .offer(instance_at(address), health_url(address))
+        .await?;
     println!("serving at {address}");
     stop.await;
 
@@ -71,9 +73,17 @@ fn instance_at(address: SocketAddr) -> ServiceInstance {
     }
 }
 
+fn health_url(address: SocketAddr) -> String {
+    match address.ip().is_unspecified() {
+        true => format!("http://127.0.0.1:{}/health", address.port()),
+        false => format!("http://{address}/health"),
+    }
+}
+
 fn routes() -> axum::Router {
     let grpc = Routes::new(GreeterServer::new(Handler)).into_axum_router();
     grpc.route("/greet/{name}", get(|Path(name)| greet(name)))
+        .route("/health", get("ok"))
 }
 
 async fn greet(name: String) -> String {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::state::{LocalCheck, State};
+use super::state::{LocalCheck, Origin, State, target_digest};
+use crate::api::CheckState;
 
 /// Receives each change of a client, with the name of the service concerned.
 pub(crate) type Author = Arc<dyn Fn(Option<&str>, &str) + Send + Sync>;
@@ -74,6 +75,38 @@ fn report_checks(old: &State, new: &State, author: &Author) {
         .filter(|(id, _)| !new.checks.contains_key(*id))
     {
         report("removed", id, check);
+    }
+}
+
+/// Logs the checks that a registration of the instance `key` has dropped, because its client may not know of
+/// them. A program replaces its own TTL check at every start, and may change its other checks.
+pub(super) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
+    let Some(local) = new.instances.get(key) else {
+        return;
+    };
+
+    // A TTL check has no target, and its client knows it by its ID.
+    let identity = |id: &String, check: &LocalCheck| {
+        (
+            target_digest(&check.definition),
+            check.is_ttl().then(|| id.clone()),
+        )
+    };
+    let is_of_instance = |(_, check): &(&String, &LocalCheck)| check.belongs_to(key);
+    let kept = new.checks.iter().filter(is_of_instance);
+    let kept = Vec::from_iter(kept.map(|(id, check)| identity(id, check)));
+
+    for (id, check) in old.checks.iter().filter(is_of_instance) {
+        let is_updated = check.origin != Origin::Settings
+            && (new.checks.contains_key(id) || id.starts_with(CheckState::PROGRAM_PREFIX));
+        if !is_updated && !kept.contains(&identity(id, check)) {
+            tracing::warn!(
+                instance = local.instance.id,
+                check = id,
+                "a registration has removed a health check of the instance that it replaces; to keep the \
+                 check, include it in the registration"
+            );
+        }
     }
 }
 

@@ -197,6 +197,9 @@ impl Owner {
             described.outcome = MetadataOutcome::Changed;
         }
         next.mark_published();
+        if let Some(key) = &subject {
+            changes::warn_of_lost_checks(&self.state, &next, key);
+        }
         if let Some(author) = &edit.author {
             changes::report(&self.state, &next, author);
         }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::damping::Damper;
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
+use crate::api::CheckState;
 use crate::daemon::checks::{Check, Kind, Outcome};
 use crate::daemon::digest::{self, Sum};
 use crate::member::{self, Health, ServiceChange, ServiceError, ServiceInstance, ServiceSet, Tags};
@@ -379,7 +380,7 @@ impl State {
         let mut removed = BTreeSet::new();
         for (id, check) in &mut self.checks {
             if check.expires.take_if(|expires| *expires <= now).is_some() {
-                check.set(id, Health::Critical, "TTL expired".into());
+                check.set(id, Health::Critical, CheckState::TTL_EXPIRED.into());
                 self.unpublished.insert(check.service.clone());
                 changed = true;
             }
@@ -509,7 +510,7 @@ impl LocalCheck {
         self.registrations += 1;
     }
 
-    fn belongs_to(&self, key: &str) -> bool {
+    pub(super) fn belongs_to(&self, key: &str) -> bool {
         self.service.as_deref() == Some(key)
     }
 

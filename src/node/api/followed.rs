@@ -53,6 +53,8 @@ struct Shared {
     list: ArcSwap<List>,
     /// The position of the next pick within the total weight, as a fraction of 2^64.
     position: AtomicU64,
+    /// The same for retries. In one sequence, the failed pick would decide which instance gets the retry.
+    retry_position: AtomicU64,
 }
 
 #[derive(Clone, Default, PartialEq, Debug)]
@@ -79,12 +81,33 @@ impl FollowedService {
         let list = self.shared.list.load();
         let total = *list.cumulative_weights.last()?;
 
-        let position = self.shared.position.fetch_add(STRIDE, Ordering::Relaxed);
-        let point = (u128::from(position) * u128::from(total)) >> u64::BITS;
-        let index = list
-            .cumulative_weights
-            .partition_point(|&sum| u128::from(sum) <= point);
+        let point = next_point(&self.shared.position, total);
+        let index = list.cumulative_weights.partition_point(|&sum| sum <= point);
         list.instances.get(index).cloned()
+    }
+
+    /// Like [`pick`](Self::pick), for a retry. Returns `None` if all instances in the list have been `tried`.
+    /// With [`nearby`](Selection::nearby), the list has only the nearby ones.
+    ///
+    /// Retry only calls that are safe to repeat, because a failed call may have had its effect.
+    #[must_use]
+    pub fn pick_except(
+        &self,
+        tried: &[Arc<DiscoveredInstance>],
+    ) -> Option<Arc<DiscoveredInstance>> {
+        if tried.is_empty() {
+            return self.pick();
+        }
+
+        let list = self.shared.list.load();
+        let is_new =
+            |found: &&Arc<DiscoveredInstance>| !tried.iter().any(|old| is_same_target(old, found));
+        let left = Vec::from_iter(list.instances.iter().filter(is_new));
+
+        let sums = cumulative_weights(left.iter().map(|found| found.weight()));
+        let point = next_point(&self.shared.retry_position, *sums.last()?);
+        left.get(sums.partition_point(|&sum| sum <= point))
+            .map(|&found| Arc::clone(found))
     }
 
     /// Whether the list reflects the whole cluster. If not, it is still the best one to use.
@@ -134,6 +157,7 @@ impl Feed {
         let shared = Shared {
             list: ArcSwap::default(),
             position: AtomicU64::new(seed),
+            retry_position: AtomicU64::new(seed),
         };
         Feed {
             tracker: Tracker::new(selection.clone()),
@@ -168,7 +192,9 @@ impl Feed {
         };
 
         self.publish(List {
-            cumulative_weights: cumulative_weights(&instances),
+            cumulative_weights: cumulative_weights(
+                instances.iter().map(DiscoveredInstance::weight),
+            ),
             instances: instances.into_iter().map(Arc::new).collect(),
             stale_reason: stale_reason.map(Into::into),
         });
@@ -202,18 +228,28 @@ impl Drop for Feed {
     }
 }
 
-fn cumulative_weights(instances: &[DiscoveredInstance]) -> Vec<u64> {
-    let are_all_zero = instances.iter().all(|found| found.weight() == 0);
+fn cumulative_weights(weights: impl Iterator<Item = u16> + Clone) -> Vec<u64> {
+    let are_all_zero = weights.clone().all(|weight| weight == 0);
     let mut sum = 0;
-    let sums = instances.iter().map(|found| {
-        sum += if are_all_zero {
-            1
-        } else {
-            u64::from(found.weight())
-        };
+    let sums = weights.map(|weight| {
+        sum += if are_all_zero { 1 } else { u64::from(weight) };
         sum
     });
     sums.collect()
+}
+
+/// Advances `position`, and scales it to a number below `total`.
+fn next_point(position: &AtomicU64, total: u64) -> u64 {
+    let fraction = position.fetch_add(STRIDE, Ordering::Relaxed);
+    ((u128::from(fraction) * u128::from(total)) >> u64::BITS) as u64
+}
+
+/// Whether the two are one instance at one address, whatever has happened to its health or its tags.
+fn is_same_target(one: &DiscoveredInstance, other: &DiscoveredInstance) -> bool {
+    one.member == other.member
+        && one.instance.id == other.instance.id
+        && one.instance.address == other.instance.address
+        && one.instance.port == other.instance.port
 }
 
 /// # Calling services

@@ -107,6 +107,7 @@ impl Selection {
 
     /// The `candidates` that receive traffic.
     pub(crate) fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<DiscoveredInstance> {
+        candidates.retain(|candidate| self.accepts(&candidate.found.instance));
         Tier::select(&mut candidates, |candidate| match candidate.tier {
             Tier::Suspect if self.keep_suspects => Some(Tier::Confirmed),
             tier => Some(tier),

@@ -19,6 +19,8 @@ use crate::member::{
 pub struct Selection {
     pub(crate) tags: Vec<(String, String)>,
     service: Option<String>,
+    instance_tags: Vec<String>,
+    instance_meta: Vec<(String, String)>,
     pub(super) keep_suspects: bool,
     pub(crate) nearby: Option<Nearby>,
     /// Whether instances without a socket address are left out.
@@ -32,7 +34,8 @@ impl Selection {
         Self::default()
     }
 
-    /// Requires the member tag `key` to equal `value`. Service tags are not considered.
+    /// Requires the member tag `key` to equal `value`. For the tags of a service instance, use
+    /// [`with_instance_tag`](Self::with_instance_tag).
     #[must_use]
     pub fn with_tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags.push((key.into(), value.into()));
@@ -44,6 +47,22 @@ impl Selection {
     #[must_use]
     pub fn with_service(mut self, name: impl Into<String>) -> Self {
         self.service = Some(name.into());
+        self
+    }
+
+    /// Requires the instance of the [selected service](Self::with_service) to have `tag`, ignoring case.
+    /// `v=2` matches that whole tag, and `v` also matches `v` with any value. Without a service, nothing matches.
+    #[must_use]
+    pub fn with_instance_tag(mut self, tag: impl Into<String>) -> Self {
+        self.instance_tags.push(tag.into());
+        self
+    }
+
+    /// Requires the metadata entry `key` of the [selected service](Self::with_service)'s instance to equal
+    /// `value`. Without a service, nothing matches.
+    #[must_use]
+    pub fn with_instance_meta(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.instance_meta.push((key.into(), value.into()));
         self
     }
 
@@ -99,10 +118,33 @@ impl Selection {
     /// Whether a member of these tags and services fulfils every condition.
     #[must_use]
     pub fn fits(&self, tags: &Tags, services: &[Service]) -> bool {
-        self.has_tags(tags)
-            && self
+        if !self.has_tags(tags) {
+            return false;
+        }
+        if self.instance_tags.is_empty() && self.instance_meta.is_empty() {
+            return self
                 .service()
-                .is_none_or(|name| serves(tags, services, name))
+                .is_none_or(|name| serves(tags, services, name));
+        }
+        self.first_instance(&ServiceSet::decode(tags, services))
+            .is_some()
+    }
+
+    /// Whether `instance` has the required tags and metadata.
+    pub(crate) fn accepts(&self, instance: &ServiceInstance) -> bool {
+        let has_tag = |wanted: &String| {
+            instance
+                .tags
+                .iter()
+                .any(|tag| tags::matches_instance_tag(tag, wanted))
+        };
+        let has_meta = |(key, value): &(String, String)| instance.meta.get(key) == Some(value);
+        self.instance_tags.iter().all(has_tag) && self.instance_meta.iter().all(has_meta)
+    }
+
+    fn first_instance<'a>(&'a self, set: &'a ServiceSet) -> Option<&'a ServiceInstance> {
+        set.serving(self.service()?)
+            .find(|instance| self.accepts(instance))
     }
 
     pub(super) fn has_tags(&self, tags: &Tags) -> bool {
@@ -116,9 +158,7 @@ impl Selection {
     #[must_use]
     pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
         let set = self.service().map(|_| ServiceSet::decode(tags, services));
-        let instance = self
-            .service()
-            .and_then(|name| set.as_ref()?.serving(name).next());
+        let instance = set.as_ref().and_then(|set| self.first_instance(set));
         Self::place_instance(name, tags, instance)
     }
 

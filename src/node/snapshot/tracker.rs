@@ -47,7 +47,11 @@ impl Tracker {
 
     /// Whether the instances that receive traffic are in doubt.
     pub(crate) fn offers_doubtful(&self) -> bool {
-        self.candidates.iter().map(|candidate| candidate.tier).min() == Some(Tier::InDoubt)
+        let selected = self
+            .candidates
+            .iter()
+            .filter(|candidate| self.selection.accepts(&candidate.found.instance));
+        selected.map(|candidate| candidate.tier).min() == Some(Tier::InDoubt)
     }
 
     /// Returns the instances that should receive traffic after `observation`, sorted by member.

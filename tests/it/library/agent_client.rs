@@ -51,6 +51,8 @@ async fn selections_give_the_same_instances_as_the_member_table() {
         (web().nearby(), &[1]),
         (web().nearby_at_least(2), &[1, 2]),
         (web().with_tag("team", "a&b"), &[2]),
+        (web().with_instance_tag("Primary").nearby(), &[4]),
+        (web().with_instance_meta("v", "2"), &[4]),
     ] {
         let service = client(&agents[0]).follow_service(&selection);
         await_ports(&service, wanted).await;

@@ -236,3 +236,73 @@ async fn a_selection_without_a_service_is_explained() {
     let reason = node.follow_service(&Selection::all()).stale_reason();
     assert!(reason.unwrap().contains("with_service"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn retries_spread_over_the_instances_that_were_not_tried() {
+    let network = TestNetwork::new(1);
+    let (_client, service, backends) = start(&network).await;
+
+    let mut retries = [0; 3];
+    for first in (0..900)
+        .filter_map(|_| service.pick())
+        .filter(|found| found.instance.port == 1)
+    {
+        retries[usize::from(service.pick_except(&[first]).unwrap().instance.port) - 1] += 1;
+    }
+    assert!(matches!(retries, [0, 140..160, 140..160]), "{retries:?}");
+
+    // A change of health makes no new instance, but another port does.
+    let tried = service.instances();
+    backends[0]
+        .set_health("web", Health::Warning, "slow")
+        .await
+        .unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(service.pick_except(&tried), None);
+
+    backends[0]
+        .register_instance(ServiceInstance::new("web", 9))
+        .await
+        .unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(service.pick_except(&tried).unwrap().instance.port, 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_selection_finds_an_instance_by_its_own_tags_and_metadata() {
+    let network = TestNetwork::new(1);
+    let (client, _, backends) = start(&network).await;
+    let canary = ServiceInstance::new("web", 9)
+        .with_id("next")
+        .with_tag("canary")
+        .with_tag("v=2")
+        .with_meta("build", "7");
+    backends[1].register_instance(canary).await.unwrap();
+    backends[2].set_tag("canary", "").await.unwrap();
+    sleep(MINUTE).await;
+
+    for (selection, wanted) in [
+        (web().with_instance_tag("canary"), &[9][..]),
+        (
+            web()
+                .with_instance_tag("v")
+                .with_instance_meta("build", "7"),
+            &[9],
+        ),
+        (
+            web().with_instance_tag("canary").with_instance_tag("v=3"),
+            &[],
+        ),
+        (web().with_instance_meta("build", "8"), &[]),
+        (Selection::all().with_instance_tag("canary"), &[]),
+    ] {
+        assert_eq!(ports(&client.follow_service(&selection)), wanted);
+        assert_eq!(client.ring(&selection).len(), wanted.len());
+    }
+
+    // Other instances of the service do not displace a suspect canary.
+    let service = client.follow_service(&web().with_instance_tag("canary"));
+    network.crash(&backends[1]).await;
+    assert_stays(&service, &[9], Duration::from_secs(4)).await;
+    await_ports(&service, &[]).await;
+}

@@ -1,8 +1,11 @@
 //! Instances that a program registers with a real agent.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
-use rumord::follower::{AgentClient, AgentError, Credentials, Registration, RegistrationOptions};
+use rumord::follower::{
+    AgentCheck, AgentClient, AgentError, Credentials, Registration, RegistrationOptions,
+};
 use rumord::{Health, ServiceInstance};
 use serde_json::Value;
 use support::{Agent, Cluster, Dir, poll};
@@ -210,4 +213,146 @@ async fn a_program_replaces_its_saved_predecessor_while_the_disk_is_full() {
             "{instance}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_process_takes_its_id_back_from_a_frozen_successor_and_keeps_it() {
+    let agent = Agent::start("n1", &[]);
+    let old = register(&agent).await;
+
+    // The successor's renewals run only while its runtime does.
+    let frozen = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let options = RegistrationOptions::default().ttl(Duration::from_secs(1));
+    tokio::task::block_in_place(|| {
+        let registering = async {
+            client(&agent)
+                .register_with(ServiceInstance::new("web", 81), options)
+                .await
+        };
+        let new = frozen.block_on(registering).unwrap();
+        run(&agent, "service disable web");
+
+        poll("the old process", || {
+            (listed(&agent, "web")["port"] == 80).then_some(())
+        });
+        let report = frozen.block_on(new.set_health(Health::Passing, ""));
+        assert_eq!(report, Err(AgentError::Replaced));
+    });
+    frozen.shutdown_background();
+
+    old.set_health(Health::Passing, "").await.unwrap();
+    assert_eq!(listed(&agent, "web")["drained"], true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_running_successor_keeps_the_id_while_it_is_critical_or_its_agent_is_away() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agents: [Agent; 1] = cluster.start();
+    let old = register(&agents[0]).await;
+    let options = RegistrationOptions::default().ttl(Duration::from_secs(3));
+    let starting = ServiceInstance::new("web", 81).with_health(Health::Critical, "starting");
+    let _new = client(&agents[0])
+        .register_with(starting, options)
+        .await
+        .unwrap();
+    assert_eq!(
+        old.set_health(Health::Passing, "").await,
+        Err(AgentError::Replaced)
+    );
+
+    agents[0].kill();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    cluster.restart(&mut agents, 0);
+    assert_eq!(
+        old.set_health(Health::Passing, "").await,
+        Err(AgentError::Replaced)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_id_goes_to_the_process_whose_listener_works() {
+    let agent = Agent::start("n1", &[]);
+    let client = client(&agent);
+    let start = |port, target: String| {
+        let options = RegistrationOptions::default().ttl(Duration::from_secs(3));
+        let checks = vec![AgentCheck::tcp(target).fall(2)];
+        client.register_checked(ServiceInstance::new("web", port), options, checks)
+    };
+
+    let _working = start(80, agent.http.to_string()).await.unwrap();
+    let broken = start(81, support::NOBODY.to_string()).await.unwrap();
+
+    poll("the working process", || {
+        let instance = listed(&agent, "web");
+        (instance["port"] == 80 && instance["health"] == "passing").then_some(())
+    });
+    let report = broken.set_health(Health::Passing, "").await;
+    assert_eq!(report, Err(AgentError::Replaced));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_agent_runs_the_checks_of_a_registration() {
+    let agent = Agent::start("n1", &[]);
+    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = hanging.local_addr().unwrap().to_string();
+
+    for (name, check, status) in [
+        (
+            "serving",
+            AgentCheck::http(format!("http://{}/v1/self", agent.http)),
+            "passing",
+        ),
+        ("tcp", AgentCheck::tcp(&address), "passing"),
+        (
+            "http",
+            AgentCheck::http(format!("http://{address}/")),
+            "critical",
+        ),
+        ("grpc", AgentCheck::grpc(&address), "critical"),
+    ] {
+        let instance = ServiceInstance::new(name, 80);
+        let _registration = client(&agent)
+            .register_checked(instance, RegistrationOptions::default(), vec![check])
+            .await
+            .unwrap();
+        poll(name, || {
+            let instance = listed(&agent, name);
+            let has_run =
+                status == "passing" || instance["checks"][1]["output"].as_str()?.contains("2s");
+            (has_run && instance["health"] == status).then_some(())
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_agent_warns_only_when_a_registration_removes_an_operators_check() {
+    let dir = Dir::new();
+    let target = support::NOBODY.to_string();
+    let services = ["web", "kept"].map(|name| {
+        format!("[[service]]\nname = '{name}'\nport = 80\ncheck = {{tcp = '{target}'}}\n")
+    });
+    let wrapper = ["sh", "-c", r#"exec "$@" 2>"$0""#, &dir.path("log")];
+    let flags = ["--config", &dir.write("rumord.toml", &services.concat())];
+    let mut agent = support::Starting::spawn_by(&wrapper, "n1", &flags).ready();
+
+    let instance = ServiceInstance::new("kept", 80);
+    let checks = vec![AgentCheck::tcp(target)];
+    let _kept = client(&agent)
+        .register_checked(instance, RegistrationOptions::default(), checks)
+        .await
+        .unwrap();
+    drop(register(&agent).await);
+    register(&agent).await.deregister().await.unwrap();
+    run(&agent, "leave");
+    agent.wait_for_end();
+
+    let log = std::fs::read_to_string(dir.path("log")).unwrap();
+    assert_eq!(
+        log.matches("has removed a health check").count(),
+        1,
+        "{log}"
+    );
 }

@@ -25,6 +25,7 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
+use crate::member::tags::matches_instance_tag;
 use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
 use crate::node::Tier;
 
@@ -224,10 +225,9 @@ impl Selection {
 
     fn matches(&self, one: &Instance<'_>) -> bool {
         let has = |wanted: &String| {
-            let service = one.service();
-            let tags = service.tags();
-            let keys = service.tag_pairs().map(|(key, _)| key);
-            tags.chain(keys).any(|tag| tag.eq_ignore_ascii_case(wanted))
+            one.service()
+                .tags()
+                .any(|tag| matches_instance_tag(tag, wanted))
         };
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
     }
