@@ -191,7 +191,7 @@ impl Verdict<'_> {
     }
 
     /// The other processes that have run recently. Only those have an address that still run, that could
-    /// meet the observer before the suspicion, and that it does not hold dead.
+    /// meet the observer before the suspicion, and that it lists as active.
     fn relays(&self) -> Vec<Option<SocketAddr>> {
         let since = self.at.before(evidence_time(&self.observer.config));
         let others = self.world.processes().filter(|it| {
@@ -210,16 +210,17 @@ impl Verdict<'_> {
             };
             earlier.filter(is_open).nth(MEETING_SAMPLES).is_some()
         };
-        let is_usable =
-            |relay: &Process| relay.ended_at.is_none() && has_met(relay) && !self.holds_dead(relay);
+        let is_usable = |relay: &Process| {
+            relay.ended_at.is_none() && has_met(relay) && self.lists_active(relay)
+        };
         others
             .map(|it| is_usable(it).then_some(it.address))
             .collect()
     }
 
-    /// Whether the observer listed `other` as dead at the time of the verdict. A death that came with the table
+    /// Whether the observer listed `other` as active at the time of the verdict. A death that came with the table
     /// of a join has no event, so the next change tells.
-    fn holds_dead(&self, other: &Process) -> bool {
+    fn lists_active(&self, other: &Process) -> bool {
         let next_change = self
             .observer
             .events
@@ -231,7 +232,7 @@ impl Verdict<'_> {
                 _ => None,
             });
         let status = next_change.unwrap_or_else(|| self.world.status(self.observer.id, other.id));
-        status == Some(Status::Dead)
+        status.is_some_and(Status::is_active)
     }
 
     /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.
