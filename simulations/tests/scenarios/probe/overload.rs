@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Config, EventKind};
+use rumord::protocol::{Config, Direction, EventKind, Transport};
 use rumord::situation;
 use rumord::time::Instant;
+use rumord::wire::MessageKind;
 use rumord_sim::engine::world::CpuId;
 use rumord_sim::net::bottleneck::Bottleneck;
 use rumord_sim::{Hosts, Latency, Lateness, Link, Options, ProcessId, Start, World};
@@ -122,21 +123,32 @@ fn traffic_returns_to_idle_after_link_congestion() {
     }
 }
 
-/// Acks over TCP start syncs only with members that are taken to need TCP.
 #[test]
-fn overload_is_not_taken_for_a_firewall() {
-    for is_cpu_slow in [true, false] {
-        let (mut world, nodes) = cluster(1, MEMBERS);
-        if is_cpu_slow {
-            let cpu = share_cpu(&mut world, &nodes);
-            world.set_message_cost(cpu, MESSAGE_COST * 10);
-        } else {
-            limit_network(&mut world, 2);
-        }
+fn cpu_overload_is_not_taken_for_a_firewall() {
+    let (mut world, nodes) = cluster(1, MEMBERS);
+    let cpu = share_cpu(&mut world, &nodes);
+    world.set_message_cost(cpu, MESSAGE_COST * 10);
 
-        let ((), situations) = situation::record(|| world.run_for(seconds(60.0)));
-        assert!(!situations.contains("member-needs-tcp"), "{is_cpu_slow}");
-    }
+    let ((), situations) = situation::record(|| world.run_for(seconds(60.0)));
+    assert!(!situations.contains("member-needs-tcp"));
+}
+
+/// This link drops most datagrams and passes TCP, so it looks like a firewall until a node backs off.
+#[test]
+fn link_congestion_starts_no_syncs_over_tcp() {
+    let (mut world, _) = cluster(1, MEMBERS);
+    limit_network(&mut world, 2);
+    world.run_for(seconds(60.0));
+
+    let sent = |kind| {
+        world.total(|stats| {
+            stats
+                .messages
+                .get((Direction::Sent, kind, Transport::Stream))
+        })
+    };
+    assert!(sent(MessageKind::Ack) > 0);
+    assert_eq!(sent(MessageKind::Digest), 0);
 }
 
 #[test]
