@@ -542,11 +542,12 @@ impl Membership {
     pub(super) fn takeover_delay(&self, cx: &mut Context, member: NameHash) -> Duration {
         let jitter = cx.rngs.watches.random_range(0.0..1.0);
         let period = cx.config.probe_period;
+        let tolerance = self.tolerance(cx, member);
         if cx.has_exited(member) {
             // An exit is rarely refuted, so there is no hurry.
-            self.tolerance(cx, member).mul_f64(1.0 + jitter) + 2 * period
+            tolerance.mul_f64(1.0 + jitter) + 2 * period
         } else {
-            cx.config.pause_tolerance + period.mul_f64(2.0 - jitter / 2.0)
+            tolerance + period.mul_f64(2.0 - jitter / 2.0)
         }
     }
 

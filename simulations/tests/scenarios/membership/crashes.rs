@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::member::Status;
-use rumord::protocol::{Config, EventKind, Schedule};
+use rumord::protocol::{Config, EventKind, Schedule, SuspicionOutcome};
 use rumord::time::Instant;
 use rumord_sim::experiments::compare::measure::Protocol;
 use rumord_sim::experiments::interval::{Anomaly, Experiment, interval};
@@ -383,4 +383,52 @@ fn others_cover_for_stalled_observers() {
         let latest = Config::lan().pause_tolerance + Duration::from_millis(1200);
         assert!(declared <= latest.as_secs_f64(), "seed {seed}: {declared}");
     }
+}
+
+/// A cluster whose first member has survived a false death, which doubles its pause tolerance.
+fn after_a_false_death(count: usize) -> (World, ProcessId) {
+    let (mut world, nodes) = settled(1, count);
+    world.pause(nodes[0], seconds(8.0));
+    world.run_for(seconds(7.9));
+    assert_eq!(world.status(nodes[1], nodes[0]), Some(Status::Dead));
+
+    world.run_for(seconds(10.0));
+    assert!(world.all_alive());
+    (world, nodes[0])
+}
+
+#[test]
+fn a_second_failure_needs_as_few_accusers_as_the_first() {
+    let raised =
+        |world: &World| world.total(|stats| stats.suspicions.get(SuspicionOutcome::Raised));
+    let (mut world, victim) = after_a_false_death(300);
+    let first = raised(&world);
+
+    world.fail_host(victim);
+    world.run_for(seconds(13.0));
+    assert!(world.everyone_buries(victim));
+
+    // Twice the tolerance gives twice as many members their regular turn to probe.
+    let second = raised(&world) - first;
+    assert!(second <= 2 * first + 2, "{second} after {first}");
+}
+
+#[test]
+fn a_second_failure_ends_in_a_death_although_its_accusers_fail() {
+    let (mut world, victim) = after_a_false_death(100);
+    let name = world.process(victim).name.clone();
+    world.fail_host(victim);
+    world.run_for(seconds(4.0));
+
+    let accusers = world
+        .up()
+        .filter(|process| process.node.case_phi(&name).is_some());
+    let accusers = Vec::from_iter(accusers.map(|process| process.id));
+    assert!((1..10).contains(&accusers.len()), "{accusers:?}");
+    for accuser in accusers {
+        world.fail_host(accuser);
+    }
+
+    world.run_for(seconds(20.0));
+    assert!(world.everyone_buries(victim));
 }
