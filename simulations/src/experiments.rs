@@ -1,5 +1,6 @@
 //! Measurements of convergence, failure detection, event delivery and cost.
 
+mod catalog;
 pub mod compare;
 pub mod converge;
 pub mod detect;

@@ -122,12 +122,24 @@ impl Flags {
     }
 }
 
-/// The distinct sizes that `--nodes` stands for.
+/// The distinct sizes that `--nodes` stands for. Tells the user if a range does not reach its end.
 pub fn sizes(spans: &[Span]) -> Vec<usize> {
-    distinct(spans.iter().flat_map(|span| match span.last {
+    let sizes = distinct(spans.iter().flat_map(|span| match span.last {
         0 => vec![0],
         _ => span.doubles(),
-    }))
+    }));
+
+    for span @ Span { first, last } in spans {
+        if let Some(end) = span.doubles().pop()
+            && !sizes.contains(&(*last as usize))
+        {
+            eprintln!(
+                "note: {first}..{last} doubles from {first} and ends at {end}; to include {last}, give \
+                 {first}..{end},{last}"
+            );
+        }
+    }
+    sizes
 }
 
 /// The first occurrence of each value.

@@ -16,7 +16,10 @@ use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files, zones};
-use crate::experiments::converge::{Dissemination, Spreader, Trial, converge_in, timeout};
+use crate::experiments::converge::{Change, Dissemination, Spreader, Trial, converge_in, timeout};
+
+const HEALTH_HINT: &str = "A health change takes a cheaper path than a refutation, and is much slower \
+    under loss. --health measures it, and `rumord-sim report` compares the two.";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..512", "0,0.1")))]
@@ -36,6 +39,10 @@ pub struct ConvergeArguments {
     #[arg(long, conflicts_with = "infection")]
     #[serde(default)]
     both: bool,
+    /// Measure a change of a service's health [default: a refutation, or with zones a tag change]
+    #[arg(long, conflicts_with_all = ["infection", "both"])]
+    #[serde(default)]
+    health: bool,
     /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     runs: Option<u64>,
@@ -96,11 +103,11 @@ impl Measurement for ConvergeArguments {
     }
 
     fn measure(&self, trial: &Trial) -> Dissemination {
-        converge_in(&self.conditions.environment, trial)
+        converge_in(&self.conditions.environment, trial, self.change())
     }
 
     fn show(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
-        let groups = groups(&self.conditions, found);
+        let groups = groups(&self.conditions, self.change(), found);
         let (group, (trial, _)) = (&groups[groups.len() - 1], &found[found.len() - 1]);
         let nodes = self.conditions.nodes.iter().copied().max().unwrap_or(0);
         if group.rows.len() == 1 {
@@ -114,8 +121,8 @@ impl Measurement for ConvergeArguments {
     }
 
     fn report(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
-        let groups = groups(&self.conditions, found);
-        export(&groups, output)?;
+        let groups = groups(&self.conditions, self.change(), found);
+        export(Self::NAME, &groups, output)?;
         let runs = found
             .iter()
             .filter(|it| !self.both || it.0.spreader == Spreader::Product);
@@ -143,9 +150,12 @@ impl Measurement for ConvergeArguments {
     }
 
     fn conclusion(&self, found: &[(Trial, Dissemination)]) -> Vec<String> {
-        let groups = groups(&self.conditions, found);
+        let groups = groups(&self.conditions, self.change(), found);
         let adaptive = self.conditions.environment.spec.fanout.is_none();
         let mut sentences = conclusion::notes(&groups, adaptive);
+        if self.change() == Change::Refutation && !self.infection {
+            sentences.push(HEALTH_HINT.to_owned());
+        }
         sentences.extend(conclusion::conclusions(&groups));
         sentences
     }
@@ -162,6 +172,13 @@ impl Measurement for ConvergeArguments {
 }
 
 impl ConvergeArguments {
+    fn change(&self) -> Change {
+        match self.health {
+            true => Change::Health,
+            false => Change::default_in(&self.conditions.environment),
+        }
+    }
+
     fn workload(&self) -> Workload {
         Workload {
             changes: self.changes.map(|count| count as usize),
@@ -172,7 +189,7 @@ impl ConvergeArguments {
 }
 
 /// Writes the rows, the fits and the informed fraction per round.
-pub(super) fn export(groups: &[Group], output: &Output) -> Result<(), Trouble> {
+pub(super) fn export(name: &str, groups: &[Group], output: &Output) -> Result<(), Trouble> {
     let fits = |metrics: &[Metric]| -> Vec<Value> {
         groups
             .iter()
@@ -180,10 +197,22 @@ pub(super) fn export(groups: &[Group], output: &Output) -> Result<(), Trouble> {
             .collect()
     };
     let mut records: Vec<Value> = groups.iter().flat_map(Group::records).collect();
-    files::write(output.directory, "converge.csv", &files::csv(&records)?)?;
+    files::write(
+        output.directory,
+        &format!("{name}.csv"),
+        &files::csv(&records)?,
+    )?;
     records.extend(fits(&[Metric::Time]));
-    files::write(output.directory, "converge.jsonl", &files::lines(&records))?;
-    files::export(output.directory, "converge-fits", &fits(&Metric::ALL))?;
+    files::write(
+        output.directory,
+        &format!("{name}.jsonl"),
+        &files::lines(&records),
+    )?;
+    files::export(
+        output.directory,
+        &format!("{name}-fits"),
+        &fits(&Metric::ALL),
+    )?;
     let rounds: Vec<Value> = groups.iter().flat_map(Group::round_records).collect();
-    files::export(output.directory, "converge-rounds", &rounds)
+    files::export(output.directory, &format!("{name}-rounds"), &rounds)
 }

@@ -21,7 +21,7 @@ use super::stalls::StallArguments;
 use super::{Trouble, converge, files};
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
-use crate::experiments::converge::{Spreader, converge_in};
+use crate::experiments::converge::{Change, Spreader, converge_in};
 use crate::experiments::detect::{CRASH_ONE_IN, Course, Method, Watchfulness, detect_in};
 use crate::experiments::idle::idle;
 use crate::experiments::stalls::Portion;
@@ -43,6 +43,10 @@ pub struct ReportArguments {
     #[arg(default_value = "1,1.5,2,4,8")]
     #[serde(default)]
     thresholds: Vec<f64>,
+    /// False in shards of releases that did not measure health changes.
+    #[arg(skip = true)]
+    #[serde(default)]
+    has_health: bool,
     #[command(flatten)]
     #[serde(flatten)]
     stalls: StallArguments,
@@ -83,11 +87,18 @@ impl Measurement for ReportArguments {
             ..Workload::default()
         };
         let mut jobs = Vec::new();
+        let mut health_jobs = Vec::new();
         for &(nodes, loss) in &grid {
             for seed in self.seeded.seeds(workload.runs(nodes), 3 * grid.len())? {
                 for spreader in [Spreader::Product, Spreader::Infection] {
                     jobs.push(Job::Converge(workload.trial(spreader, nodes, loss, seed)));
                 }
+                health_jobs.push(Job::Health(workload.trial(
+                    Spreader::Product,
+                    nodes,
+                    loss,
+                    seed,
+                )));
                 jobs.push(Job::Detect(Watchfulness {
                     protocol: Protocol::Rumord,
                     profile: Profile::of(&self.conditions.environment),
@@ -110,6 +121,9 @@ impl Measurement for ReportArguments {
                     .iter()
                     .map(|&phi| Job::Threshold(experiment, phi)),
             );
+        }
+        if self.has_health {
+            jobs.extend(health_jobs);
         }
         Ok(jobs)
     }
@@ -136,7 +150,14 @@ impl Measurement for ReportArguments {
     fn measure(&self, job: &Job) -> Outcome {
         let environment = &self.conditions.environment;
         match job {
-            Job::Converge(trial) => Outcome::Converge(converge_in(environment, trial)),
+            Job::Converge(trial) => Outcome::Converge(converge_in(
+                environment,
+                trial,
+                Change::default_in(environment),
+            )),
+            Job::Health(trial) => {
+                Outcome::Converge(converge_in(environment, trial, Change::Health))
+            }
             Job::Detect(trial) => {
                 Outcome::Detect(detect_in(environment, trial, Method::default()).finding)
             }
@@ -195,7 +216,8 @@ impl Measurement for ReportArguments {
             &path.file_name().unwrap_or_default().to_string_lossy(),
             &html,
         )?;
-        converge::export(&summary.convergence, output)?;
+        converge::export("converge", &summary.convergence, output)?;
+        converge::export("converge-health", &summary.health, output)?;
         files::export(output.directory, "report", &summary.records())?;
         let points = Vec::from_iter(summary.thresholds.iter().map(|(_, point)| json!(point)));
         files::export(output.directory, "report-thresholds", &points)?;
@@ -208,8 +230,12 @@ impl Measurement for ReportArguments {
     }
 
     fn conclusion(&self, found: &[(Job, Outcome)]) -> Vec<String> {
-        let groups = Summary::new(&self.conditions, found).convergence;
-        Vec::from_iter(converge::conclusion::conclusions(&groups).pop())
+        let summary = Summary::new(&self.conditions, found);
+        let of_rumord = |groups: Vec<_>| converge::conclusion::conclusions(&groups).pop();
+        [summary.health, summary.convergence]
+            .into_iter()
+            .filter_map(of_rumord)
+            .collect()
     }
 
     /// The report has no bounds. Its tables show lost changes, missed crashes and false deaths.

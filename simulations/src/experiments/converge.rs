@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::protocol::{Config, Schedule, Spreading};
+use rumord::protocol::{Command, Config, Schedule, Spreading};
 use serde::{Deserialize, Serialize};
 
 use self::model::{Prediction, predict};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{WatchId, World};
 use crate::environment::Environment;
+use crate::experiments::catalog;
 use crate::experiments::settled::Settled;
 use crate::experiments::traffic::Traffic;
 use crate::experiments::zones::ZoneResults;
@@ -57,6 +58,34 @@ impl Spreader {
                 spreading: Spreading::Infection,
                 ..base
             },
+        }
+    }
+}
+
+/// The kind of change that is measured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    /// A member refutes a suspicion. Every member pushes that to several peers.
+    Refutation,
+    Tag,
+    /// A service instance fails or recovers. Each member gets one copy along a tree.
+    Health,
+}
+
+impl Change {
+    /// The default kind. Refutations do not keep to zones, so with zones a tag changes instead.
+    pub(crate) fn default_in(environment: &Environment) -> Self {
+        match environment.spec.zones.len() {
+            0 | 1 => Change::Refutation,
+            _ => Change::Tag,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Change::Refutation => "refutation",
+            Change::Tag => "tag change",
+            Change::Health => "health change",
         }
     }
 }
@@ -126,31 +155,48 @@ pub(crate) fn timeout(environment: &Environment) -> Duration {
 /// Runs one trial. Members start with full tables, and each change is a random member's refutation.
 #[must_use]
 pub fn converge(trial: &Trial) -> Times {
-    converge_in(&Environment::default(), trial).times
+    converge_in(&Environment::default(), trial, Change::Refutation).times
 }
 
-pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemination {
+pub(crate) fn converge_in(
+    environment: &Environment,
+    trial: &Trial,
+    change: Change,
+) -> Dissemination {
     let config = trial.spreader.config(environment.config.clone());
     let gap = GAP.max(3 * config.push_gap);
+    let prepare = |world: &mut World, rng: &mut Xoshiro256PlusPlus| {
+        if change == Change::Health {
+            catalog::preload(world, trial.nodes, 1, rng);
+        }
+    };
     let Settled {
         mut world,
         nodes,
         mut rng,
-    } = Settled::new(environment, config, trial.nodes, trial.loss, trial.seed);
+    } = Settled::prepared(
+        environment,
+        config,
+        (trial.nodes, trial.loss, trial.seed),
+        prepare,
+    );
+
     let before = Traffic::of(&world);
     let mut result = Dissemination {
         informed: vec![0; ROUNDS_MAX + 1],
-        predicted: predict(environment, trial),
+        predicted: predict(environment, trial, change),
         ..Dissemination::default()
     };
+
     let mut left = trial.changes;
     loop {
         let count = left.clamp(1, trial.concurrency());
-        let watches = change(environment, &mut world, &nodes, count, &mut rng);
+        let watches = start_changes(change, &mut world, &nodes, count, &mut rng);
         wait_for(&mut world, &watches, timeout(environment));
         for watch in watches {
             result.record(&mut world, watch, trial.spreader.round(environment));
         }
+
         left = left.saturating_sub(count);
         if left == 0 {
             break;
@@ -161,6 +207,7 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
         // The retransmissions of the last changes are part of their cost.
         world.run_for(gap);
     }
+
     let sent = Traffic::of(&world).since(before);
     result.times.datagrams = sent.datagrams;
     result.bytes = Some(sent.bytes);
@@ -168,14 +215,9 @@ pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemina
     result
 }
 
-/// Refutations do not keep to zones, so with zones a change is that of a tag.
-fn changes_tags(environment: &Environment) -> bool {
-    environment.spec.zones.len() > 1
-}
-
 /// Starts `count` changes, each at a member of its own.
-fn change(
-    environment: &Environment,
+fn start_changes(
+    change: Change,
     world: &mut World,
     nodes: &[ProcessId],
     count: usize,
@@ -184,10 +226,17 @@ fn change(
     let subjects = rand::seq::index::sample(rng, nodes.len(), count);
     let watched = subjects.iter().filter_map(|subject| {
         let accuser = (subject + rng.random_range(1..nodes.len())) % nodes.len();
-        let watch = if changes_tags(environment) {
-            world.retag(nodes[subject])?
-        } else {
-            world.accuse(nodes[accuser], nodes[subject])?
+        let subject = nodes[subject];
+        let watch = match change {
+            Change::Refutation => world.accuse(nodes[accuser], subject)?,
+            Change::Tag => {
+                let value = (catalog::own_metadata(world, subject).version + 1).to_string();
+                world.change_metadata(subject, Command::SetTag("v", Some(&value)))?
+            }
+            Change::Health => {
+                let changes = [catalog::health_change(world, subject, 0)];
+                world.change_metadata(subject, Command::ChangeServices(&changes))?
+            }
         };
         world.record_receipts(watch);
         Some(watch)

@@ -1,28 +1,25 @@
 //! The latency and cost of a steady stream of health changes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
-use rumord::member::{Metadata, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, Direction, Notification, Transport};
+use rumord::protocol::{Command, Direction, Transport};
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
+use super::catalog::{health_change, preload};
 use super::converge::timeout;
 use super::settled::Settled;
 use super::traffic::wire_bytes;
 use super::zones::ZoneResults;
-use crate::engine::instances::{instance, toggle};
 use crate::engine::process::ProcessId;
-use crate::engine::world::{Options, Start, World};
+use crate::engine::world::World;
 use crate::environment::Environment;
 
 /// A number of instances that always fits into the metadata of one member.
 pub const INSTANCES_MAX: u16 = 500;
-const INSTANCES_PER_SERVICE: usize = 10;
 /// The polling interval after the last change. It does not affect precision.
 const POLL: Duration = Duration::from_millis(100);
 
@@ -75,7 +72,7 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
         environment,
         environment.config.clone(),
         (trial.nodes, trial.loss, trial.seed),
-        |world, rng| preload(world, trial, rng),
+        |world, rng| preload(world, trial.nodes, trial.instances, rng),
     );
     nodes.shuffle(&mut rng);
     nodes
@@ -118,36 +115,6 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     }
 }
 
-/// Makes every member start with its instances.
-fn preload(world: &mut World, trial: &Trial, rng: &mut Xoshiro256PlusPlus) {
-    let services = (trial.nodes * trial.instances).div_ceil(INSTANCES_PER_SERVICE);
-    for member in 0..trial.nodes {
-        let numbers = (member * trial.instances..).take(trial.instances);
-        let metadata = encode(numbers.map(|number| instance(number % services, rng)));
-        let name = format!("n{}", member + 1);
-        world.presets.metadata.insert(name, metadata);
-    }
-}
-
-/// The metadata of a node that has registered `instances`.
-fn encode(instances: impl Iterator<Item = ServiceInstance>) -> Arc<Metadata> {
-    let mut world = World::new(Options::seeded(0));
-    let id = world.start(Start::named("encoder"));
-    let changes: Vec<ServiceChange> = instances.map(ServiceChange::Put).collect();
-    world.command(id, Command::ChangeServices(&changes));
-    for (_, notification) in world.take_notifications() {
-        if let Notification::ServicesChanged(result) = notification {
-            result.expect("the instances are within the limits");
-        }
-    }
-    Arc::clone(own_metadata(&world, id))
-}
-
-fn own_metadata(world: &World, id: ProcessId) -> &Arc<Metadata> {
-    let metadata = world.process(id).node.own_metadata();
-    metadata.expect("a running member has metadata")
-}
-
 /// Runs for the trial's duration. Half of the changes let a failed check recover, if there is one.
 fn change_health(
     world: &mut World,
@@ -172,10 +139,7 @@ fn change_health(
             Err(position) => failed.insert(position, check),
         }
         let owner = nodes[check / trial.instances];
-        let services = own_metadata(world, owner).service_set();
-        let mut instance = services.instances()[check % trial.instances].clone();
-        instance.checks.iter_mut().for_each(toggle);
-        let change = [ServiceChange::Put(instance)];
+        let change = [health_change(world, owner, check % trial.instances)];
         world.execute(owner, Command::ChangeServices(&change));
     }
     world.run_for((start + trial.duration).since(world.now()));

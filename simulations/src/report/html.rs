@@ -1,6 +1,6 @@
 //! A self-contained HTML page. All text is escaped.
 
-use super::svg::Chart;
+use super::svg::{Chart, Label};
 
 /// A page under construction.
 pub struct Page(String);
@@ -31,9 +31,17 @@ impl Page {
 
     /// Adds charts, side by side where there is room.
     pub fn charts(&mut self, charts: &[Chart]) {
+        self.pictures(charts.iter().map(|chart| (chart, chart.draw())));
+    }
+
+    pub fn labelled_chart(&mut self, chart: &Chart, labels: &[Label]) {
+        self.pictures([(chart, chart.draw_labelled(labels))]);
+    }
+
+    fn pictures<'a>(&mut self, pictures: impl IntoIterator<Item = (&'a Chart, String)>) {
         self.0 += "<div class=\"charts\">\n";
-        for chart in charts {
-            let (title, svg) = (escape(&chart.title), chart.draw());
+        for (chart, svg) in pictures {
+            let title = escape(&chart.title);
             self.0 += &format!("<div role=\"img\" aria-label=\"{title}\">{svg}</div>\n");
         }
         self.0 += "</div>\n";

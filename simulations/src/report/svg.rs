@@ -7,6 +7,8 @@ use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
+use super::fit::Sample;
+
 const WIDTH: u32 = 720;
 /// The height without the legend.
 const HEIGHT: u32 = 400;
@@ -25,6 +27,7 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0x56, 0xb4, 0xe9),
 ];
 
+type Pixel = (i32, i32);
 type Plot<'a> = DrawingArea<SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
 
 /// The data and its style.
@@ -66,6 +69,12 @@ pub struct Chart {
     pub series: Vec<Series>,
 }
 
+/// A text beside a point.
+pub(crate) struct Label {
+    pub(crate) position: (f64, f64),
+    pub(crate) text: String,
+}
+
 impl Shape {
     /// The points that the axes must cover.
     fn corners(&self) -> Vec<(f64, f64)> {
@@ -87,8 +96,12 @@ impl Chart {
     /// Renders the chart as SVG.
     #[must_use]
     pub fn draw(&self) -> String {
+        self.draw_labelled(&[])
+    }
+
+    pub(crate) fn draw_labelled(&self, labels: &[Label]) -> String {
         let mut svg = String::new();
-        self.render(&mut svg)
+        self.render(labels, &mut svg)
             .expect("drawing into a string cannot fail");
         svg
     }
@@ -110,7 +123,7 @@ impl Chart {
         )
     }
 
-    fn render(&self, svg: &mut String) -> Result<(), Box<dyn Error>> {
+    fn render(&self, labels: &[Label], svg: &mut String) -> Result<(), Box<dyn Error>> {
         let named: Vec<&Series> = self
             .series
             .iter()
@@ -153,6 +166,13 @@ impl Chart {
         for series in &self.series {
             series.draw(chart.plotting_area())?;
         }
+        let located = labels
+            .iter()
+            .map(|label| (chart.backend_coord(&label.position), label));
+        for ((x, y), texts) in merge_nearby(located) {
+            root.draw_text(&texts.join(", "), &FONT.into(), (x + 6, y - 18))?;
+        }
+
         for (series, index) in named.iter().zip(0..) {
             let (x, y) = (76 + 320 * (index % 2), LEGEND_ROW as i32 * (index / 2));
             legend.draw(&Rectangle::new(
@@ -191,6 +211,29 @@ impl Series {
         })
     }
 
+    /// The means of `samples` by cluster size, in a band from their minima to their maxima.
+    pub(crate) fn spread<'a>(
+        name: &str,
+        colour: usize,
+        samples: impl Iterator<Item = (usize, &'a Sample)>,
+    ) -> [Series; 3] {
+        let mut means = Vec::new();
+        let mut ranges = Vec::new();
+        for (nodes, sample) in samples.filter(|(_, sample)| !sample.is_empty()) {
+            let x = libm::log2(nodes as f64);
+            means.push((x, sample.mean()));
+            ranges.push((x, sample.quantile(0.0), sample.quantile(1.0)));
+        }
+
+        let band = Series {
+            name: String::new(),
+            colour,
+            shape: Shape::Band(ranges),
+        };
+        let [line, dots] = Series::curve(format!("{name}: mean and range"), colour, means);
+        [band, line, dots]
+    }
+
     fn rgb(&self) -> RGBColor {
         COLOURS[self.colour % COLOURS.len()]
     }
@@ -225,6 +268,23 @@ impl Series {
         }
         Ok(())
     }
+}
+
+/// Groups the texts of labels that would overlap, under the pixel of the first.
+fn merge_nearby<'a>(
+    labels: impl Iterator<Item = (Pixel, &'a Label)>,
+) -> Vec<(Pixel, Vec<&'a str>)> {
+    let mut groups: Vec<(Pixel, Vec<&str>)> = Vec::new();
+    for ((x, y), label) in labels {
+        let is_near =
+            |other: Pixel| (x - other.0).abs() < LABEL_GAP && y.abs_diff(other.1) < FONT.1;
+        match groups.iter_mut().find(|(pixel, _)| is_near(*pixel)) {
+            Some((_, texts)) if texts.contains(&label.text.as_str()) => {}
+            Some((_, texts)) => texts.push(&label.text),
+            None => groups.push(((x, y), vec![&label.text])),
+        }
+    }
+    groups
 }
 
 /// Formats a number with at most three decimals and no trailing zeros.

@@ -2,7 +2,7 @@
 
 use super::summary::{Group, Metric};
 use crate::report::fit::{Line, Sample};
-use crate::report::svg::{Chart, Series, Shape};
+use crate::report::svg::{Chart, Series, Shape, short};
 
 /// Segments of a smooth curve.
 const SEGMENTS: u32 = 60;
@@ -64,6 +64,28 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
         groups.first().map_or("", |it| it.unit(metric)),
         &sizes,
         series,
+    )
+}
+
+/// The median time by cluster size, with one curve per kind of change and loss rate.
+pub fn medians<'a>(groups: impl Iterator<Item = &'a Group>, sizes: &[usize]) -> Chart {
+    let curves = groups.enumerate().flat_map(|(colour, group)| {
+        let name = format!(
+            "{}, loss {} %",
+            group.change.name(),
+            short(group.loss * 100.0)
+        );
+        Series::curve(
+            name,
+            colour,
+            group.points(Metric::Time, |sample| sample.quantile(0.5)),
+        )
+    });
+    Chart::by_size(
+        "rumord: median time by kind of change",
+        "ms",
+        sizes,
+        curves.collect(),
     )
 }
 

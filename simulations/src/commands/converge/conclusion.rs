@@ -8,6 +8,8 @@ use crate::report::svg::short;
 
 /// The R² from which a fit against log2 N counts as logarithmic growth.
 const GOOD_FIT: f64 = 0.9;
+/// The smallest ratio of the largest to the smallest size at which kinds of growth can be told apart.
+const SPAN_MIN: usize = 8;
 /// The factor by which a size may exceed the trend of the smaller ones.
 const TREND_FACTOR: f64 = 1.1;
 /// A change that takes this many times the usual time has waited for a retransmission.
@@ -39,24 +41,26 @@ fn conclusion(groups: &[Group]) -> String {
 
 fn describe_growth(groups: &[Group]) -> String {
     let first = &groups[0];
-    let (largest, unit) = (&first.rows[first.rows.len() - 1], first.unit(Metric::Time));
-    let reach = format!(
-        "a change reaches {} members in a median of {} {unit} {}",
-        largest.nodes,
-        significant(median(largest.sample(Metric::Time))),
-        at_loss(first)
-    );
-    if first.rows.len() < 3 {
+    let largest = &first.rows[first.rows.len() - 1];
+    let reach = describe_reach(first, Median::of(largest));
+    if first.rows.len() < 3 || largest.nodes < SPAN_MIN * first.rows[0].nodes {
         return format!(
-            "{reach}; to test for O(log N), give three or more sizes, such as --nodes 16..512."
+            "{reach}; to test for O(log N), give three or more sizes that span a factor of {SPAN_MIN}, \
+             such as --nodes 16..512."
         );
     }
+
     let fits = groups.iter().filter_map(|it| Some((it, Growth::of(it)?)));
     let (good, poor): (Vec<_>, Vec<_>) = fits.partition(|(_, fit)| fit.is_logarithmic());
     if !poor.is_empty() {
-        let poor = poor
-            .iter()
-            .map(|(group, fit)| format!("{} (R² {:.2})", at_loss(group), fit.line.r_squared));
+        let poor = poor.iter().map(|(group, fit)| {
+            format!(
+                "{} (R² {:.3}, against {:.3} for √N)",
+                at_loss(group),
+                fit.line.r_squared,
+                fit.root_r_squared
+            )
+        });
         let remedy = match (first.spreader, first.together()) {
             (Spreader::Product, 2..) => "members batch concurrent changes, so leave out --together",
             _ => "try more --runs, or sizes well above the fanout",
@@ -66,14 +70,37 @@ fn describe_growth(groups: &[Group]) -> String {
             list(poor.collect())
         );
     }
-    if good.is_empty() {
-        return format!("{reach}.");
-    }
-    let slopes = good
-        .iter()
-        .map(|(group, fit)| format!("{} {unit} {}", significant(fit.line.slope), at_loss(group)));
+
+    describe_logarithmic(&good).unwrap_or_else(|| format!("{reach}."))
+}
+
+fn describe_reach(group: &Group, median: Median) -> String {
+    format!(
+        "a {} reaches {} members in a median of {} {} {}",
+        group.change.name(),
+        median.nodes,
+        significant(median.time),
+        group.unit(Metric::Time),
+        at_loss(group)
+    )
+}
+
+/// Claims logarithmic growth for the sizes in the `good` fits, if there are any.
+fn describe_logarithmic(good: &[(&Group, Growth)]) -> Option<String> {
+    let (first, first_fit) = good.first()?;
+    let slopes = good.iter().map(|(group, fit)| {
+        let slope = significant(fit.line.slope);
+        let text = format!("{slope} {} {}", group.unit(Metric::Time), at_loss(group));
+        match fit.sizes() == first_fit.sizes() {
+            true => text,
+            false => format!("{text} ({})", fit.sizes()),
+        }
+    });
+
     let mut text = format!(
-        "convergence takes O(log N) time: {reach}, and each doubling of the cluster adds {}.",
+        "convergence takes O(log N) time {}: {}, and each doubling of the cluster adds {}.",
+        first_fit.sizes(),
+        describe_reach(first, first_fit.largest),
         list(slopes.collect())
     );
     if good.iter().any(|(_, fit)| !fit.is_complete) {
@@ -82,15 +109,20 @@ fn describe_growth(groups: &[Group]) -> String {
              faster."
         );
     }
-    text
+    Some(text)
 }
 
 /// Names the rows that were left out of the fits because of `wait`, if any.
 fn describe_wait(groups: &[Group], wait: Wait) -> String {
     let rows = groups.iter().filter_map(|group| {
         let rows = group.rows.iter().filter(|row| row.wait == Some(wait));
+        let times = rows.clone().map(|row| Median::of(row).time);
+        let slowest = significant(times.reduce(f64::max)?);
         let sizes = list(rows.map(|row| row.nodes.to_string()).collect());
-        (!sizes.is_empty()).then(|| format!("{sizes} members {}", at_loss(group)))
+        Some(format!(
+            "{sizes} members {} (median up to {slowest} ms)",
+            at_loss(group)
+        ))
     });
     let rows = list(rows.collect());
     if rows.is_empty() {
@@ -109,56 +141,92 @@ fn describe_wait(groups: &[Group], wait: Wait) -> String {
     format!(" The test for O(log N) excludes {rows}: {cause}.")
 }
 
+/// The median time at one cluster size.
+#[derive(Clone, Copy)]
+struct Median {
+    nodes: usize,
+    time: f64,
+}
+
+impl Median {
+    fn of(row: &Row) -> Self {
+        Median {
+            nodes: row.nodes,
+            time: median(row.sample(Metric::Time)),
+        }
+    }
+}
+
 /// Fits of the median time against the cluster size.
 struct Growth {
     /// The fit against log2 N.
     line: Line,
-    /// The R² of the fit against N.
-    linear: f64,
+    /// The R² of the fit against √N, which any faster growth also fits better than log2 N.
+    root_r_squared: f64,
+    smallest: Median,
+    largest: Median,
     /// Whether the fits include the sizes above [`NARROW_MAX`].
     is_complete: bool,
 }
 
 impl Growth {
+    /// Fits the sizes below the first at which changes wait for a timer.
     fn of(group: &Group) -> Option<Self> {
-        let rows = group.rows.iter().filter(|row| row.wait.is_none());
-        let points: Vec<_> = rows
-            .map(|row| {
-                (
-                    libm::log2(row.nodes as f64),
-                    median(row.sample(Metric::Time)),
-                )
-            })
-            .collect();
+        let rows = group.rows.iter().take_while(|row| row.wait.is_none());
+        let medians = Vec::from_iter(rows.map(Median::of));
         let narrow = match group.spreader {
-            Spreader::Product => Self::of_narrow(&points),
+            Spreader::Product => Self::of_narrow(&medians),
             Spreader::Infection => None,
         };
-        narrow.or_else(|| Self::through(&points))
+        narrow.or_else(|| Self::through(&medians))
     }
 
-    fn through(points: &[(f64, f64)]) -> Option<Self> {
-        let by_size: Vec<_> = points.iter().map(|&(x, y)| (libm::exp2(x), y)).collect();
+    /// Returns `None` if the sizes are too few or too close together.
+    fn through(medians: &[Median]) -> Option<Self> {
+        let smallest = *medians.first()?;
+        let largest = *medians.last()?;
+        if largest.nodes < SPAN_MIN * smallest.nodes {
+            return None;
+        }
+
+        let fit = |scale: fn(f64) -> f64| {
+            let points = medians
+                .iter()
+                .map(|median| (scale(median.nodes as f64), median.time));
+            Line::through(&Vec::from_iter(points))
+        };
         Some(Growth {
-            line: Line::through(points)?,
-            linear: Line::through(&by_size)?.r_squared,
+            line: fit(libm::log2)?,
+            root_r_squared: fit(libm::sqrt)?.r_squared,
+            smallest,
+            largest,
             is_complete: true,
         })
     }
 
     /// Fits the sizes up to [`NARROW_MAX`], because the larger fanout above it lowers the time by a
     /// step. Returns `None` if a larger size is slower than the trend.
-    fn of_narrow(points: &[(f64, f64)]) -> Option<Self> {
-        let count = points.partition_point(|&(x, _)| x <= libm::log2(NARROW_MAX as f64));
-        let (narrow, wide) = points.split_at(count);
+    fn of_narrow(medians: &[Median]) -> Option<Self> {
+        let count = medians.partition_point(|median| median.nodes <= NARROW_MAX);
+        let (narrow, wide) = medians.split_at(count);
         let mut growth = Self::through(narrow)?;
         growth.is_complete = wide.is_empty();
-        let keeps_trend = |&(x, time): &(f64, f64)| time <= TREND_FACTOR * growth.line.at(x);
+
+        let keeps_trend = |median: &Median| {
+            median.time <= TREND_FACTOR * growth.line.at(libm::log2(median.nodes as f64))
+        };
         wide.iter().all(keeps_trend).then_some(growth)
     }
 
     fn is_logarithmic(&self) -> bool {
-        self.line.slope > 0.0 && self.line.r_squared >= GOOD_FIT.max(self.linear)
+        self.line.slope > 0.0 && self.line.r_squared >= GOOD_FIT.max(self.root_r_squared)
+    }
+
+    fn sizes(&self) -> String {
+        format!(
+            "from {} to {} members",
+            self.smallest.nodes, self.largest.nodes
+        )
     }
 }
 
@@ -235,8 +303,41 @@ mod tests {
     use super::*;
 
     /// Medians from 16 members upwards, doubling each time.
-    fn points(medians: &[f64]) -> Vec<(f64, f64)> {
-        (4..).map(f64::from).zip(medians.iter().copied()).collect()
+    fn points(times: &[f64]) -> Vec<Median> {
+        let median = |(index, &time): (usize, &f64)| Median {
+            nodes: 16 << index,
+            time,
+        };
+        times.iter().enumerate().map(median).collect()
+    }
+
+    fn growth(sizes: &[usize], time: fn(f64) -> f64) -> Option<Growth> {
+        let medians = sizes.iter().map(|&nodes| Median {
+            nodes,
+            time: 1.0 + time(nodes as f64),
+        });
+        Growth::through(&Vec::from_iter(medians))
+    }
+
+    #[test]
+    fn only_a_logarithm_counts_as_logarithmic() {
+        let step = |nodes| libm::log2(nodes) + if nodes > 50.0 { 120.0 } else { 0.0 };
+        for sizes in [
+            &[16, 32, 64, 128][..],
+            &[16, 64, 256],
+            &[16, 32, 64, 128, 256, 512],
+        ] {
+            assert!(growth(sizes, libm::log2).unwrap().is_logarithmic());
+            for time in [libm::sqrt, |nodes| nodes, step] {
+                assert!(!growth(sizes, time).unwrap().is_logarithmic(), "{sizes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn sizes_that_are_close_together_are_not_fitted() {
+        assert!(growth(&[2, 3, 4], libm::log2).is_none());
+        assert!(growth(&[16, 32, 64, 127], libm::log2).is_none());
     }
 
     #[test]

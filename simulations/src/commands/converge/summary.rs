@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::commands::conditions::Conditions;
 use crate::environment::Environment;
-use crate::experiments::converge::{Dissemination, NARROW_MAX, Spreader, Trial};
+use crate::experiments::converge::{Change, Dissemination, NARROW_MAX, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
 use crate::report::svg::short;
 
@@ -42,6 +42,7 @@ pub enum Wait {
 /// The results of one protocol at one loss rate.
 pub struct Group {
     pub spreader: Spreader,
+    pub change: Change,
     pub loss: f64,
     pub round: Duration,
     /// One row per size, smallest first.
@@ -72,7 +73,7 @@ pub struct Row {
 }
 
 /// Groups runs by protocol and loss, with rumord first.
-pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
+pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Group> {
     let mut groups = Vec::new();
     for spreader in [Spreader::Product, Spreader::Infection] {
         let round = spreader.round(&conditions.environment);
@@ -90,6 +91,7 @@ pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
                 .collect();
             groups.push(Group {
                 spreader,
+                change,
                 loss,
                 round,
                 rows,
@@ -227,7 +229,11 @@ impl Group {
     }
 
     pub fn label(&self) -> String {
-        format!("{}, loss {} %", self.protocol(), short(self.loss * 100.0))
+        let subject = match self.change {
+            Change::Health => self.change.name(),
+            Change::Refutation | Change::Tag => self.protocol(),
+        };
+        format!("{subject}, loss {} %", short(self.loss * 100.0))
     }
 
     /// The largest number of changes that spread at the same time.
@@ -319,6 +325,7 @@ impl Group {
             }
             record[format!("predicted_p50_{}", self.unit(Metric::Time))] =
                 row.predicted_median.into();
+            record["change"] = self.change.name().into();
             record
         })
     }

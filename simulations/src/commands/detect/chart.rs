@@ -93,41 +93,25 @@ fn grouped<'a>(
     groups
 }
 
-/// Means as dots on lines, and the maxima above them.
+/// The mean and the range of the detection time by cluster size.
 fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
-    let across = |nodes: usize| libm::log2(nodes as f64);
-    let mut series = Vec::new();
     let groups = grouped(cells, |cell| {
         format!("{}, {}", cell.detector(), cell.loss())
     });
-    for (colour, (name, group)) in groups.into_iter().enumerate() {
-        let points = |of: fn(&Sample) -> f64| -> Vec<(f64, f64)> {
-            let found = group.iter().filter(|cell| !declared(cell).is_empty());
-            let point = |cell: &&Cell| (across(cell.trial.nodes), of(&declared(cell)));
-            found.map(point).collect()
-        };
-        let (mean, max) = (points(Sample::mean), points(|sample| sample.quantile(1.0)));
-        series.extend(
-            [
-                (format!("{name}: mean"), Shape::Points(mean.clone())),
-                (String::new(), Shape::Line(mean)),
-                (format!("{name}: max"), Shape::Line(max)),
-            ]
-            .map(|(name, shape)| Series {
-                name,
-                colour,
-                shape,
-            }),
-        );
-    }
-    let mark = |&nodes: &usize| (across(nodes), nodes.to_string());
-    Chart {
-        title: "Time to the first verdict after a crash".to_owned(),
-        across: "members".to_owned(),
-        up: "seconds".to_owned(),
-        marks: sizes.iter().map(mark).collect(),
-        series,
-    }
+    let series = groups
+        .iter()
+        .enumerate()
+        .flat_map(|(colour, (name, group))| {
+            let samples = Vec::from_iter(group.iter().map(|cell| declared(cell)));
+            let sizes = group.iter().map(|cell| cell.trial.nodes);
+            Series::spread(name, colour, sizes.zip(&samples))
+        });
+    Chart::by_size(
+        "Time to the first verdict after a crash",
+        "seconds",
+        sizes,
+        series.collect(),
+    )
 }
 
 /// Mistakes per hour of one member against the share of datagrams that is lost.

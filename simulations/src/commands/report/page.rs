@@ -6,20 +6,23 @@ use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, Metric};
 use crate::commands::converge::{chart, conclusion};
 use crate::commands::textbook;
+use crate::report::fit::Sample;
 use crate::report::html::Page;
 use crate::report::svg::{Chart, Series, short};
 
 const CONVERGENCE: &str = "A random member changes its record. rumord pushes the change at once, \
     while plain SWIM only piggybacks it on probes. Straight lines are fits against log2 N, with \
     95 % confidence bands. The predicted fractions come from a model of each protocol's rules \
-    alone: whom a member tells and when, with this network's latency and loss.";
+    alone: whom a member tells and when, with this network's latency and loss. A health change \
+    takes a tree, which costs fewer datagrams but has to wait for the repair of a lost one.";
 const TEXTBOOK: &str = "In the textbook case, each informed member tells one random member per \
     round, without loss. rumord differs in telling several at once, and SWIM in that acks carry \
     the change too.";
 const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
     meanwhile.";
 const DETECTION: &str = "One host in 128 (at least one) fails silently, so that only missed \
-    probes reveal the failure. Times are counted from the failure.";
+    probes reveal the failure. Times are counted from the failure. Bands reach from the fastest to \
+    the slowest detection.";
 const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
     UDP headers. TCP keepalives are not simulated.";
 
@@ -37,7 +40,7 @@ pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &s
         &format!("All times are virtual. To reproduce them with version {version}:"),
     );
     page.element("pre", command);
-    convergence(&mut page, conditions, &summary.convergence);
+    convergence(&mut page, conditions, summary);
     textbook_case(&mut page, conditions, seed);
     detection(&mut page, conditions, &summary.cells);
     thresholds::render(&mut page, &summary.thresholds);
@@ -49,11 +52,12 @@ pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &s
 pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
     let largest = summary.convergence.first().and_then(|group| {
         Some((
+            group.change.name(),
             group.rows.last()?,
             summary.cells.iter().rfind(|cell| cell.loss == group.loss)?,
         ))
     });
-    let Some((row, cell)) = largest else {
+    let Some((change, row, cell)) = largest else {
         return Vec::new();
     };
     let [time, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
@@ -72,7 +76,9 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         ),
         (
             "convergence",
-            format!("{time:.1} ms on average to reach all members ({hops:.1} hops, {rounds})"),
+            format!(
+                "{time:.1} ms on average for a {change} to reach all members ({hops:.1} hops, {rounds})"
+            ),
         ),
         (
             "detection",
@@ -91,15 +97,18 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
+fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
+    let groups = &summary.convergence;
     page.element("h2", "Convergence");
     let mut sentences = conclusion::conclusions(groups);
     sentences.reverse();
+    sentences.extend(conclusion::conclusions(&summary.health));
     let adaptive = conditions.environment.spec.fanout.is_none();
     sentences.extend(conclusion::notes(groups, adaptive));
     for sentence in sentences {
         page.element("p", &sentence);
     }
+
     page.element("p", CONVERGENCE);
     let mut rounds: Vec<String> = groups.iter().map(Group::round_definition).collect();
     rounds.dedup();
@@ -107,6 +116,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
         "p",
         &format!("Rounds differ in length. {}.", rounds.join(". ")),
     );
+
     // Rounds of the two protocols differ in length, so they never share an axis.
     let protocols = || groups.chunk_by(|one, other| one.spreader == other.spreader);
     let of_protocol = |draw: fn(&[Group]) -> Chart| {
@@ -118,49 +128,59 @@ fn convergence(page: &mut Page, conditions: &Conditions, groups: &[Group]) {
     };
     let times = of_protocol(|groups| chart::by_size(groups, Metric::Time));
     let hops = chart::by_size(groups, Metric::Hops);
+    let of_rumord = protocols().take(1).flatten().chain(&summary.health);
+    let kinds = chart::medians(of_rumord, &conditions.nodes);
     page.charts(&Vec::from_iter(
-        times.chain(of_protocol(chart::informed)).chain([hops]),
+        [kinds, hops]
+            .into_iter()
+            .chain(times)
+            .chain(of_protocol(chart::informed)),
     ));
+
     page.element("p", COST);
-    for group in groups {
-        let rows = group.rows.iter().map(|row| {
-            let rounds = row.mean(Metric::Rounds);
-            let median = row.sample(Metric::Rounds).quantile(0.5);
-            [
-                row.nodes.to_string(),
-                row.changes.to_string(),
-                format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
-                format!("{:.1}", median * group.round.as_secs_f64() * 1000.0),
-                format!("{:.1}", row.mean(Metric::Hops)),
-                row.rounds(),
-                format!("{:.1}", row.datagrams),
-                format!("{:.0}", row.bytes),
-                row.lost.to_string(),
-            ]
-        });
-        let columns = [
-            "Members",
-            "Changes",
-            "Mean, ms",
-            "Median, ms",
-            "Hops",
-            "Rounds",
-            "Datagrams",
-            "Bytes",
-            "Lost",
-        ];
-        page.table(&group.heading(group.together()), columns, rows);
-        let mut text = String::new();
-        for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
-            for (_, line) in group.fits(metric) {
-                text += &format!(
-                    " {name} = {:.2} + {:.2} log2 N (R² {:.3}).",
-                    line.start, line.slope, line.r_squared
-                );
-            }
-        }
-        page.element("p", &text);
+    for group in groups.iter().chain(&summary.health) {
+        convergence_table(page, group);
     }
+}
+
+fn convergence_table(page: &mut Page, group: &Group) {
+    let rows = group.rows.iter().map(|row| {
+        let rounds = row.mean(Metric::Rounds);
+        let median = row.sample(Metric::Rounds).quantile(0.5);
+        [
+            row.nodes.to_string(),
+            row.changes.to_string(),
+            format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
+            format!("{:.1}", median * group.round.as_secs_f64() * 1000.0),
+            format!("{:.1}", row.mean(Metric::Hops)),
+            row.rounds(),
+            format!("{:.1}", row.datagrams),
+            format!("{:.0}", row.bytes),
+            row.lost.to_string(),
+        ]
+    });
+    let columns = [
+        "Members",
+        "Changes",
+        "Mean, ms",
+        "Median, ms",
+        "Hops",
+        "Rounds",
+        "Datagrams",
+        "Bytes",
+        "Lost",
+    ];
+    page.table(&group.heading(group.together()), columns, rows);
+    let mut text = String::new();
+    for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
+        for (_, line) in group.fits(metric) {
+            text += &format!(
+                " {name} = {:.2} + {:.2} log2 N (R² {:.3}).",
+                line.start, line.slope, line.r_squared
+            );
+        }
+    }
+    page.element("p", &text);
 }
 
 fn textbook_case(page: &mut Page, conditions: &Conditions, seed: u64) {
@@ -177,27 +197,25 @@ fn textbook_case(page: &mut Page, conditions: &Conditions, seed: u64) {
 fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     page.element("h2", "Failure detection");
     page.element("p", DETECTION);
-    let dead: [Curve; 2] = [
-        ("mean", |it| it.known_mean_seconds),
-        ("worst", |it| it.known_max_seconds),
-    ];
-    let suspected: [Curve; 1] = [("mean", |it| it.suspected_mean_seconds)];
+    let chart = |title: &str, times: fn(&Cell) -> &Sample| {
+        let series = conditions
+            .loss
+            .iter()
+            .enumerate()
+            .flat_map(|(colour, &loss)| {
+                let cells = cells.iter().filter(|cell| cell.loss == loss);
+                let samples = cells.map(|cell| (cell.nodes, times(cell)));
+                Series::spread(&format!("loss {} %", short(loss * 100.0)), colour, samples)
+            });
+        Chart::by_size(title, "seconds", &conditions.nodes, series.collect())
+    };
     page.charts(&[
-        plot(
-            "Time until all members list the host as dead",
-            "seconds",
-            conditions,
-            cells,
-            &dead,
-        ),
-        plot(
-            "Time to the first suspicion",
-            "seconds",
-            conditions,
-            cells,
-            &suspected,
-        ),
+        chart("Time until all members list the host as dead", |cell| {
+            &cell.known
+        }),
+        chart("Time to the first suspicion", |cell| &cell.suspected),
     ]);
+
     let rows = cells.iter().map(|cell| {
         [
             cell.nodes.to_string(),

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::thresholds::{Experiment, Point};
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, groups};
-use crate::experiments::converge::{Dissemination, Trial};
-use crate::experiments::detect::{Crash, Finding, Watchfulness};
+use crate::experiments::converge::{Change, Dissemination, Trial};
+use crate::experiments::detect::{Finding, Watchfulness};
 use crate::experiments::idle::Load;
 use crate::report::fit::Sample;
 
@@ -15,6 +15,7 @@ use crate::report::fit::Sample;
 #[derive(Clone)]
 pub enum Job {
     Converge(Trial),
+    Health(Trial),
     Detect(Watchfulness),
     Idle { nodes: usize, loss: f64 },
     Threshold(Experiment, f64),
@@ -24,7 +25,7 @@ impl Job {
     /// The size and the loss rate.
     pub fn place(&self) -> (usize, f64) {
         match self {
-            Job::Converge(trial) => (trial.nodes, trial.loss),
+            Job::Converge(trial) | Job::Health(trial) => (trial.nodes, trial.loss),
             Job::Detect(trial) => (trial.nodes, trial.loss),
             Job::Idle { nodes, loss } => (*nodes, *loss),
             Job::Threshold(experiment, _) => (experiment.nodes, experiment.loss),
@@ -44,6 +45,7 @@ pub enum Outcome {
 
 pub struct Summary {
     pub convergence: Vec<Group>,
+    pub health: Vec<Group>,
     /// Ordered by size.
     pub cells: Vec<Cell>,
     pub thresholds: Vec<(Experiment, Point)>,
@@ -61,16 +63,28 @@ pub struct Cell {
     pub known_mean_seconds: f64,
     pub known_max_seconds: f64,
     pub idle: Load,
+    /// The seconds until the first suspicion of each failed host.
+    #[serde(skip)]
+    pub suspected: Sample,
+    /// The seconds until all members listed each as dead.
+    #[serde(skip)]
+    pub known: Sample,
 }
 
 impl Summary {
     pub fn new(conditions: &Conditions, found: &[(Job, Outcome)]) -> Self {
-        let (mut changes, mut detections, mut cells) = (Vec::new(), Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut health_changes = Vec::new();
+        let mut detections = Vec::new();
+        let mut cells = Vec::new();
         let mut thresholds = Vec::new();
         for run in found {
             match run {
                 (Job::Converge(trial), Outcome::Converge(result)) => {
                     changes.push((*trial, result.clone()))
+                }
+                (Job::Health(trial), Outcome::Converge(result)) => {
+                    health_changes.push((*trial, result.clone()))
                 }
                 (_, Outcome::Detect(finding)) => detections.push(finding),
                 // The idle run follows the detections of its size and loss rate.
@@ -85,7 +99,12 @@ impl Summary {
             }
         }
         Summary {
-            convergence: groups(conditions, &changes),
+            convergence: groups(
+                conditions,
+                Change::default_in(&conditions.environment),
+                &changes,
+            ),
+            health: groups(conditions, Change::Health, &health_changes),
             cells,
             thresholds,
         }
@@ -99,12 +118,13 @@ impl Summary {
 impl Cell {
     fn new(nodes: usize, loss: f64, detections: &[&Finding], idle: Load) -> Self {
         let crashes = || detections.iter().flat_map(|finding| &finding.crashes);
-        let seconds = |time: fn(&Crash) -> Option<f64>, statistic: fn(&Sample) -> f64| {
-            let sample = Sample::new(crashes().filter_map(time).collect());
+        let suspected = Sample::new(crashes().filter_map(|crash| crash.suspected).collect());
+        let known = Sample::new(crashes().filter_map(|crash| crash.known).collect());
+        let seconds = |sample: &Sample, statistic: fn(&Sample) -> f64| {
             if sample.is_empty() {
                 f64::NAN
             } else {
-                statistic(&sample)
+                statistic(sample)
             }
         };
         Cell {
@@ -113,10 +133,12 @@ impl Cell {
             crashes: crashes().count(),
             missed: crashes().filter(|crash| crash.known.is_none()).count(),
             false_deaths: detections.iter().map(|it| it.deaths.lengths.len()).sum(),
-            suspected_mean_seconds: seconds(|crash| crash.suspected, Sample::mean),
-            known_mean_seconds: seconds(|crash| crash.known, Sample::mean),
-            known_max_seconds: seconds(|crash| crash.known, |sample| sample.quantile(1.0)),
+            suspected_mean_seconds: seconds(&suspected, Sample::mean),
+            known_mean_seconds: seconds(&known, Sample::mean),
+            known_max_seconds: seconds(&known, |sample| sample.quantile(1.0)),
             idle,
+            suspected,
+            known,
         }
     }
 }

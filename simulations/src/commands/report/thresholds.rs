@@ -11,7 +11,7 @@ use crate::experiments::stalls::Stalls;
 use crate::report::fit::Sample;
 use crate::report::html::Page;
 use crate::report::number::significant;
-use crate::report::svg::{Chart, Series, short};
+use crate::report::svg::{Chart, Label, Series, short};
 
 /// A member has a fixed number of regular observers, so a larger cluster would mostly add cost.
 pub const NODES_MAX: usize = 16;
@@ -122,7 +122,7 @@ pub fn render(page: &mut Page, results: &[(Experiment, Point)]) {
 
     page.element("h2", "The suspect threshold");
     page.element("p", &experiment.describe());
-    page.charts(&[chart(&points)]);
+    page.labelled_chart(&chart(&points), &labels(&points));
 
     let seconds = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.2}"));
     let rows = points.iter().map(|point| {
@@ -144,6 +144,21 @@ pub fn render(page: &mut Page, results: &[(Experiment, Point)]) {
         columns,
         rows,
     );
+}
+
+/// The threshold of each dot.
+fn labels(points: &[Point]) -> Vec<Label> {
+    let labels = points.iter().flat_map(|point| {
+        let times = [
+            point.steady_suspected_mean_seconds,
+            point.stalling_suspected_mean_seconds,
+        ];
+        times.into_iter().flatten().map(|time| Label {
+            position: (time, point.false_suspicions_per_member_hour),
+            text: short(point.phi_suspect),
+        })
+    });
+    labels.collect()
 }
 
 fn chart(points: &[Point]) -> Chart {

@@ -171,14 +171,18 @@ impl World {
         }
     }
 
-    /// Changes a tag of `subject` and watches the change spread.
-    pub(crate) fn retag(&mut self, subject: ProcessId) -> Option<WatchId> {
+    /// Runs a `command` that changes the metadata of `subject`, and watches the change spread.
+    pub(crate) fn change_metadata(
+        &mut self,
+        subject: ProcessId,
+        command: Command<'_>,
+    ) -> Option<WatchId> {
         let process = &self.processes[subject.0];
         let standing = process.node.record_of(&process.name)?.standing;
         let next = process.node.own_metadata()?.version + 1;
 
         let watch = self.watch_claim(subject, standing, Some(next));
-        self.command(subject, Command::SetTag("v", Some(&next.to_string())));
+        self.command(subject, command);
         Some(watch)
     }
 

@@ -17,7 +17,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::{Deserialize, Serialize};
 
-use super::{NARROW_MAX, ROUNDS_MAX, Spreader, Trial, changes_tags, count_informed};
+use super::{Change, NARROW_MAX, ROUNDS_MAX, Spreader, Trial, count_informed};
 use crate::environment::Environment;
 use crate::net::topology::Topology;
 use crate::rng::{Consumer, fork};
@@ -39,13 +39,13 @@ pub struct Prediction {
 }
 
 /// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
-pub fn predict(environment: &Environment, trial: &Trial) -> Option<Prediction> {
+pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Option<Prediction> {
     let (full_pushes, forwards) = match trial.spreader {
-        _ if trial.loss >= 1.0 => return None,
+        _ if trial.loss >= 1.0 || change == Change::Health => return None,
         Spreader::Product if trial.concurrency() > 1 => return None,
         Spreader::Product => (
             pushes(environment, trial, false),
-            pushes(environment, trial, changes_tags(environment)),
+            pushes(environment, trial, change == Change::Tag),
         ),
         Spreader::Infection => Default::default(),
     };

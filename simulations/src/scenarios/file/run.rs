@@ -81,6 +81,10 @@ pub fn play(
         );
     }
     failures.extend(record_deaths(stage, environment, &verdicts));
+    stage.record(
+        "alive set changes per observer",
+        verdicts.describe_alive_changes(),
+    );
     stage.record("suspicions raised", raised);
     if let Some(limit) = timeline.bounds.suspicions.filter(|&limit| raised > limit) {
         failures.push(format!("{raised} suspicions exceed the bound of {limit}"));
@@ -195,6 +199,19 @@ fn schedule(timeline: &Timeline, checks: &[&Check]) -> VecDeque<(Duration, Step)
     steps.into()
 }
 
+/// The advice for a final agreement that has failed while a member is still evicted.
+fn describe_eviction(world: &World) -> Option<String> {
+    world.up().find_map(|process| {
+        let left = process.node.state().quarantine_ends?.since(world.now());
+        Some(format!(
+            "; {} was evicted for packet loss and stays out for at least another {} s, so raise \
+             `bounds.agreement_seconds`",
+            process.name,
+            left.as_secs()
+        ))
+    })
+}
+
 /// Runs all steps. Returns how long each condition took to hold, by the index of its check.
 fn advance(
     world: &mut World,
@@ -223,7 +240,11 @@ fn advance(
             if condition.holds(world, cluster) {
                 results.insert(*index, Ok(waited));
             } else if condition.check.deadline <= Some(now) {
-                let obstacle = condition.obstacle(world, cluster);
+                let mut obstacle = condition.obstacle(world, cluster);
+                let is_final_agreement = *index == cluster.timeline.checks.len();
+                if is_final_agreement {
+                    obstacle.extend(describe_eviction(world));
+                }
                 results.insert(*index, Err(format!("not within {waited:?} ({obstacle})")));
             }
             !results.contains_key(index)

@@ -29,6 +29,8 @@ pub struct Verdicts<'a> {
     log: Vec<Verdict>,
     /// The deaths of running processes, and whether each was an eviction for packet loss.
     survived: BTreeMap<(usize, Generation, Incarnation), bool>,
+    /// The number of times that a member entered or left each observer's set of alive members.
+    alive_changes: BTreeMap<usize, usize>,
 }
 
 impl<'a> Verdicts<'a> {
@@ -37,6 +39,7 @@ impl<'a> Verdicts<'a> {
             timeline,
             log: Vec::new(),
             survived: BTreeMap::new(),
+            alive_changes: BTreeMap::new(),
         }
     }
 
@@ -46,6 +49,14 @@ impl<'a> Verdicts<'a> {
         use EventKind::{MemberDead, MemberSuspect};
         for (at, observer, event) in world.take_news() {
             let observer = index(world.process(observer).name.as_str());
+            let was_alive = event.from == Some(Status::Alive);
+            if at >= start
+                && was_alive != (event.to == Status::Alive)
+                && let Some(observer) = observer
+            {
+                *self.alive_changes.entry(observer).or_default() += 1;
+            }
+
             let verdict = match event.to {
                 Status::Suspect => event.kind == MemberSuspect,
                 Status::Dead => event.kind == MemberDead,
@@ -142,6 +153,14 @@ impl<'a> Verdicts<'a> {
             ),
             None => count.to_string(),
         }
+    }
+
+    /// The mean and the highest number of changes to an observer's set of alive members.
+    pub fn describe_alive_changes(&self) -> String {
+        let total: usize = self.alive_changes.values().sum();
+        let mean = total as f64 / self.timeline.nodes() as f64;
+        let most = self.alive_changes.values().max().unwrap_or(&0);
+        format!("{mean:.1} on average, at most {most}")
     }
 
     /// The numbers of running members with a false death and with an eviction. The agent's

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fixtures::{Lines, Process};
 
-use super::workspace::{Workspace, assert_contains, figure};
+use super::workspace::{Workspace, assert_contains, figure, repository, shell};
 
 /// The last paragraph, as one line.
 fn conclusion(text: &str) -> String {
@@ -16,9 +16,9 @@ fn conclusion(text: &str) -> String {
 #[test]
 fn converge_and_report_agree_with_default_options() {
     let space = Workspace::new("agreement");
-    let converge = space.run("converge --nodes 8..32 --out converge");
-    space.run("converge --nodes 8..32 --loss 0 --both --out both");
-    let report = space.run("report --nodes 8..32 --out report");
+    let converge = space.run("converge --nodes 8..64 --out converge");
+    space.run("converge --nodes 8..64 --loss 0 --both --out both");
+    let report = space.run("report --nodes 8..64 --out report");
     let [plain, both, reported] =
         ["converge", "both", "report"].map(|it| space.records(&format!("{it}/converge.jsonl")));
     assert_eq!(both, reported);
@@ -117,6 +117,58 @@ fn waiting_for_a_timer_is_explained_and_not_counted_in_rounds() {
             .unwrap();
         assert_eq!(row.split_whitespace().nth_back(1), Some("-"), "{text}");
     }
+}
+
+#[test]
+fn the_conclusion_claims_only_the_fitted_sizes() {
+    let space = Workspace::new("fitted");
+    let text = space.run("converge --nodes 8..512 --loss 10% --fanout 3 --runs 2");
+    let sentence = conclusion(&text);
+    let (claim, exclusion) = sentence
+        .split_once("The test for O(log N) excludes")
+        .unwrap();
+    assert_contains(exclusion, "512 members at 10 % loss (median up to 12");
+    assert!(
+        !claim.contains("takes O(log N)") || !claim.contains("512 members"),
+        "{text}"
+    );
+
+    let text = space.run("converge --nodes 2,3,4 --loss 0");
+    assert_contains(&conclusion(&text), "span a factor of 8");
+}
+
+#[test]
+fn a_health_change_is_named_and_costs_fewer_datagrams_than_a_refutation() {
+    let space = Workspace::new("health");
+    let cost = |flag: &str, change: &str| {
+        let text = space.run(&format!(
+            "converge --nodes 64 --loss 0 --runs 2 --out . {flag}"
+        ));
+        assert_contains(
+            &conclusion(&text),
+            &format!("a {change} reaches 64 members"),
+        );
+
+        let row = &space.records("converge.jsonl")[0];
+        assert_eq!(row["change"], change);
+        row["datagrams_per_member_and_change"].as_f64().unwrap()
+    };
+    assert!(cost("--health", "health change") < 0.75 * cost("", "refutation"));
+}
+
+#[test]
+fn a_range_says_where_it_ends() {
+    let notes = |nodes: &str| {
+        let output = shell(
+            repository(),
+            &format!("rumord-sim textbook --nodes {nodes}"),
+        );
+        String::from_utf8(output.stderr)
+            .unwrap()
+            .matches("ends at 80")
+            .count()
+    };
+    assert_eq!(["10..100", "10..80", "10..100,100"].map(notes), [1, 0, 0]);
 }
 
 #[test]

@@ -11,9 +11,12 @@ fn the_page_is_self_contained_and_its_command_reproduces_it() {
                --zone-latency 1500us --jitter 100us --stalling 100% --stall-every 1500ms --threads 1",
     );
     let page = space.read("report.html");
-    assert_eq!(page.matches("<svg").count(), 11);
+    assert_eq!(page.matches("<svg").count(), 12);
     for expected in [
         "lines predicted",
+        "a health change reaches 16 members",
+        "a tag change reaches 16 members",
+        "mean and range",
         "agrees with log2 N + ln N",
         "log2 N (R²",
         "pause tolerance 3s",

@@ -114,6 +114,37 @@ fn an_eviction_is_reported_and_is_no_false_death() {
 }
 
 #[test]
+fn a_failure_and_a_return_change_each_alive_set_twice() {
+    let space = Workspace::new("alive-sets");
+    space.write(
+        "pause.toml",
+        "faults = [{ at = 1, for = 12, fault = 'stop', nodes = 'n2' }]",
+    );
+    let text = space.run("scenario pause.toml --nodes 10");
+    assert_contains(&text, "1.8 on average, at most 2");
+}
+
+#[test]
+fn a_failed_agreement_names_a_member_that_is_still_evicted() {
+    let space = Workspace::new("still-evicted");
+    let file = |seconds: u32| {
+        let loss = "at = 0, for = 300, fault = 'loss', percent = 60";
+        format!(
+            "nodes = 20\nbounds = {{ agreement_seconds = {seconds} }}\n\
+             faults = [{{ {loss}, nodes = 'n3' }}, {{ {loss}, from = 'n3' }}]"
+        )
+    };
+
+    space.write("short.toml", &file(1));
+    let text = space.exits(1, "scenario short.toml");
+    assert_contains(&text, "n3 was evicted for packet loss");
+    assert_contains(&text, "`bounds.agreement_seconds`");
+
+    space.write("long.toml", &file(600));
+    space.run("scenario long.toml");
+}
+
+#[test]
 fn a_scenario_follows_the_size_or_names_a_larger_one() {
     let space = Workspace::new("ranges");
     let fault =
