@@ -5,7 +5,7 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `accrual`, `table`, `common` | Phi accrual, the member table and other data structures |
+//! | `heartbeat_phi`, `table`, `common` | The phi of missing heartbeats, the member table and other data structures |
 //! | `context` | Shared state: configuration, time, table, timers, output |
 //! | `coordinates` | Round-trip prediction with Vivaldi coordinates |
 //! | `queries` | Requests to many members, and their responses |
@@ -22,7 +22,6 @@
 //!
 //! All state is bounded; see [`limits`].
 
-mod accrual;
 mod command;
 mod common;
 pub(crate) mod config;
@@ -31,6 +30,7 @@ mod coordinates;
 mod dispatch;
 mod events;
 mod gossip;
+mod heartbeat_phi;
 mod input;
 mod keyring;
 mod lifecycle;
@@ -56,7 +56,6 @@ use context::{Context, LossEstimate};
 use dispatch::Subsystems;
 use table::Entry;
 
-pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
 pub use command::{
     Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery, Renumbering,
 };
@@ -67,6 +66,7 @@ pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
+pub use heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
 pub use lifecycle::{ClusterView, Forgetting, Rival};
 pub use outbox::{

@@ -58,7 +58,7 @@ pub(crate) fn service(mut fields: Fields, source: Source) -> Result<Definition, 
     instance.tags = tags.into_iter().map(Option::unwrap_or_default).collect();
     instance.meta = meta(&mut fields)?;
     if let Some(text) = fields.take("Address")? {
-        address::local::set(&mut instance, text);
+        address::set(&mut instance, text);
     }
     instance.enable_tag_override = fields.flag("EnableTagOverride")?;
     if let Some(mut weights) = fields.object("Weights")? {

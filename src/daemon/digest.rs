@@ -1,14 +1,10 @@
 //! Hashes that identify requests, events and deliveries.
 
-#[cfg(feature = "daemon")]
-mod request;
-
 use sha2::{Digest, Sha256};
 
-use crate::member::{Delivery, EventName, NodeId, UserEvent};
-
 #[cfg(feature = "daemon")]
-pub(super) use self::request::{event_key, fingerprint};
+use crate::member::EventKey;
+use crate::member::{Delivery, EventName, NodeId, UserEvent};
 
 /// A SHA-256.
 pub(super) type Sum = [u8; 32];
@@ -39,4 +35,42 @@ pub(super) fn sum(parts: &[&[u8]]) -> Sum {
         digest.update(part);
     }
     digest.finalize().into()
+}
+
+/// Returns the fingerprint of a request: its method, path and query, and body.
+#[cfg(feature = "daemon")]
+pub(super) fn fingerprint(method: &str, target: &str, body: &[u8]) -> Sum {
+    sum(&[method.as_bytes(), target.as_bytes(), body])
+}
+
+/// Derives the cluster-wide event key from a principal's idempotency key.
+#[cfg(feature = "daemon")]
+pub(super) fn event_key(cluster: &str, principal: &str, key: &str) -> EventKey {
+    let sum = sum(&[cluster.as_bytes(), principal.as_bytes(), key.as_bytes()]);
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&sum[..16]);
+    EventKey(bytes)
+}
+
+#[cfg(all(test, feature = "daemon"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn part_boundaries_affect_the_hash() {
+        let one = fingerprint("POST", "/v1/events", b"{}");
+        assert_eq!(one, fingerprint("POST", "/v1/events", b"{}"));
+        assert_ne!(one, fingerprint("POST", "/v1/event", b"s{}"));
+        assert_ne!(one, fingerprint("PUT", "/v1/events", b"{}"));
+        assert_ne!(event_key("a", "b", "c"), event_key("a", "", "bc"));
+        assert_ne!(event_key("a", "", "c"), event_key("b", "", "c"));
+    }
+
+    /// Nodes of different versions must agree, so this never changes.
+    #[test]
+    fn the_key_of_an_event_is_the_same_on_every_node() {
+        let EventKey(bytes) = event_key("default", "", "order-1");
+        let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(text, "ab76f7755c7ec360c5bd3c705d25cf2c");
+    }
 }

@@ -33,9 +33,9 @@ use std::num::NonZeroU8;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::accrual::ArrivalWindow;
 use super::command::{Effects, Notification};
 use super::config::Config;
+use super::heartbeat_phi::ArrivalWindow;
 use super::input::{Bootstrap, Identity, NodeError};
 use super::outbox::{Event, ExchangeId};
 use super::stats::{Queue, Rejection, Stats};
@@ -54,7 +54,7 @@ use stalls::Stall;
 use timers::Timers;
 use wall_clock::WallClock;
 
-pub use announcements::{Announcements, Instance};
+pub use announcements::{Announcements, ProcessKey};
 pub use contacts::{Contact, Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
@@ -99,7 +99,7 @@ pub struct Context {
     /// At most one verdict origin per member, with the state that it explains.
     origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
-    restarts: SortedMap<NameHash, (Instance, Instant)>,
+    restarts: SortedMap<NameHash, (ProcessKey, Instant)>,
     own_stall: Stall,
     leases: Leases,
     packing: PackingCache,

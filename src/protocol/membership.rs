@@ -1,9 +1,34 @@
 //! Failure detection and the status of members.
 //!
-//! A missed probe opens a [`suspicion`]. Further misses and the nacks of relays ([`confirmation`])
-//! accrue as phi, weighted by the measured packet loss. At one threshold the member becomes
-//! suspect, unless a stall could still explain its silence ([`allowance`]). It is declared dead at a
-//! higher one, and only after the pause tolerance. Both verdicts are pushed to all members.
+//! # The detector's rule
+//!
+//! A missed probe opens a suspicion. Its *phi* is -log10 of the probability that packet loss alone would make a
+//! running member so silent:
+//!
+//! ```text
+//! phi = sum of -log10(miss rate) over this node's missed pings and the witnesses' nacks + heartbeat phi
+//!
+//! suspect:  phi >= phi_suspect,      2 witnesses,  and the allowance has passed
+//! dead:     phi >= death threshold,  3 witnesses,  and phi_late has accrued after the pause tolerance
+//! ```
+//!
+//! | Term | Meaning | Computed in |
+//! |---|---|---|
+//! | miss rate | The share of an observer's probes that time out. One miss adds at most 2 | [`miss_phi`](super::context::miss_phi) |
+//! | sum | Each observer adds a limited amount, at a limited pace | [`suspicion`] |
+//! | witness | A relay that this node reaches, and that gets no ack either. Fewer suffice if fewer are reachable | [`suspicion`] |
+//! | heartbeat phi | The excess over the other members' median, at most 2. It counts only for a death, among 3 to 20 members | [`heartbeat_phi`](super::heartbeat_phi), [`probe_rounds`] |
+//! | allowance | The silence that one of the member's usual stalls could explain | [`allowance`] |
+//! | pause tolerance | Starts when phi and the witnesses suffice for `suspect`. False deaths extend it | [`probe_rounds`], [`flaps`] |
+//! | death threshold | `phi_dead`, or more where the cluster would expect over one false death a year | [`detector`] |
+//!
+//! [`probe_rounds`] sends the probes, [`Suspicion::verdict`] compares the evidence with the thresholds, and
+//! [`detector`] pushes the verdicts to all members. Late phi includes the heartbeat phi, and has no limit per observer.
+//!
+//! A cluster of two needs no witnesses, and a late phi of only 0.7. The same applies to a node without relays, if it
+//! knows that the member has stopped or if evicted members answer it.
+//!
+//! # Around the rule
 //!
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
@@ -14,10 +39,10 @@
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted. Members
 //! with heavy packet loss are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten.
-//! The [`ledger`] records evidence to [`explain`] a status and never influences one.
+//! The [`ledger`] records evidence to [`explain`] a status and never influences one. Neither does the
+//! [`shown_phi`].
 
 mod allowance;
-mod confirmation;
 mod deferred;
 mod detector;
 mod ephemeral;
@@ -33,11 +58,12 @@ mod loss_test;
 mod origins;
 mod panel;
 mod partition;
-mod phi;
+mod probe_rounds;
 mod quarantine;
 mod recording;
 mod relay_choice;
 mod restarts;
+mod shown_phi;
 mod suspicion;
 mod tcp_witnesses;
 #[cfg(test)]

@@ -130,7 +130,7 @@ labels! {
     RefusalReason {
         /// The peer belongs to another cluster.
         Cluster = "cluster",
-        /// A running instance holds the name.
+        /// A running process holds the name.
         NameConflict = "name-conflict",
         /// The generation is more than a day ahead of the peer's clock.
         FutureGeneration = "future-generation",

@@ -5,10 +5,9 @@
 //! therefore travels in the instance's meta, and its address is a name that never resolves
 //! (RFC 6761). Without an address, they would send its traffic to the member.
 
-#[cfg(feature = "daemon")]
-pub(crate) mod local;
-
 use crate::member::InstanceRef;
+#[cfg(feature = "daemon")]
+use crate::member::ServiceInstance;
 
 /// The address of an instance whose real address is in its meta.
 pub(crate) const PLACEHOLDER: &str = "address.invalid.";
@@ -24,4 +23,35 @@ pub(crate) fn of(instance: InstanceRef<'_>) -> Option<&str> {
         .take_while(|_| address == PLACEHOLDER);
     let entry = meta.find(|&(key, _)| key == META_KEY);
     Some(entry.map_or(address, |(_, text)| text))
+}
+
+/// Like [`of`], for an instance in the local registry.
+#[cfg(feature = "daemon")]
+pub(crate) fn of_local(instance: &ServiceInstance) -> Option<&str> {
+    let address = instance.address.as_deref()?;
+    let text = instance
+        .meta
+        .get(META_KEY)
+        .filter(|_| address == PLACEHOLDER);
+    Some(text.map_or(address, String::as_str))
+}
+
+/// Stores `text` as the address of `instance`, whose meta must be complete. A wildcard makes the instance
+/// invalid.
+#[cfg(feature = "daemon")]
+pub(crate) fn set(instance: &mut ServiceInstance, text: String) {
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let ip = bare.unwrap_or(&text).parse::<std::net::IpAddr>();
+    let is_host = ServiceInstance::new("any", 0)
+        .with_address(&text)
+        .validate()
+        .is_ok();
+    if is_host || ip.is_ok_and(|ip| ip.is_unspecified()) {
+        instance.address = Some(text);
+    } else {
+        instance.address = Some(PLACEHOLDER.into());
+        instance.meta.insert(META_KEY.into(), text);
+    }
 }

@@ -1,8 +1,5 @@
 //! Serf's event filters, such as `member-join` or `user:deploy`.
 
-#[cfg(feature = "daemon")]
-mod kinds;
-
 /// Marks a Serf filter in [`Filter::kinds`](super::Filter::kinds).
 const PREFIX: &str = "serf:";
 const ANY: &str = "*";
@@ -52,5 +49,30 @@ impl<'a> SerfFilter<'a> {
     pub(super) fn matches(self, event: &str, name: &str) -> bool {
         let is_selected = self.event == event || self.event == ANY && EVENTS.contains(&event);
         is_selected && (self.name.is_empty() || self.name == name)
+    }
+}
+
+#[cfg(feature = "daemon")]
+impl SerfFilter<'_> {
+    pub(crate) const ALL: Self = SerfFilter {
+        event: ANY,
+        name: "",
+    };
+
+    /// The filter as an item of [`Filter::kinds`](crate::daemon::handlers::Filter::kinds).
+    pub(crate) fn to_kind(self) -> String {
+        match self.name {
+            "" => format!("{PREFIX}{}", self.event),
+            name => format!("{PREFIX}{}:{name}", self.event),
+        }
+    }
+}
+
+#[cfg(feature = "daemon")]
+impl super::Target {
+    /// Whether this handler follows Serf's conventions.
+    pub(crate) fn is_serf(&self) -> bool {
+        let mut kinds = self.filter.kinds.iter();
+        kinds.any(|kind| SerfFilter::from_kind(kind).is_some())
     }
 }

@@ -1,15 +1,11 @@
 //! Errors of the HTTP API as problem documents (RFC 9457).
 
-#[cfg(feature = "daemon")]
-mod agent;
-
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api;
-
 #[cfg(feature = "daemon")]
-pub(crate) use self::agent::stopped;
+use crate::{daemon::store::Answer, node::Stopped};
 
 /// The media type of a problem document.
 pub(crate) const KIND: &str = "application/problem+json";
@@ -113,5 +109,48 @@ pub(crate) fn isolated() -> Problem {
     let detail = "this node has lost contact with other members, awaits their restart or cannot \
                   fetch their services; `rumord doctor` names them, and `rumord forget --force NAME` \
                   removes one that is permanently gone";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+#[cfg(feature = "daemon")]
+impl Problem {
+    /// Adds the machine-readable `state` field.
+    pub(crate) fn with_state(self, state: &'static str) -> Self {
+        Problem {
+            state: Some(state),
+            ..self
+        }
+    }
+
+    /// Adds a `WWW-Authenticate` header.
+    pub(crate) fn with_challenge(self, challenge: &'static str) -> Self {
+        Problem {
+            challenge: Some(challenge),
+            ..self
+        }
+    }
+
+    /// Converts to a response that can be stored under an idempotency key.
+    pub(crate) fn into_answer(self) -> Answer {
+        let kind = ("content-type".to_owned(), KIND.to_owned());
+        let retry = self
+            .retry_after
+            .map(|seconds| ("retry-after".to_owned(), seconds.to_string()));
+        Answer {
+            status: self.status.as_u16(),
+            headers: [kind].into_iter().chain(retry).collect(),
+            body: self.document(),
+        }
+    }
+
+    /// Adds the result of each join address.
+    pub(crate) fn with_results(self, results: Vec<api::JoinResult>) -> Self {
+        Problem { results, ..self }
+    }
+}
+
+#[cfg(feature = "daemon")]
+pub(crate) fn stopped(Stopped: Stopped) -> Problem {
+    let detail = "the node is leaving or has stopped; start the agent again";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

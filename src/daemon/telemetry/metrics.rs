@@ -6,8 +6,6 @@
 
 mod describe;
 mod notifications;
-#[cfg(feature = "store")]
-mod store;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -404,6 +402,22 @@ fn export_detection(stats: &Stats) {
     for &outcome in SuspicionOutcome::ALL {
         let count = stats.suspicions.get(outcome);
         counter!(SUSPICIONS, "outcome" => outcome.as_str()).absolute(count);
+    }
+}
+
+#[cfg(feature = "store")]
+impl Metrics {
+    /// Records the numbers of pending and parked deliveries.
+    pub(in crate::daemon) fn measured_calls(&self, calls: (u64, u64)) {
+        self.recording(|| set_calls(calls));
+    }
+
+    /// Records the statement time and commit time of a transaction.
+    pub(in crate::daemon) fn committed(&self, work: Duration, commit: Duration) {
+        self.recording(|| {
+            histogram!(STORE_WORK).record(work);
+            histogram!(STORE_COMMIT).record(commit);
+        });
     }
 }
 

@@ -17,13 +17,13 @@ const ASKED_MAX: usize = 8;
 /// The sweep at which a fetch has taken more than a whole period.
 const OVERDUE_SWEEP: u32 = 2;
 
-/// The process that metadata describes.
-pub type Instance = (Generation, NodeId);
+/// Identifies one process of a member, as `Standing::instance` returns it.
+pub type ProcessKey = (Generation, NodeId);
 
 /// The pending announcement of one member.
 #[derive(Clone, Debug)]
 struct Wanted {
-    instance: Instance,
+    process: ProcessKey,
     digest: MetadataDigest,
     address: SocketAddr,
     /// The holder asked most recently, or the first to be asked.
@@ -82,13 +82,13 @@ impl Announcements {
     pub fn announced(
         &mut self,
         member: NameHash,
-        instance: Instance,
+        process: ProcessKey,
         digest: MetadataDigest,
         (address, source): (SocketAddr, NameHash),
     ) -> bool {
         if let Some(wanted) = self.wanted.get_mut(&member) {
-            let held = (wanted.instance, wanted.digest.version);
-            let incoming = (instance, digest.version);
+            let held = (wanted.process, wanted.digest.version);
+            let incoming = (process, digest.version);
             if incoming == held {
                 wanted.add(source);
             }
@@ -102,7 +102,7 @@ impl Announcements {
         let held = self.wanted.get(&member);
         let (running, sweeps) = held.map_or((None, 0), |held| (held.running, held.sweeps));
         let wanted = Wanted {
-            instance,
+            process,
             digest,
             address,
             holder: source,
@@ -117,7 +117,7 @@ impl Announcements {
     }
 
     /// Takes the next fetch to start: the member, its holder and the wanted version.
-    pub fn next(&mut self) -> Option<(NameHash, NameHash, Instance, MetadataDigest)> {
+    pub fn next(&mut self) -> Option<(NameHash, NameHash, ProcessKey, MetadataDigest)> {
         let waits = |(_, wanted): &(&NameHash, &mut Wanted)| {
             wanted.running.is_none() && !wanted.sources.is_empty()
         };
@@ -125,7 +125,7 @@ impl Announcements {
         let source = wanted.sources.pop_front()?;
         wanted.asked.push(source);
         wanted.holder = source;
-        Some((member, source, wanted.instance, wanted.digest))
+        Some((member, source, wanted.process, wanted.digest))
     }
 
     /// Records that `exchange` is fetching the metadata of `member`.
@@ -147,14 +147,14 @@ impl Announcements {
 
     /// Drops overdue announcements that have no holder left to ask. One that `is_needed` stays, and
     /// its holders may be asked again. Returns the members whose fetch has just become overdue.
-    pub fn sweep(&mut self, is_needed: impl Fn(NameHash, Instance) -> bool) -> Vec<NameHash> {
+    pub fn sweep(&mut self, is_needed: impl Fn(NameHash, ProcessKey) -> bool) -> Vec<NameHash> {
         self.wanted.retain(|&member, wanted| {
             wanted.sweeps = wanted.sweeps.saturating_add(1);
             if !wanted.is_idle() || wanted.sweeps < OVERDUE_SWEEP {
                 return true;
             }
             wanted.asked.clear();
-            is_needed(member, wanted.instance)
+            is_needed(member, wanted.process)
         });
         let overdue = self.wanted.iter().filter(|it| it.1.sweeps == OVERDUE_SWEEP);
         overdue.map(|it| *it.0).collect()
@@ -188,9 +188,9 @@ impl Announcements {
     }
 
     /// Drops the announcement if the table's `version` of the metadata satisfies it.
-    pub fn held(&mut self, member: NameHash, instance: Instance, version: u32) {
+    pub fn held(&mut self, member: NameHash, process: ProcessKey, version: u32) {
         let settled =
-            |wanted: &Wanted| (wanted.instance, wanted.digest.version) <= (instance, version);
+            |wanted: &Wanted| (wanted.process, wanted.digest.version) <= (process, version);
         if self.wanted.get(&member).is_some_and(settled) {
             self.wanted.remove(&member);
         }
@@ -209,16 +209,16 @@ impl Announcements {
 
     /// The announced process and digest of `member`.
     #[must_use]
-    pub fn wanted(&self, member: NameHash) -> Option<(Instance, MetadataDigest)> {
+    pub fn wanted(&self, member: NameHash) -> Option<(ProcessKey, MetadataDigest)> {
         let wanted = self.wanted.get(&member)?;
-        Some((wanted.instance, wanted.digest))
+        Some((wanted.process, wanted.digest))
     }
 
-    /// The announced address of the process `instance` of `member`.
+    /// The announced address of `process` of `member`.
     #[must_use]
-    pub fn address(&self, member: NameHash, instance: Instance) -> Option<SocketAddr> {
+    pub fn address(&self, member: NameHash, process: ProcessKey) -> Option<SocketAddr> {
         let wanted = self.wanted.get(&member)?;
-        (wanted.instance == instance).then_some(wanted.address)
+        (wanted.process == process).then_some(wanted.address)
     }
 }
 
@@ -230,7 +230,7 @@ mod tests {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn life(generation: u64) -> Instance {
+    fn life(generation: u64) -> ProcessKey {
         (Generation(generation), NodeId(1))
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Context;
 use crate::member::{HeartbeatState, NameHash, Version};
-use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::stats::Rejection;
 use crate::protocol::table::Entry;
 use crate::time::Instant;

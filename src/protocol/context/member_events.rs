@@ -63,13 +63,13 @@ fn event_kind(change: &Change) -> Option<EventKind> {
             Status::Dead | Status::Left => None,
         };
     };
-    let new_instance = before.instance() != after.instance();
+    let new_process = before.instance() != after.instance();
     match (before.status, after.status) {
-        (Status::Alive | Status::Suspect, Status::Alive | Status::Suspect) if new_instance => {
+        (Status::Alive | Status::Suspect, Status::Alive | Status::Suspect) if new_process => {
             Some(EventKind::MemberRestarted)
         }
         (Status::Dead | Status::Left, Status::Alive) => Some(EventKind::MemberUp),
-        (from, to) if from == to && !new_instance => {
+        (from, to) if from == to && !new_process => {
             change.metadata.then_some(EventKind::MemberUpdated)
         }
         (_, Status::Suspect) => Some(EventKind::MemberSuspect),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Context, Instance};
+use super::{Context, ProcessKey};
 use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Standing, Status};
 use crate::wire::{Sender, Target};
 
@@ -23,11 +23,11 @@ impl Context {
         own.record.current_metadata()
     }
 
-    /// The metadata of `member`, if the table holds that of the process `instance`.
-    pub fn metadata_of(&self, member: NameHash, instance: Instance) -> Option<&Arc<Metadata>> {
+    /// The metadata of `member`, if the table holds that of `process`.
+    pub fn metadata_of(&self, member: NameHash, process: ProcessKey) -> Option<&Arc<Metadata>> {
         let record = &self.table.get(member)?.record;
         let metadata = record.current_metadata();
-        metadata.filter(|_| record.standing.instance() == instance)
+        metadata.filter(|_| record.standing.instance() == process)
     }
 
     /// Whether the table has no record of any other member, not even a tombstone.
@@ -101,11 +101,11 @@ impl Context {
 
     /// Whether `incoming` would list an active process that cannot be probed, and so never dies.
     pub fn lacks_address(&self, incoming: &Record) -> bool {
-        let (member, instance) = (incoming.name.hash(), incoming.standing.instance());
+        let (member, process) = (incoming.name.hash(), incoming.standing.instance());
         incoming.standing.status.is_active()
             && incoming.current_metadata().is_none()
-            && self.metadata_of(member, instance).is_none()
-            && self.announced.address(member, instance).is_none()
+            && self.metadata_of(member, process).is_none()
+            && self.announced.address(member, process).is_none()
             && self
                 .table
                 .get(member)

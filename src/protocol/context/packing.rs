@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Context, Instance};
+use super::{Context, ProcessKey};
 use crate::member::{Compression, Metadata, NameHash, Record};
 use crate::wire::{self, MetadataDigest, RecordUpdate, packing};
 
@@ -15,7 +15,7 @@ pub struct PackingCache(RefCell<BTreeMap<NameHash, Cached>>);
 
 #[derive(Clone, Default)]
 struct Cached {
-    digest: Option<(Instance, MetadataDigest)>,
+    digest: Option<(ProcessKey, MetadataDigest)>,
     compression: Compression,
 }
 
@@ -53,7 +53,7 @@ impl Context {
 
     /// The digest that announces `metadata`.
     pub fn metadata_digest(&self, member: NameHash, metadata: &Arc<Metadata>) -> MetadataDigest {
-        let instance = (metadata.generation, metadata.node_id);
+        let process = (metadata.generation, metadata.node_id);
         let cached = self
             .packing
             .0
@@ -61,24 +61,24 @@ impl Context {
             .get(&member)
             .and_then(|it| it.digest);
         if let Some((_, digest)) =
-            cached.filter(|it| (it.0, it.1.version) == (instance, metadata.version))
+            cached.filter(|it| (it.0, it.1.version) == (process, metadata.version))
         {
             return digest;
         }
         let (packed, _) = self.with_compression(member, |it| packing::pack(metadata, it));
         let digest = wire::metadata_digest(&packed);
-        self.keep_digest(member, instance, digest);
+        self.keep_digest(member, process, digest);
         digest
     }
 
     /// Caches a digest that has been verified.
-    pub fn keep_digest(&self, member: NameHash, instance: Instance, digest: MetadataDigest) {
+    pub fn keep_digest(&self, member: NameHash, process: ProcessKey, digest: MetadataDigest) {
         self.packing
             .0
             .borrow_mut()
             .entry(member)
             .or_default()
-            .digest = Some((instance, digest));
+            .digest = Some((process, digest));
     }
 
     /// `update` in wire form, and the whole content if that holds only an excerpt.
@@ -94,8 +94,8 @@ impl Context {
     /// A received record in the form of the table, unless its metadata is outdated. Call
     /// [`discard_unlisted`](Self::discard_unlisted) after the merge.
     pub fn unpack(&self, update: RecordUpdate) -> RecordUpdate {
-        let (member, instance) = (update.record.name.hash(), update.record.standing.instance());
-        let held = self.metadata_of(member, instance).map(|it| it.version);
+        let (member, process) = (update.record.name.hash(), update.record.standing.instance());
+        let held = self.metadata_of(member, process).map(|it| it.version);
         let Some(metadata) = update
             .record
             .current_metadata()

@@ -8,7 +8,7 @@ use super::Context;
 use crate::member::{
     Generation, HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing, Version,
 };
-use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::stats::{Queue, Rejection};
 use crate::protocol::table::{Change, Entry};
 use crate::situation;
@@ -91,8 +91,8 @@ impl Context {
         let Some(held) = held.and_then(|entry| entry.record.current_metadata()) else {
             return;
         };
-        let instance = (held.generation, held.node_id);
-        self.announced.held(member, instance, held.version);
+        let process = (held.generation, held.node_id);
+        self.announced.held(member, process, held.version);
     }
 
     /// Brings a member's lease into line with its merged record.
@@ -256,13 +256,13 @@ impl Context {
         member: NameHash,
         entry: &Entry<ArrivalWindow>,
     ) -> Option<(SocketAddr, MetadataDigest, NameHash)> {
-        let (instance, digest) = self.announced.wanted(member)?;
+        let (process, digest) = self.announced.wanted(member)?;
         let address = self
             .announced
             .address(member, entry.record.standing.instance())?;
         let current = entry.record.current_metadata();
         let newer = current.is_none_or(|held| {
-            (held.generation, held.node_id) == instance && held.version < digest.version
+            (held.generation, held.node_id) == process && held.version < digest.version
         });
         let holder = self.announced.holder(member)?;
         situation::note_if("unfetched-metadata-outlives-its-owner", || {

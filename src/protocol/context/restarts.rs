@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Context, Instance};
+use super::{Context, ProcessKey};
 use crate::member::NameHash;
 use crate::time::Instant;
 
@@ -20,17 +20,17 @@ impl Context {
 
     /// Starts the grace period of `member`. Each process gets one, so replays cannot extend it.
     pub fn begin_restart_grace(&mut self, member: NameHash) {
-        if let (Some(instance), None) = (self.instance_of(member), self.grace_end(member)) {
+        if let (Some(process), None) = (self.process_of(member), self.grace_end(member)) {
             let ends_at = self.now + self.restart_grace();
-            self.restarts.insert(member, (instance, ends_at));
+            self.restarts.insert(member, (process, ends_at));
         }
     }
 
-    /// Records that the process `instance` announced its restart to an earlier run of this node, and has
+    /// Records that `process` announced its restart to an earlier run of this node, and has
     /// this much of its grace period `left`.
-    pub fn restore_restart(&mut self, member: NameHash, instance: Instance, left: Duration) {
+    pub fn restore_restart(&mut self, member: NameHash, process: ProcessKey, left: Duration) {
         let ends_at = self.now + left.min(self.restart_grace());
-        self.restarts.insert(member, (instance, ends_at));
+        self.restarts.insert(member, (process, ends_at));
     }
 
     /// The rest of the grace period of `member`, if it is restarting.
@@ -59,12 +59,12 @@ impl Context {
 
     /// The end of the grace period of the process that the table lists as `member`.
     fn grace_end(&self, member: NameHash) -> Option<Instant> {
-        let &(instance, end) = self.restarts.get(&member)?;
-        (self.instance_of(member) == Some(instance)).then_some(end)
+        let &(process, end) = self.restarts.get(&member)?;
+        (self.process_of(member) == Some(process)).then_some(end)
     }
 
     /// The process that the table lists as `member`.
-    pub fn instance_of(&self, member: NameHash) -> Option<Instance> {
+    pub fn process_of(&self, member: NameHash) -> Option<ProcessKey> {
         Some(self.table.get(member)?.record.standing.instance())
     }
 }

@@ -20,7 +20,7 @@ use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Generation, NameHash, NodeName, Remembered};
 use crate::protocol::command::Notification;
-use crate::protocol::context::{Context, Instance};
+use crate::protocol::context::{Context, ProcessKey};
 use crate::protocol::table::MEMBERS_MAX;
 use crate::situation;
 use crate::time::Instant;
@@ -47,7 +47,7 @@ pub struct FirstStarts {
 #[derive(Clone, Copy, Debug)]
 struct Met {
     /// The member's latest process.
-    instance: Instance,
+    process: ProcessKey,
     /// The earliest time at which the member is known to have had its node id.
     since: Moment,
     /// The first generation with that node id that has answered this process.
@@ -55,9 +55,9 @@ struct Met {
 }
 
 impl Met {
-    fn new(instance: Instance, since: Moment) -> Self {
+    fn new(process: ProcessKey, since: Moment) -> Self {
         Met {
-            instance,
+            process,
             since,
             answered: None,
         }
@@ -65,7 +65,7 @@ impl Met {
 
     /// Whether the member took `generation` after it had answered this process.
     fn took_later(&self, generation: Generation) -> bool {
-        self.answered.is_some_and(|it| it < generation) && generation == self.instance.0
+        self.answered.is_some_and(|it| it < generation) && generation == self.process.0
     }
 }
 
@@ -89,14 +89,14 @@ impl UserEvents {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let instance @ (generation, node_id) = entry.record.standing.instance();
+        let process @ (generation, node_id) = entry.record.standing.instance();
         let met = match self.first_starts.met.get(&member) {
-            Some(&met) if met.instance.1 == node_id => Met { instance, ..met },
+            Some(&met) if met.process.1 == node_id => Met { process, ..met },
             // A process from before the one that replaced it may have any age.
-            Some(met) if generation < met.instance.0 => {
-                Met::new(instance, Moment::before(cx.now, Duration::MAX))
+            Some(met) if generation < met.process.0 => {
+                Met::new(process, Moment::before(cx.now, Duration::MAX))
             }
-            _ => Met::new(instance, Moment::before(entry.since, Duration::ZERO)),
+            _ => Met::new(process, Moment::before(entry.since, Duration::ZERO)),
         };
         self.first_starts.met.insert(member, met);
     }
@@ -104,7 +104,7 @@ impl UserEvents {
     /// Records that `sender` has answered this process.
     pub fn note_answer(&mut self, sender: &Sender) {
         let met = self.first_starts.met.get_mut(&sender.member);
-        if let Some(met) = met.filter(|it| it.instance.0 == sender.generation) {
+        if let Some(met) = met.filter(|it| it.process.0 == sender.generation) {
             met.answered.get_or_insert(sender.generation);
         }
     }
@@ -158,7 +158,7 @@ impl UserEvents {
             })
         });
         EventAges {
-            recipient: met.map(|it| (it.instance.1, it.since.age_ms(cx.now))),
+            recipient: met.map(|it| (it.process.1, it.since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
             samples: EventSamples::default(),
             renumbered: None,
@@ -309,7 +309,7 @@ mod tests {
             let (mut state, mut cx) = newcomer(&[]);
             state.note_member(&cx, series(9).origin);
             let met = state.first_starts.met.get_mut(&series(9).origin).unwrap();
-            (met.instance.0, met.answered) = (Generation(9), answered.map(Generation));
+            (met.process.0, met.answered) = (Generation(9), answered.map(Generation));
             assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
         }
     }

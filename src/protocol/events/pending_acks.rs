@@ -132,7 +132,7 @@ impl PendingAcks {
     pub fn acknowledged(
         &mut self,
         (generation, upto): (Generation, u64),
-        (member, instance): (NameHash, Generation),
+        (member, peer_generation): (NameHash, Generation),
     ) -> Option<bool> {
         let series = self.generations.get_mut(&generation)?;
         if upto > series.head {
@@ -140,19 +140,19 @@ impl PendingAcks {
         }
         series.acked_by_any = series.acked_by_any.max(upto);
         let fresh = Acked {
-            generation: instance,
+            generation: peer_generation,
             upto: 0,
         };
         let acked = series.acked.get_or_insert_with(member, || fresh);
-        if acked.generation > instance {
+        if acked.generation > peer_generation {
             return Some(false);
         }
-        if acked.generation < instance {
+        if acked.generation < peer_generation {
             *acked = fresh;
         }
         let new = upto > acked.upto;
         acked.upto = acked.upto.max(upto);
-        if new && self.owed(member, instance).next().is_none() {
+        if new && self.owed(member, peer_generation).next().is_none() {
             self.retries.remove(&member);
         } else if new && let Some(retries) = self.retries.get_mut(&member) {
             retries.attempts = 0;
@@ -162,13 +162,17 @@ impl PendingAcks {
 
     /// The sequence number that a member has acknowledged in `generation`.
     #[must_use]
-    pub fn acked(&self, generation: Generation, (member, instance): (NameHash, Generation)) -> u64 {
+    pub fn acked(
+        &self,
+        generation: Generation,
+        (member, peer_generation): (NameHash, Generation),
+    ) -> u64 {
         let acked = self
             .generations
             .get(&generation)
             .and_then(|it| it.acked.get(&member));
         acked
-            .filter(|it| it.generation == instance)
+            .filter(|it| it.generation == peer_generation)
             .map_or(0, |it| it.upto)
     }
 
@@ -209,12 +213,12 @@ impl PendingAcks {
     pub fn owed(
         &self,
         member: NameHash,
-        instance: Generation,
+        peer_generation: Generation,
     ) -> impl Iterator<Item = Unacked> + '_ {
         self.generations
             .iter()
             .filter_map(move |(&generation, series)| {
-                let acked = self.acked(generation, (member, instance));
+                let acked = self.acked(generation, (member, peer_generation));
                 (acked < series.asked_upto).then_some(Unacked {
                     generation,
                     acked,
@@ -369,8 +373,8 @@ mod tests {
     #[test]
     fn acknowledgements_are_cumulative_and_reset_by_a_restart() {
         let mut pending_acks = collected(7);
-        let (member, instance) = peer(2);
-        assert_eq!(pending_acks.owed(member, instance).count(), 1);
+        let (member, peer_generation) = peer(2);
+        assert_eq!(pending_acks.owed(member, peer_generation).count(), 1);
         assert_eq!(
             pending_acks.acknowledged((GENERATION, 5), peer(2)),
             Some(true)
@@ -390,7 +394,7 @@ mod tests {
             pending_acks.acknowledged((GENERATION, 7), peer(2)),
             Some(true)
         );
-        assert_eq!(pending_acks.owed(member, instance).count(), 0);
+        assert_eq!(pending_acks.owed(member, peer_generation).count(), 0);
         let later = (member, Generation(2));
         assert_eq!(pending_acks.acked(GENERATION, later), 0);
         assert_eq!(
@@ -416,7 +420,7 @@ mod tests {
     #[test]
     fn retries_back_off() {
         let (mut pending_acks, mut now) = (collected(1), Instant::ORIGIN);
-        let (member, instance) = peer(2);
+        let (member, peer_generation) = peer(2);
         pending_acks.schedule_retry(member, now);
         pending_acks.schedule_retry(member, now + MS);
         let mut pauses = Vec::new();
@@ -432,7 +436,7 @@ mod tests {
             pauses[16..],
             [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]
         );
-        pending_acks.acknowledged((GENERATION, 1), (member, instance));
+        pending_acks.acknowledged((GENERATION, 1), (member, peer_generation));
         assert_eq!(pending_acks.next_due(), None);
     }
 
@@ -468,8 +472,8 @@ mod tests {
                 .collect::<Vec<_>>(),
             [3, 4, 5, 6]
         );
-        let (member, instance) = peer(2);
-        assert_eq!(pending_acks.owed(member, instance).count(), 4);
+        let (member, peer_generation) = peer(2);
+        assert_eq!(pending_acks.owed(member, peer_generation).count(), 4);
         assert_eq!(
             pending_acks.covers((Generation(1), 3), peer(2)),
             Some(false)
@@ -481,6 +485,6 @@ mod tests {
             Some(false)
         );
         pending_acks.remove_generation(Generation(3));
-        assert_eq!(pending_acks.owed(member, instance).count(), 3);
+        assert_eq!(pending_acks.owed(member, peer_generation).count(), 3);
     }
 }

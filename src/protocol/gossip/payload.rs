@@ -3,8 +3,8 @@
 use super::Disseminator;
 use super::queue::Form;
 use crate::member::{NameHash, Status};
-use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, state_update};
+use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::table::Entry;
 use crate::situation;
 use crate::wire::{

@@ -123,10 +123,10 @@ impl Disseminator {
     fn merge_report(&mut self, cx: &mut Context, report: &ReachReport) {
         let observer = report.observer;
         let held = cx.table.get(observer);
-        let same_instance = held.is_some_and(|entry| {
+        let same_process = held.is_some_and(|entry| {
             GenerationLow::of(entry.record.standing.generation) == report.generation
         });
-        if !same_instance || cx.life != Life::Ready {
+        if !same_process || cx.life != Life::Ready {
             return;
         }
 

@@ -18,7 +18,7 @@ use super::payload::Payload;
 use super::queue::{Form, Urgency};
 use super::{Disseminator, branches};
 use crate::member::NameHash;
-use crate::protocol::context::{Context, Instance, Timer};
+use crate::protocol::context::{Context, ProcessKey, Timer};
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{Announcement, Attachment, MetadataDigest, Patch, Span};
 
@@ -42,7 +42,7 @@ enum Role {
 /// The latest announced version of one member's metadata.
 #[derive(Clone, Debug)]
 struct Broadcast {
-    instance: Instance,
+    process: ProcessKey,
     digest: MetadataDigest,
     patch: Option<Arc<Patch>>,
     role: Role,
@@ -75,7 +75,7 @@ impl Tree {
         let broadcast = self.broadcasts.get(&announcement.name.hash())?;
         let announced = (announcement.standing.instance(), announcement.digest);
         let patch = broadcast.patch.clone();
-        patch.filter(|_| (broadcast.instance, broadcast.digest) == announced)
+        patch.filter(|_| (broadcast.process, broadcast.digest) == announced)
     }
 
     /// The number of changes that remain to be forwarded or repeated.
@@ -102,8 +102,8 @@ impl Disseminator {
         attachment: Attachment,
     ) {
         let member = announced.name.hash();
-        let instance = announced.standing.instance();
-        let Some(held) = cx.metadata_of(member, instance) else {
+        let process = announced.standing.instance();
+        let Some(held) = cx.metadata_of(member, process) else {
             return;
         };
         if member == cx.local.hash {
@@ -113,9 +113,9 @@ impl Disseminator {
         let digest = announced.digest;
         let known = self.tree.broadcasts.get(&member);
         let is_outdated =
-            |known: &Broadcast| (known.instance, known.digest.version) < (instance, digest.version);
+            |known: &Broadcast| (known.process, known.digest.version) < (process, digest.version);
         if held.version < digest.version && known.is_none_or(is_outdated) {
-            self.begin_broadcast(cx, member, instance, digest);
+            self.begin_broadcast(cx, member, process, digest);
         }
         self.join_broadcast(cx, member, digest, attachment);
     }
@@ -136,11 +136,11 @@ impl Disseminator {
         &mut self,
         cx: &Context,
         member: NameHash,
-        instance: Instance,
+        process: ProcessKey,
         digest: MetadataDigest,
     ) {
         let broadcast = Broadcast {
-            instance,
+            process,
             digest,
             patch: None,
             role: Role::Bystander,
@@ -175,7 +175,7 @@ impl Disseminator {
         let Some(broadcast) = self.tree.broadcasts.get_mut(&member) else {
             return false;
         };
-        let Some(held) = cx.metadata_of(member, broadcast.instance) else {
+        let Some(held) = cx.metadata_of(member, broadcast.process) else {
             return false;
         };
 

@@ -266,8 +266,8 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
             cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
             return false;
         }
-        let same_instance = held.instance() == claimed.instance() && !elsewhere;
-        if held.generation >= claimed.generation && !same_instance {
+        let same_process = held.instance() == claimed.instance() && !elsewhere;
+        if held.generation >= claimed.generation && !same_process {
             supersede(cx, stream, held.generation);
             return false;
         }

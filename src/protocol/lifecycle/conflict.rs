@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use super::Lifecycle;
 use crate::member::{Generation, Metadata, NodeId, Record, Tags};
-use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Life};
+use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::EventKind;
 use crate::protocol::probe::Prober;
@@ -85,9 +85,9 @@ impl Lifecycle {
     /// Ranks the process of a record against this one, or returns `None` if it is this one.
     pub(super) fn rank(&self, cx: &Context, incoming: &Record) -> Option<Ordering> {
         let own = &cx.table.get(cx.local.hash)?.record;
-        let (own_instance, instance) = (own.standing.instance(), incoming.standing.instance());
-        if own_instance != instance {
-            return Some(instance.cmp(&own_instance));
+        let (own_process, process) = (own.standing.instance(), incoming.standing.instance());
+        if own_process != process {
+            return Some(process.cmp(&own_process));
         }
         if self.predates_address(cx, incoming) {
             return None;

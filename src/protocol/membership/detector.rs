@@ -1,15 +1,14 @@
-//! Takes a suspicion from the first missed probe to a verdict, or closes it.
+//! Takes a suspicion from the first missed probe to a verdict, or closes it. The [parent module](super) states the rule.
 
 use std::time::Duration;
 
 use rand::RngExt;
 
 use super::Membership;
-use super::confirmation::{STREAM_STAGE, round_interval};
 use super::deferred::Absence;
 use super::eviction::was_evicted;
 use super::loss_test::ClosedSuspicion;
-use super::phi::death_threshold;
+use super::probe_rounds::{STREAM_STAGE, round_interval};
 use super::suspicion::{Conditions, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
@@ -29,6 +28,9 @@ pub const MAINTENANCE_SUSPICIONS_MAX: usize = 1024;
 const REACHABLE_ENOUGH: usize = 3;
 /// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
+/// Scales the death threshold to one false death per cluster and year, at one decision per member
+/// and second.
+const SECONDS_PER_YEAR: f64 = 3.15e7;
 
 impl Membership {
     /// Handles a probe that was missed or void.
@@ -42,6 +44,7 @@ impl Membership {
     ) {
         self.sample_direct_probe(cx, probe, outcome);
         match probe.purpose {
+            // This node was late itself, so the ack may be waiting in its socket.
             _ if outcome == ProbeOutcome::Void => self.count_probe(cx, probe, outcome),
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
                 self.count_probe(cx, probe, outcome);
@@ -70,6 +73,7 @@ impl Membership {
     ) {
         let member = probe.target.member;
         if cx.target(member) != Some(probe.target) {
+            // The probe was for an earlier process, and says nothing about this one.
             return;
         }
 
@@ -86,8 +90,14 @@ impl Membership {
         let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
-            let times = (cx.now, self.contact_at);
-            suspicion.missed(cx.local.hash, probe.sent_at, weight, times, &conditions);
+            suspicion.missed(
+                cx.local.hash,
+                probe.sent_at,
+                weight,
+                cx.now,
+                self.contact_at,
+                &conditions,
+            );
             suspicion.is_reported |= probe.purpose == Purpose::Early;
         }
 
@@ -129,14 +139,22 @@ impl Membership {
         member: NameHash,
         began: Instant,
     ) -> bool {
-        if !cx.table.is_active(member)
-            || cx.is_restarting(member)
-            || cx.config.spreading == Spreading::Infection
-            || cx.is_silent()
-            || self.is_evicted(cx)
-        {
+        // A dead or departed member needs no verdict, and a restarting one has announced its silence.
+        if !cx.table.is_active(member) || cx.is_restarting(member) {
             return false;
         }
+
+        // The extra probes would carry updates, and so distort the infection model.
+        if cx.config.spreading == Spreading::Infection {
+            return false;
+        }
+
+        // A node that has yielded its name must not speak under it. An evicted one misses acks because of its
+        // own packet loss.
+        if cx.is_silent() || self.is_evicted(cx) {
+            return false;
+        }
+
         if !self.has_room_for(cx, member) {
             cx.count_dropped(Queue::Cases);
             return false;
@@ -570,6 +588,12 @@ impl Membership {
             cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
     }
+}
+
+/// The phi required for a death at the current cluster size.
+pub(super) fn death_threshold(cx: &Context) -> f64 {
+    let decisions_per_year = cx.table.size() as f64 * SECONDS_PER_YEAR;
+    cx.config.phi_dead.max(libm::log10(decisions_per_year))
 }
 
 /// The time of the latest answer or heartbeat of `member`.

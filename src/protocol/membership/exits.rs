@@ -153,7 +153,7 @@ impl Membership {
     pub(super) fn review_origin(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
         let outdated = cx.take_outdated_origin(member, change.after);
         let distrusted = &mut self.exits.distrusted_until;
-        if change.is_new_instance() {
+        if change.is_new_process() {
             distrusted.remove(&member);
         } else if change.after.status == Status::Alive
             && outdated.is_some_and(|origin| origin.exited())

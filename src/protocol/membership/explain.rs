@@ -9,11 +9,11 @@ use super::ledger::{
     AccusationNote, Ledger, PhiNote, ProbeNote, RefutationNote, SuspicionHistory, VerdictNote,
     WitnessNote,
 };
-use super::phi::silence_phi;
+use super::shown_phi::silence_phi;
 use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, NodeName, Status};
-use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
 use crate::protocol::context::Context;
+use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
 use crate::protocol::outbox::{
     Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
     PhiSample, ProbeReport, ProbeWay, RefutationReport, Thresholds, VerdictReport, WitnessReport,

@@ -54,5 +54,5 @@ pub(super) fn interrupts_restart(cx: &Context, incoming: &Record) -> bool {
     let claim = incoming.standing;
     claim.status == Status::Suspect
         && cx.is_restarting(member)
-        && cx.instance_of(member) == Some(claim.instance())
+        && cx.process_of(member) == Some(claim.instance())
 }

@@ -281,7 +281,8 @@ impl Suspicion {
         own: NameHash,
         sent_at: Instant,
         weight: f64,
-        (now, contact): (Instant, Instant),
+        now: Instant,
+        contact: Instant,
         conditions: &Conditions,
     ) {
         if contact > sent_at || conditions.cluster <= 2 {
@@ -406,7 +407,7 @@ impl Suspicion {
     }
 }
 
-/// The minimum interval between counted results of one observer.
+/// The minimum interval between counted results of one observer, because one burst of loss can hit several.
 fn observer_gap(phase: Phase, cluster: usize) -> Duration {
     if phase == Phase::Open && cluster <= SMALL_CLUSTER {
         Duration::from_millis(100)
@@ -417,7 +418,8 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
     }
 }
 
-/// The maximum phi from one observer.
+/// The maximum phi from one observer, so that one bad path cannot cause a death. It is higher where the cluster
+/// has too few observers to reach the threshold.
 fn observer_cap(conditions: &Conditions) -> f64 {
     let others = conditions.cluster.saturating_sub(1).max(1) as f64;
     OBSERVER_CAP_MIN.max(1.1 * conditions.phi_dead / others)
@@ -511,12 +513,12 @@ mod tests {
         suspicion.suspect(at(50), at(50));
         suspicion.begin_final_round();
         for miss in 1..=20 {
-            suspicion.missed(who(0), at(5000 + 30 * miss), 2.0, (at(7000), at(60)), &c);
+            suspicion.missed(who(0), at(5000 + 30 * miss), 2.0, at(7000), at(60), &c);
         }
         suspicion.validate_miss(who(0), at(7000), &c);
         assert_eq!(suspicion.late_phi(), 0.0, "they are old");
         for miss in 1..=20 {
-            suspicion.missed(who(0), at(7000 + 10 * miss), 2.0, (at(7300), at(60)), &c);
+            suspicion.missed(who(0), at(7000 + 10 * miss), 2.0, at(7300), at(60), &c);
         }
         suspicion.validate_miss(who(0), at(7300), &c);
         assert_eq!(suspicion.late_phi(), 2.0, "one answer, one miss");
@@ -528,7 +530,7 @@ mod tests {
     fn an_own_miss_counts_once_somebody_answers() {
         let c = conditions(3, 1);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.missed(who(0), at(0), 2.0, (at(20), Instant::ORIGIN), &c);
+        suspicion.missed(who(0), at(0), 2.0, at(20), Instant::ORIGIN, &c);
         assert_eq!(suspicion.phi(), 0.0);
         suspicion.validate_miss(who(0), at(21), &c);
         assert_eq!(suspicion.phi(), 2.0);
@@ -546,7 +548,8 @@ mod tests {
                 who(0),
                 at(500 * round),
                 1.7,
-                (at(500 * round + 20), at(0)),
+                at(500 * round + 20),
+                at(0),
                 &c,
             );
         }
@@ -554,7 +557,7 @@ mod tests {
         suspicion.suspect(at(200), at(200));
         suspicion.begin_final_round();
         assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
-        suspicion.missed(who(0), at(7000), 1.7, (at(7020), at(0)), &c);
+        suspicion.missed(who(0), at(7000), 1.7, at(7020), at(0), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
@@ -567,7 +570,8 @@ mod tests {
                 who(0),
                 at(500 * round),
                 2.0,
-                (at(500 * round + 20), at(0)),
+                at(500 * round + 20),
+                at(0),
                 &c,
             );
         }
@@ -588,7 +592,8 @@ mod tests {
                 who(0),
                 at(100 * round),
                 2.0,
-                (at(100 * round + 20), at(9999)),
+                at(100 * round + 20),
+                at(9999),
                 &c,
             );
         }
@@ -596,7 +601,7 @@ mod tests {
         suspicion.suspect(at(1000), at(1000));
         suspicion.begin_final_round();
         suspicion.witnessed(who(1), 2.0, at(6000), &c);
-        suspicion.missed(who(0), at(6000), 2.0, (at(6020), at(9999)), &c);
+        suspicion.missed(who(0), at(6000), 2.0, at(6020), at(9999), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 

@@ -78,8 +78,14 @@ impl Membership {
         let weight = context::miss_phi(prober.tcp_miss_rate(cx));
 
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            let times = (cx.now, self.contact_at);
-            suspicion.missed(cx.local.hash, probe.sent_at, weight, times, &conditions);
+            suspicion.missed(
+                cx.local.hash,
+                probe.sent_at,
+                weight,
+                cx.now,
+                self.contact_at,
+                &conditions,
+            );
         }
         self.evaluate(cx, piggyback, prober, member);
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::deferred::Absence;
 use super::{Membership, ephemeral, origins, partition, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
-use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Timer, restated, state_update};
 use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
+use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
@@ -262,7 +262,7 @@ impl Membership {
             return;
         }
 
-        let form = if change.is_new_instance() || change.metadata {
+        let form = if change.is_new_process() || change.metadata {
             Form::Record
         } else {
             Form::Status
@@ -280,14 +280,14 @@ impl Membership {
         evidence: Option<Evidence>,
     ) {
         let after = change.after;
-        let new_instance = change.is_new_instance();
+        let new_process = change.is_new_process();
 
         self.record_false_positive(cx, member, change);
         self.review_origin(cx, member, change);
         self.deferred.settle(member, after);
         self.note_if_returned(cx, member, change);
 
-        if new_instance {
+        if new_process {
             self.flaps.forget(member);
             cx.contacts.remove(member);
             if let Some(entry) = cx.table.get_mut(member) {
@@ -296,7 +296,7 @@ impl Membership {
             }
         }
 
-        if new_instance || after.status != Status::Suspect {
+        if new_process || after.status != Status::Suspect {
             cx.timers.cancel(Timer::ForeignSuspicion(member));
             let outcome = if after.status == Status::Dead {
                 SuspicionOutcome::Confirmed
@@ -305,7 +305,7 @@ impl Membership {
             };
             self.drop_suspicion(cx, member, outcome);
         }
-        if new_instance || !after.status.is_active() {
+        if new_process || !after.status.is_active() {
             self.drop_loss_test(cx, member);
         }
         // The name may be used again, and the old evidence must not explain the new member.
@@ -329,16 +329,16 @@ impl Membership {
             return;
         };
         let after = change.after;
-        let is_same_instance = !change.is_new_instance();
+        let is_same_process = !change.is_new_process();
 
         if before.status == Status::Dead || before.forgotten {
             self.deferred.note_return(member, Absence::Long, cx.now);
-            if is_same_instance && before.strikes == after.strikes && after.status.is_active() {
+            if is_same_process && before.strikes == after.strikes && after.status.is_active() {
                 self.flaps.survived(member, cx.now);
             }
         }
 
-        let has_refuted = is_same_instance && before.incarnation < after.incarnation;
+        let has_refuted = is_same_process && before.incarnation < after.incarnation;
         if has_refuted {
             self.deferred.note_return(member, Absence::Brief, cx.now);
         }

@@ -28,9 +28,9 @@ pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
         return;
     }
     start_fetches(cx);
-    let overdue = cx.announced.sweep(|member, instance| {
+    let overdue = cx.announced.sweep(|member, process| {
         let listed = cx.table.get(member).map(|it| it.record.standing);
-        listed.is_some_and(|it| it.instance() == instance && it.status.is_active())
+        listed.is_some_and(|it| it.instance() == process && it.status.is_active())
     });
     if overdue.iter().any(|&it| cx.lacks_metadata(it)) {
         cx.table.note_seen_change();
@@ -113,16 +113,16 @@ pub fn finish_announcement(
 /// announcement is new.
 fn register_holder(cx: &mut Context, incoming: &Announcement) -> bool {
     let member = incoming.name.hash();
-    let instance = incoming.standing.instance();
+    let process = incoming.standing.instance();
     let entry = cx.table.get(member);
     let another_wins = entry.is_some_and(|entry| {
-        entry.record.standing.instance() != instance && entry.record.standing > incoming.standing
+        entry.record.standing.instance() != process && entry.record.standing > incoming.standing
     });
     if member == cx.local.hash || another_wins {
         return false;
     }
     let held = entry.and_then(|entry| entry.record.current_metadata());
-    let held = held.filter(|held| (held.generation, held.node_id) == instance);
+    let held = held.filter(|held| (held.generation, held.node_id) == process);
     let lacks = held.is_none_or(|held| {
         // Different content under one version is fetched too, so that the merge can decide.
         held.version < incoming.digest.version
@@ -136,16 +136,16 @@ fn register_holder(cx: &mut Context, incoming: &Announcement) -> bool {
     lacks
         && cx
             .announced
-            .announced(member, instance, incoming.digest, from)
+            .announced(member, process, incoming.digest, from)
 }
 
 /// Cancels the fetch for a record that has expired or was superseded.
 fn drop_obsolete_fetch(cx: &mut Context, member: NameHash) {
-    let Some((instance, _)) = cx.announced.wanted(member) else {
+    let Some((process, _)) = cx.announced.wanted(member) else {
         return;
     };
     let entry = cx.table.get(member).filter(|entry| entry.listed);
-    if entry.is_none_or(|entry| entry.record.standing.instance() != instance) {
+    if entry.is_none_or(|entry| entry.record.standing.instance() != process) {
         cx.announced.drop(member);
     }
 }
@@ -190,9 +190,9 @@ pub fn is_as_announced(cx: &Context, member: NameHash, record: &Record) -> bool 
     let Some(metadata) = record.current_metadata() else {
         return false;
     };
-    let instance = (metadata.generation, metadata.node_id);
+    let process = (metadata.generation, metadata.node_id);
     let differs = cx.announced.wanted(member).is_some_and(|(wanted, digest)| {
-        (wanted, digest.version) == (instance, metadata.version)
+        (wanted, digest.version) == (process, metadata.version)
             && wire::metadata_digest(metadata) != digest
     });
     record.name.hash() == member && !differs

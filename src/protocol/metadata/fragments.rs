@@ -28,7 +28,7 @@ pub struct Fragments {
 /// Asks `member` for its record.
 pub(super) fn request(cx: &mut Context, member: NameHash) {
     let wanted = cx.announced.wanted(member);
-    if let Some(to) = wanted.and_then(|(instance, _)| cx.announced.address(member, instance)) {
+    if let Some(to) = wanted.and_then(|(process, _)| cx.announced.address(member, process)) {
         send(cx, to, Extension::mark(Extension::FRAGMENTS_WANTED));
     }
 }

@@ -82,16 +82,16 @@ impl Prober {
 
     /// Adapts the schedule to a changed record.
     pub fn on_member_change(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
-        let new_instance = change.is_new_instance();
+        let new_process = change.is_new_process();
         let is_active = change.after.status.is_active();
         let was_active = change
             .before
             .is_some_and(|before| before.status.is_active());
 
-        if new_instance {
+        if new_process {
             self.slots.heard(member, None);
         }
-        if is_active && (new_instance || !was_active) {
+        if is_active && (new_process || !was_active) {
             self.round_robin.insert(member, &mut cx.rngs.schedule);
         }
         if was_active != is_active {

@@ -147,7 +147,7 @@ pub struct Change {
 
 impl Change {
     /// Whether the member is new or is now a different process.
-    pub fn is_new_instance(&self) -> bool {
+    pub fn is_new_process(&self) -> bool {
         self.before
             .is_none_or(|before| before.instance() != self.after.instance())
     }

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::protocol",
-        "limits config stats accrual table common outbox input saved startup command context \
+        "limits config stats heartbeat_phi table common outbox input saved startup command context \
          coordinates queries keyring events gossip metadata probe watch membership sync lifecycle \
          dispatch view",
     ),

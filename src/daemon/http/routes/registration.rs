@@ -347,7 +347,7 @@ impl ServiceBody {
         Definition::validate_count(checks.count).map_err(RegistryError::from)?;
 
         // Consul's routes accept addresses that this one does not, and a GET shows them.
-        let is_kept = self.address.as_deref() == current.and_then(address::local::get);
+        let is_kept = self.address.as_deref() == current.and_then(address::of_local);
         let (kept_address, new_address) = match is_kept {
             true => (self.address, None),
             false => (None, self.address),
@@ -373,7 +373,7 @@ impl ServiceBody {
             definition.instance.meta.remove(address::META_KEY);
         }
         if let Some(text) = kept_address {
-            address::local::set(&mut definition.instance, text);
+            address::set(&mut definition.instance, text);
         }
         Ok(definition)
     }
@@ -411,7 +411,7 @@ impl<'a> api::LocalService<'a> {
         api::LocalService {
             name: &instance.name,
             id: Some(instance.id.as_str()).filter(|id| *id != instance.name),
-            address: address::local::get(instance),
+            address: address::of_local(instance),
             port: instance.port,
             weight: Some(instance.weight).filter(|&weight| weight != 1),
             warning_weight: Some(instance.warning_weight).filter(|&weight| weight != 1),

@@ -1,10 +1,5 @@
 //! The entries that a log holds in memory, and their limits.
 
-#[cfg(feature = "status")]
-mod evicted;
-#[cfg(feature = "store")]
-mod retention;
-
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -91,5 +86,31 @@ impl Entries {
             main.next_if(|entry| routine.peek().is_none_or(|other| entry.id < other.id))
                 .or_else(|| routine.next())
         })
+    }
+}
+
+/// Tells a reader of a persistent store which entries are missing from memory.
+#[cfg(feature = "status")]
+impl super::EventLog {
+    /// Whether all of `ids` are known to be evicted routine entries.
+    pub(crate) fn was_trimmed(&self, ids: &Range<u64>) -> bool {
+        let trimmed = &self.ring().entries.trimmed;
+        let run = trimmed.get(trimmed.partition_point(|run| run.end < ids.end));
+        run.is_some_and(|run| run.start <= ids.start)
+    }
+
+    /// The id from which on nothing has been evicted.
+    pub(crate) fn complete_from(&self) -> u64 {
+        self.trimmed_below().max(self.oldest())
+    }
+
+    /// The id below which routine entries may be missing.
+    fn trimmed_below(&self) -> u64 {
+        let entries = &self.ring().entries;
+        match entries.routine.front() {
+            // A store restores only as many as fit.
+            Some(oldest) if entries.routine.len() == EVENTS_MAX => oldest.id,
+            _ => entries.trimmed.back().map_or(0, |run| run.end),
+        }
     }
 }

@@ -274,7 +274,7 @@ impl<'a> LocalServiceJson<'a> {
             id: &service.id,
             service: &service.name,
             tags: TagList::Local(&service.tags),
-            address: Address::Own(address::local::get(service).unwrap_or_default()),
+            address: Address::Own(address::of_local(service).unwrap_or_default()),
             tagged_addresses: TaggedAddresses(Meta::Local(&service.meta)),
             meta: Meta::Local(&service.meta),
             port: service.port,

@@ -1,4 +1,5 @@
-//! The phi accrual failure detector for heartbeat arrivals.
+//! The phi of missing heartbeats. It adds at most 2 to a verdict; [`membership`](super::membership) states the
+//! detector's whole rule.
 //!
 //! phi = -log10 P(silence this long | alive), so phi 3 means one chance in a thousand (Hayashibara,
 //! Defago, Yared and Katayama, "The phi accrual failure detector", SRDS 2004). This implementation

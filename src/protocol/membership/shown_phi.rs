@@ -7,15 +7,13 @@
 use std::f64::consts::LOG10_E;
 
 use super::Membership;
+use super::detector::death_threshold;
 use crate::member::{NameHash, Status};
-use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
 use crate::protocol::context::{Context, miss_phi};
+use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
-/// Scales the death threshold to one false death per cluster and year, at one decision per member
-/// and second.
-const SECONDS_PER_YEAR: f64 = 3.15e7;
 /// Heartbeats per period that come from random pings and their acks rather than by forwarding.
 const DIRECT_HEARTBEATS: f64 = 0.25;
 
@@ -53,12 +51,6 @@ impl Membership {
         };
         phi.min(PHI_MAX)
     }
-}
-
-/// The phi required for a death at the current cluster size.
-pub(super) fn death_threshold(cx: &Context) -> f64 {
-    let decisions_per_year = cx.table.size() as f64 * SECONDS_PER_YEAR;
-    cx.config.phi_dead.max(libm::log10(decisions_per_year))
 }
 
 /// The phi of the age of a member's latest heartbeat.
