@@ -141,8 +141,14 @@ impl Measurement for CompareArguments {
         write!(output.text, "{NOTES}")?;
         for &nodes in &self.conditions.nodes {
             for &loss in &self.conditions.loss {
-                let (place, measures) = ((nodes, loss), self.measures());
-                table::print(place, self.runs, &measures, &outcomes, output.text)?;
+                table::print(
+                    nodes,
+                    loss,
+                    self.runs,
+                    &self.measures(),
+                    &outcomes,
+                    output.text,
+                )?;
             }
         }
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();

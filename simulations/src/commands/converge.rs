@@ -79,22 +79,28 @@ impl Measurement for ConvergeArguments {
             (_, true) => &[Spreader::Infection],
             _ => &[Spreader::Product],
         };
+
         let workload = self.workload();
-        let kinds = self.conditions.grid().count() * spreaders.len();
+        let row_count = self.conditions.grid().count() * spreaders.len();
         let mut trials = Vec::new();
         for (nodes, loss) in self.conditions.grid() {
-            let seeds = self.seeded.seeds(workload.runs(nodes), kinds)?;
+            let seeds = self.seeded.seeds(workload.runs(nodes), row_count)?;
             for &spreader in spreaders {
                 let trial = |&seed: &u64| workload.trial(spreader, nodes, loss, seed);
                 trials.extend(seeds.iter().map(trial));
             }
         }
+
         trials.sort_by_key(|trial| std::cmp::Reverse(trial.nodes));
         Ok(trials)
     }
 
     fn row(&self, trial: &Trial) -> Option<impl Ord> {
-        let loss = self.conditions.loss.iter().position(|&it| it == trial.loss);
+        let loss = self
+            .conditions
+            .loss
+            .iter()
+            .position(|&loss| loss == trial.loss);
         Some((trial.spreader == Spreader::Infection, loss, trial.nodes))
     }
 
@@ -106,10 +112,12 @@ impl Measurement for ConvergeArguments {
         converge_in(&self.conditions.environment, trial, self.change())
     }
 
-    fn show(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
-        let groups = groups(&self.conditions, self.change(), found);
-        let (group, (trial, _)) = (&groups[groups.len() - 1], &found[found.len() - 1]);
+    fn show(&self, results: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
+        let groups = groups(&self.conditions, self.change(), results);
+        let group = &groups[groups.len() - 1];
+        let (trial, _) = &results[results.len() - 1];
         let nodes = self.conditions.nodes.iter().copied().max().unwrap_or(0);
+
         if group.rows.len() == 1 {
             table::head(group, Trial { nodes, ..*trial }.concurrency(), output.text)?;
         }
@@ -120,12 +128,17 @@ impl Measurement for ConvergeArguments {
         Ok(())
     }
 
-    fn report(&self, found: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
-        let groups = groups(&self.conditions, self.change(), found);
+    fn report(
+        &self,
+        results: &[(Trial, Dissemination)],
+        output: &mut Output,
+    ) -> Result<(), Trouble> {
+        let groups = groups(&self.conditions, self.change(), results);
         export(Self::NAME, &groups, output)?;
-        let runs = found
+
+        let runs = results
             .iter()
-            .filter(|it| !self.both || it.0.spreader == Spreader::Product);
+            .filter(|(trial, _)| !self.both || trial.spreader == Spreader::Product);
         let runs = Vec::from_iter(runs.map(|(trial, run)| zones::Run {
             nodes: trial.nodes,
             loss: trial.loss,
@@ -133,14 +146,15 @@ impl Measurement for ConvergeArguments {
             results: &run.zones,
         }));
         zones::report(Self::NAME, &self.conditions, &runs, output)?;
+
         // The times of the two protocols have different units.
-        let main = if self.both {
+        let main_metric = if self.both {
             Metric::Rounds
         } else {
             Metric::Time
         };
         for (name, chart) in [
-            ("converge.svg", chart::by_size(&groups, main)),
+            ("converge.svg", chart::by_size(&groups, main_metric)),
             ("converge-hops.svg", chart::by_size(&groups, Metric::Hops)),
             ("converge-rounds.svg", chart::informed(&groups)),
         ] {
@@ -149,8 +163,8 @@ impl Measurement for ConvergeArguments {
         Ok(())
     }
 
-    fn conclusion(&self, found: &[(Trial, Dissemination)]) -> Vec<String> {
-        let groups = groups(&self.conditions, self.change(), found);
+    fn conclusion(&self, results: &[(Trial, Dissemination)]) -> Vec<String> {
+        let groups = groups(&self.conditions, self.change(), results);
         let adaptive = self.conditions.environment.spec.fanout.is_none();
         let mut sentences = conclusion::notes(&groups, adaptive);
         if self.change() == Change::Refutation && !self.infection {
@@ -160,9 +174,9 @@ impl Measurement for ConvergeArguments {
         sentences
     }
 
-    fn broken(&self, found: &[(Trial, Dissemination)]) -> Vec<String> {
+    fn broken(&self, results: &[(Trial, Dissemination)]) -> Vec<String> {
         let seconds = timeout(&self.conditions.environment).as_secs();
-        match found.iter().map(|(_, run)| run.times.lost).sum::<usize>() {
+        match results.iter().map(|(_, run)| run.times.lost).sum::<usize>() {
             0 => Vec::new(),
             lost => vec![format!(
                 "{lost} changes did not reach all members within {seconds} s"
@@ -196,6 +210,7 @@ pub(super) fn export(name: &str, groups: &[Group], output: &Output) -> Result<()
             .flat_map(|group| metrics.iter().flat_map(|&metric| group.fit_records(metric)))
             .collect()
     };
+
     let mut records: Vec<Value> = groups.iter().flat_map(Group::records).collect();
     files::write(
         output.directory,

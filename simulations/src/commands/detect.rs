@@ -90,8 +90,10 @@ impl Measurement for DetectArguments {
 
     fn runs(&self) -> Result<Vec<Watchfulness>, Trouble> {
         self.check()?;
-        let kinds = self.conditions.nodes.len() * self.conditions.loss.len() * self.detector.len();
-        let seeds = self.seeded.seeds(self.runs, kinds)?;
+        let cell_count =
+            self.conditions.nodes.len() * self.conditions.loss.len() * self.detector.len();
+        let seeds = self.seeded.seeds(self.runs, cell_count)?;
+
         let mut runs = Vec::new();
         for &nodes in &self.conditions.nodes {
             for &loss in &self.conditions.loss {
@@ -119,8 +121,8 @@ impl Measurement for DetectArguments {
         detect_in(&self.conditions.environment, trial, self.method())
     }
 
-    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
-        let cells = Cell::all(found);
+    fn report(&self, results: &[Run], output: &mut Output) -> Result<(), Trouble> {
+        let cells = Cell::all(results);
         let method = self.method();
         for cell in &cells {
             table::print(cell, method, output.text)?;
@@ -140,7 +142,8 @@ impl Measurement for DetectArguments {
             }
             record
         };
-        let records: Vec<Value> = found
+
+        let records: Vec<Value> = results
             .iter()
             .map(cell::run_record)
             .map(with_method)
@@ -148,14 +151,15 @@ impl Measurement for DetectArguments {
         files::export(output.directory, "detect", &records)?;
         let records: Vec<Value> = cells.iter().map(Cell::record).map(with_method).collect();
         files::export(output.directory, "detect-cells", &records)?;
+
         for (name, chart) in chart::charts(&cells) {
             files::write(output.directory, name, &chart.draw())?;
         }
         Ok(())
     }
 
-    fn broken(&self, found: &[Run]) -> Vec<String> {
-        let cells = Cell::all(found);
+    fn broken(&self, results: &[Run]) -> Vec<String> {
+        let cells = Cell::all(results);
         cells
             .iter()
             .flat_map(|cell| bounds::broken(cell, &self.conditions.environment))
@@ -184,8 +188,11 @@ impl DetectArguments {
             }
         }
 
-        let mild = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
-        if let (Some(_), Some(loss)) = (self.burst, self.conditions.loss.iter().find(mild)) {
+        let is_below_background = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
+        if let (Some(_), Some(loss)) = (
+            self.burst,
+            self.conditions.loss.iter().find(is_below_background),
+        ) {
             let text = format!(
                 "loss {loss} is too low for bursts, which lose {LOSS_GOOD} in between; give \
                  a higher --loss, or no --burst"

@@ -129,7 +129,7 @@ impl Measurement for ReportArguments {
     }
 
     fn row(&self, job: &Job) -> Option<impl Ord> {
-        let (nodes, loss) = job.place();
+        let (nodes, loss) = job.size_and_loss();
         Some((
             // Thresholds come last, so that they do not delay the table.
             matches!(job, Job::Threshold(..)),
@@ -144,7 +144,7 @@ impl Measurement for ReportArguments {
             Job::Threshold(experiment, _) => 2 * 3 * experiment.failures,
             _ => 1,
         };
-        runs * job.place().0 as u64
+        runs * job.size_and_loss().0 as u64
     }
 
     fn measure(&self, job: &Job) -> Outcome {
@@ -173,10 +173,10 @@ impl Measurement for ReportArguments {
     fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
         let (nodes, loss) = match &found[found.len() - 1].0 {
             Job::Threshold(..) => return Ok(()),
-            job => job.place(),
+            job => job.size_and_loss(),
         };
 
-        let first = found.partition_point(|(job, _)| job.place() != (nodes, loss));
+        let first = found.partition_point(|(job, _)| job.size_and_loss() != (nodes, loss));
         if first == 0 {
             writeln!(output.text, "{HEAD}")?;
         }

@@ -18,9 +18,9 @@ use crate::experiments::settled::Settled;
 use crate::experiments::traffic::Traffic;
 use crate::experiments::zones::ZoneResults;
 
-/// Time between the end of a change and the next one: all its rounds are over.
+/// The pause between changes, which lets the push rounds of the earlier one finish.
 const GAP: Duration = Duration::from_millis(500);
-/// A change that is not known after this has been lost.
+/// The shortest time after which an incomplete change counts as lost.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
 /// The initial polling interval, which grows to [`POLL_MAX`]. It does not affect precision.
 const POLL_MIN: Duration = Duration::from_millis(10);
@@ -270,16 +270,21 @@ impl Dissemination {
         let receipts = world.take_receipts(watch);
         count_informed(
             &mut self.informed,
-            receipts.iter().map(|it| it.1.after),
+            receipts.iter().map(|(_, receipt)| receipt.after),
             round,
         );
         match world.known_after(watch) {
             Some(length) => {
                 self.times.milliseconds.push(length.as_secs_f64() * 1000.0);
-                self.hops.extend(receipts.iter().map(|it| it.1.hops).max());
-                if let Some(&(origin, _)) = receipts.iter().min_by_key(|it| it.1.after) {
-                    self.zones
-                        .record(world, origin, receipts.iter().map(|it| (it.0, it.1.after)));
+                self.hops
+                    .extend(receipts.iter().map(|(_, receipt)| receipt.hops).max());
+                if let Some(&(origin, _)) = receipts.iter().min_by_key(|(_, receipt)| receipt.after)
+                {
+                    self.zones.record(
+                        world,
+                        origin,
+                        receipts.iter().map(|(id, receipt)| (*id, receipt.after)),
+                    );
                 }
             }
             None => self.times.lost += 1,

@@ -25,13 +25,13 @@ pub(crate) const CRASH_ONE_IN: usize = 128;
 /// The warm-up before the first crash.
 pub(crate) const WARM_UP: Duration = Duration::from_secs(30);
 /// Members that crash together do so within this time.
-const TOGETHER: Duration = Duration::from_secs(1);
+const CRASH_WINDOW: Duration = Duration::from_secs(1);
 /// The minimum time from a restart to the next crash. Up to a second is added at random.
-const SETTLE: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Timeout for a restart to reach all members.
 const RETURN_MAX: Duration = Duration::from_secs(60);
 /// The observation time after the last detection, in addition to the pause tolerance.
-const REST: Duration = Duration::from_secs(10);
+const FINAL_OBSERVATION: Duration = Duration::from_secs(10);
 /// A crash not detected by all within this many pause tolerances counts as missed.
 const MISSED_TOLERANCES: u32 = 24;
 /// The polling interval for detection.
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The polling interval for restarts.
 const RESTART_POLL: Duration = Duration::from_millis(100);
 /// The interval at which status changes are collected between crashes.
-const GATHER: Duration = Duration::from_secs(60);
+const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
 /// Invariants are not checked in larger clusters.
 const CHECKED_MAX: usize = 64;
 
@@ -139,7 +139,7 @@ impl Watchfulness {
         }
     }
 
-    fn settled(&self, environment: &Environment, method: Method) -> Box<dyn Contender> {
+    fn empty_cluster(&self, environment: &Environment, method: Method) -> Box<dyn Contender> {
         self.protocol.empty_in(
             environment,
             &Setting {
@@ -221,19 +221,20 @@ pub(crate) fn detect_in(
     trial: &Watchfulness,
     method: Method,
 ) -> Observation {
-    let mut watch = Watch::begin(environment, trial, method);
+    let mut run = Run::begin(environment, trial, method);
     if !method.warm_up.is_zero() {
-        watch.warm_up();
+        run.warm_up();
     }
+
     match trial.course {
-        Course::Healthy(length) => watch.gather_for(length),
-        Course::Crashes { times, together } => watch.crashes(times, together),
+        Course::Healthy(length) => run.observe_for(length),
+        Course::Crashes { times, together } => run.crash_in_rounds(times, together),
     }
-    watch.end()
+    run.end()
 }
 
 /// A member that has crashed.
-struct Down {
+struct Outage {
     member: Member,
     since: Instant,
     /// Whether it was already suspect when it crashed.
@@ -242,8 +243,8 @@ struct Down {
     known: Option<f64>,
 }
 
-/// A run, and what was seen of it so far.
-struct Watch {
+/// A run in progress, with its results so far.
+struct Run {
     contender: Box<dyn Contender>,
     members: Vec<Member>,
     tolerance: Duration,
@@ -251,20 +252,21 @@ struct Watch {
     ledger: Ledger,
     crashes: Vec<Crash>,
     /// Seconds that each member was down.
-    down: Vec<f64>,
+    downtime: Vec<f64>,
     method: Method,
     stalls: Option<StallSchedule>,
-    /// The start of the measurement, and the traffic before it.
-    start: (Instant, Sent),
+    /// The end of the warm-up, and the traffic until then.
+    measured_from: Instant,
+    sent_before: Sent,
 }
 
-impl Watch {
+impl Run {
     fn begin(environment: &Environment, trial: &Watchfulness, method: Method) -> Self {
-        let mut contender = trial.settled(environment, method);
+        let mut contender = trial.empty_cluster(environment, method);
         let members = contender.start_full(trial.nodes);
         let schedule = |stalls| StallSchedule::new(stalls, &members, contender.now(), trial.seed);
 
-        Watch {
+        Run {
             stalls: method.stalls.map(schedule),
             members,
             contender,
@@ -275,9 +277,10 @@ impl Watch {
             rng: fork(trial.seed, Consumer::Scenario),
             ledger: Ledger::default(),
             crashes: Vec::new(),
-            down: vec![0.0; trial.nodes],
+            downtime: vec![0.0; trial.nodes],
             method,
-            start: (Instant::ORIGIN, Sent::default()),
+            measured_from: Instant::ORIGIN,
+            sent_before: Sent::default(),
         }
     }
 
@@ -296,13 +299,14 @@ impl Watch {
 
     /// Lets the members measure their round trips and stalls, and discards what happened meanwhile.
     fn warm_up(&mut self) {
-        self.gather_for(self.method.warm_up);
+        self.observe_for(self.method.warm_up);
         self.ledger = Ledger::default();
-        self.start = (self.contender.now(), self.contender.sent());
+        self.measured_from = self.contender.now();
+        self.sent_before = self.contender.sent();
     }
 
     /// Passes new status changes to the ledger and returns them.
-    fn gather(&mut self) -> Vec<Change> {
+    fn collect_changes(&mut self) -> Vec<Change> {
         let changes = self.contender.take_changes();
         for change in &changes {
             self.ledger.note(change);
@@ -311,52 +315,54 @@ impl Watch {
     }
 
     /// Runs for `length`, keeping only the ledger's totals.
-    fn gather_for(&mut self, length: Duration) {
+    fn observe_for(&mut self, length: Duration) {
         let end = self.contender.now() + length;
         while self.contender.now() < end {
             let left = end.since(self.contender.now());
-            self.run_for(left.min(GATHER));
-            self.gather();
+            self.run_for(left.min(COLLECT_INTERVAL));
+            self.collect_changes();
         }
     }
 
-    fn moment(&mut self, longest: Duration) -> Duration {
+    fn random_delay(&mut self, longest: Duration) -> Duration {
         longest.mul_f64(self.rng.random::<f64>())
     }
 
-    fn crashes(&mut self, times: usize, together: usize) {
-        let moment = self.moment(Duration::from_secs(2));
-        self.gather_for(WARM_UP + moment);
+    fn crash_in_rounds(&mut self, rounds: usize, together: usize) {
+        // The offset varies the phase of the first crash within the probe schedule.
+        let offset = self.random_delay(Duration::from_secs(2));
+        self.observe_for(WARM_UP + offset);
 
         let mut victims = Vec::new();
-        for time in 1..=times {
+        for round in 1..=rounds {
             victims = self.crash(together);
-            if time < times {
-                self.bring_back(&victims);
-                let rest = SETTLE + self.moment(Duration::from_secs(1));
-                self.gather_for(rest);
+            if round < rounds {
+                self.restart(&victims);
+                let rest = SETTLE_TIME + self.random_delay(Duration::from_secs(1));
+                self.observe_for(rest);
             }
         }
 
-        let rest = self.tolerance + REST;
-        self.gather_for(rest);
+        let rest = self.tolerance + FINAL_OBSERVATION;
+        self.observe_for(rest);
         for victim in victims {
-            self.down[victim.0] += rest.as_secs_f64();
+            self.downtime[victim.0] += rest.as_secs_f64();
         }
     }
 
     /// Crashes `together` members and waits until all detect it.
     fn crash(&mut self, together: usize) -> Vec<Member> {
-        self.gather();
+        self.collect_changes();
         let mut changes = Vec::new();
-        let mut down: Vec<Down> = Vec::new();
-        while down.len() < together {
-            if !down.is_empty() {
-                let pause = self.moment(TOGETHER / together as u32);
+        let mut outages: Vec<Outage> = Vec::new();
+        while outages.len() < together {
+            if !outages.is_empty() {
+                let pause = self.random_delay(CRASH_WINDOW / together as u32);
                 self.run_for(pause);
-                changes.extend(self.gather());
+                changes.extend(self.collect_changes());
             }
-            let member = self.another(&down);
+
+            let member = self.pick_victim(&outages);
             let since = self.contender.now();
             let was_suspected = self.ledger.is_suspected(member);
             match self.method.failure {
@@ -364,25 +370,26 @@ impl Watch {
                 Failure::Process => self.contender.kill(member),
             }
             self.ledger.crashed(member, since);
-            down.push(Down {
+            outages.push(Outage {
                 member,
                 since,
                 was_suspected,
                 known: None,
             });
         }
-        self.wait_until_known(&mut down);
+
+        self.wait_until_known(&mut outages);
         let now = self.contender.now();
-        changes.extend(self.gather());
-        for victim in &down {
-            self.down[victim.member.0] += now.since(victim.since).as_secs_f64();
-            self.crashes.push(found(victim, &changes));
+        changes.extend(self.collect_changes());
+        for victim in &outages {
+            self.downtime[victim.member.0] += now.since(victim.since).as_secs_f64();
+            self.crashes.push(detection_times(victim, &changes));
         }
-        down.into_iter().map(|victim| victim.member).collect()
+        outages.into_iter().map(|victim| victim.member).collect()
     }
 
     /// Picks a random running member of the kind that should fail.
-    fn another(&mut self, down: &[Down]) -> Member {
+    fn pick_victim(&mut self, outages: &[Outage]) -> Member {
         loop {
             let member = self.members[self.rng.random_range(0..self.members.len())];
             let is_eligible = match self.method.victim {
@@ -390,27 +397,29 @@ impl Watch {
                 Victim::Steady => !self.is_stalling(member),
                 Victim::Stalling => self.is_stalling(member),
             };
-            if is_eligible && down.iter().all(|victim| victim.member != member) {
+            if is_eligible && outages.iter().all(|victim| victim.member != member) {
                 return member;
             }
         }
     }
 
-    fn wait_until_known(&mut self, down: &mut [Down]) {
-        let (Some(first), Some(last)) = (down.first(), down.last()) else {
+    fn wait_until_known(&mut self, outages: &mut [Outage]) {
+        let (Some(first), Some(last)) = (outages.first(), outages.last()) else {
             return;
         };
-        let (since, latest) = (first.since, last.since + MISSED_TOLERANCES * self.tolerance);
+        let deadline = last.since + MISSED_TOLERANCES * self.tolerance;
+
         // No verdict can come earlier, so skip polling until then.
-        let sure = since + self.tolerance.mul_f64(0.8);
-        self.run_for(sure.since(self.contender.now()));
+        let earliest_verdict = first.since + self.tolerance.mul_f64(0.8);
+        self.run_for(earliest_verdict.since(self.contender.now()));
+
         loop {
             let now = self.contender.now();
-            for victim in down.iter_mut().filter(|victim| victim.known.is_none()) {
+            for victim in outages.iter_mut().filter(|victim| victim.known.is_none()) {
                 let known = self.contender.is_held_dead(victim.member);
                 victim.known = known.then(|| now.since(victim.since).as_secs_f64());
             }
-            if now >= latest || down.iter().all(|victim| victim.known.is_some()) {
+            if now >= deadline || outages.iter().all(|victim| victim.known.is_some()) {
                 return;
             }
             self.run_for(POLL_INTERVAL);
@@ -418,19 +427,21 @@ impl Watch {
     }
 
     /// Restarts the members and waits until all list them.
-    fn bring_back(&mut self, victims: &[Member]) {
+    fn restart(&mut self, victims: &[Member]) {
         for &victim in victims {
             self.contender.restart(victim);
         }
-        let bound = self.contender.now() + RETURN_MAX;
-        let shown = |contender: &dyn Contender| {
+
+        let deadline = self.contender.now() + RETURN_MAX;
+        let are_listed = |contender: &dyn Contender| {
             let mut victims = victims.iter();
             victims.all(|&victim| contender.is_shown_alive(victim))
         };
-        while self.contender.now() < bound && !shown(&*self.contender) {
+        while self.contender.now() < deadline && !are_listed(&*self.contender) {
             self.run_for(RESTART_POLL);
         }
-        self.gather();
+
+        self.collect_changes();
         self.ledger.returned();
     }
 
@@ -444,18 +455,19 @@ impl Watch {
             false_suspicions: members()
                 .map(|&member| self.ledger.suspicions_of(member))
                 .sum(),
-            member_seconds: members().map(|member| seconds - self.down[member.0]).sum(),
+            member_seconds: members()
+                .map(|member| seconds - self.downtime[member.0])
+                .sum(),
         }
     }
 
     fn end(mut self) -> Observation {
-        self.gather();
+        self.collect_changes();
         let now = self.contender.now();
-        let (start, before) = self.start;
-        let seconds = now.since(start).as_secs_f64();
+        let seconds = now.since(self.measured_from).as_secs_f64();
         let stalling = self.stalls.is_some().then(|| self.stalling_totals(seconds));
 
-        let lived = seconds * self.members.len() as f64;
+        let member_seconds = seconds * self.members.len() as f64;
         let sent = self.contender.sent();
         let (suspicions, deaths, told) = self.ledger.close(now);
         let finding = Finding {
@@ -463,21 +475,21 @@ impl Watch {
             suspicions,
             deaths,
             told,
-            member_seconds: lived - self.down.iter().sum::<f64>(),
-            datagrams: sent.datagrams - before.datagrams,
-            bytes: sent.bytes - before.bytes,
+            member_seconds: member_seconds - self.downtime.iter().sum::<f64>(),
+            datagrams: sent.datagrams - self.sent_before.datagrams,
+            bytes: sent.bytes - self.sent_before.bytes,
         };
         Observation { finding, stalling }
     }
 }
 
 /// Extracts a crash's detection times from `changes`.
-fn found(victim: &Down, changes: &[Change]) -> Crash {
+fn detection_times(victim: &Outage, changes: &[Change]) -> Crash {
     let first = |view: View| {
-        let about = |change: &&Change| {
+        let is_verdict = |change: &&Change| {
             change.subject == victim.member && change.at >= victim.since && change.to >= view
         };
-        let first = changes.iter().find(about)?;
+        let first = changes.iter().find(is_verdict)?;
         Some(first.at.since(victim.since).as_secs_f64())
     };
     Crash {
@@ -495,7 +507,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_that_crash_together_are_found_one_by_one() {
+    fn each_simultaneous_crash_has_its_own_detection_time() {
         let finding = detect(&Watchfulness {
             protocol: Protocol::Rumord,
             profile: Profile::Lan,

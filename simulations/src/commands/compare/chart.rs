@@ -55,7 +55,7 @@ fn medians(
     outcomes: &[Outcome],
 ) -> Vec<(f64, f64)> {
     let median = |&nodes: &usize| {
-        let values = values_of(outcomes, protocol, (nodes, loss), measure, ALL_KNOW);
+        let values = values_of(outcomes, protocol, nodes, loss, measure, ALL_KNOW);
         let times = Sample::new(values.into_iter().flatten().collect());
         (!times.is_empty()).then(|| (across(nodes), times.quantile(0.5)))
     };

@@ -34,13 +34,15 @@ impl Outcome {
 pub fn values_of(
     outcomes: &[Outcome],
     protocol: Protocol,
-    place: (usize, f64),
+    nodes: usize,
+    loss: f64,
     measure: &Measure,
     figure: usize,
 ) -> Vec<Option<f64>> {
     let wanted = |outcome: &&Outcome| {
         outcome.protocol == protocol
-            && (outcome.trial.nodes, outcome.trial.loss) == place
+            && outcome.trial.nodes == nodes
+            && outcome.trial.loss == loss
             && outcome.measure.word == measure.word
     };
     let value = |outcome: &Outcome| outcome.values.get(figure).copied().flatten();

@@ -1,4 +1,4 @@
-//! The figures side by side.
+//! The table that compares the protocols.
 
 use std::io::Write;
 
@@ -10,34 +10,38 @@ use crate::experiments::compare::swim;
 use crate::report::fit::Sample;
 use crate::report::svg::short;
 
-/// Writes the table of one size and share of loss.
+/// Writes the table of one cluster size and loss rate.
 pub fn print(
-    place: (usize, f64),
+    nodes: usize,
+    loss: f64,
     runs: u64,
     measures: &[Measure],
     outcomes: &[Outcome],
     out: &mut dyn Write,
 ) -> Result<(), Trouble> {
-    let (nodes, loss) = place;
     let percent = short(loss * 100.0);
     writeln!(
         out,
         "\n{nodes} members, loss {percent} %, {runs} runs: median (worst); counts are totals"
     )?;
+
     let names = Protocol::ALL.map(|protocol| protocol.as_str().to_owned());
     print_row("", &names, "SWIM formula", out)?;
+
     for measure in measures {
         let formula = (measure.formula)(nodes, loss);
-        for (number, figure) in measure.figures.iter().enumerate() {
+        for (index, figure) in measure.figures.iter().enumerate() {
             let cells = Protocol::ALL.map(|protocol| {
-                let values = values_of(outcomes, protocol, place, measure, number);
+                let values = values_of(outcomes, protocol, nodes, loss, measure, index);
                 cell(figure.unit, &values)
             });
-            let computed = formula.get(number).copied().flatten();
-            let computed = computed.map_or("-".to_owned(), |value| plain(figure.unit, value));
-            print_row(label(figure.what), &cells, &computed, out)?;
+            let predicted = formula.get(index).copied().flatten();
+            let predicted =
+                predicted.map_or("-".to_owned(), |value| format_value(figure.unit, value));
+            print_row(label(figure.what), &cells, &predicted, out)?;
         }
     }
+
     writeln!(
         out,
         "SWIM formula: {:.2} false suspicions per member and hour",
@@ -47,12 +51,12 @@ pub fn print(
 }
 
 fn print_row(
-    what: &str,
+    label: &str,
     cells: &[String],
     formula: &str,
     out: &mut dyn Write,
 ) -> Result<(), Trouble> {
-    write!(out, "{what:<42}")?;
+    write!(out, "{label:<42}")?;
     for cell in cells {
         write!(out, " {cell:>18}")?;
     }
@@ -62,20 +66,21 @@ fn print_row(
 
 /// Summarises several runs in one cell.
 fn cell(unit: Unit, values: &[Option<f64>]) -> String {
-    let happened = Sample::new(values.iter().copied().flatten().collect());
+    let sample = Sample::new(values.iter().copied().flatten().collect());
     if unit == Unit::Count {
-        return plain(unit, happened.sorted().iter().sum());
+        return format_value(unit, sample.sorted().iter().sum());
     }
-    let never = values.len() - happened.len();
-    let half = plain(unit, happened.quantile(0.5));
-    match (never, happened.is_empty()) {
+
+    let timeouts = values.len() - sample.len();
+    let median = format_value(unit, sample.quantile(0.5));
+    match (timeouts, sample.is_empty()) {
         (_, true) => "never".to_owned(),
-        (0, _) => format!("{half} ({})", plain(unit, happened.quantile(1.0))),
-        _ => format!("{half} ({never} never)"),
+        (0, _) => format!("{median} ({})", format_value(unit, sample.quantile(1.0))),
+        _ => format!("{median} ({timeouts} never)"),
     }
 }
 
-fn plain(unit: Unit, value: f64) -> String {
+fn format_value(unit: Unit, value: f64) -> String {
     match unit {
         Unit::Seconds => format!("{value:.3}"),
         Unit::Count => format!("{value:.0}"),

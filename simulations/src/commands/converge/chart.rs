@@ -7,7 +7,7 @@ use crate::report::svg::{Chart, Series, Shape, short};
 /// Segments of a smooth curve.
 const SEGMENTS: u32 = 60;
 
-fn between(low: f64, high: f64) -> impl Iterator<Item = f64> {
+fn curve_positions(low: f64, high: f64) -> impl Iterator<Item = f64> {
     (0..=SEGMENTS).map(move |step| low + (high - low) * f64::from(step) / f64::from(SEGMENTS))
 }
 
@@ -21,11 +21,13 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             shape,
         })
     };
+
     for (colour, group) in groups.iter().enumerate() {
         let means = group.points(metric, Sample::mean);
         if let Some(line) = Line::through(&means) {
-            let (low, high) = (means[0].0, means[means.len() - 1].0);
-            let band = between(low, high)
+            let low = means[0].0;
+            let high = means[means.len() - 1].0;
+            let band = curve_positions(low, high)
                 .map(|x| (x, line.at(x) - line.margin(x), line.at(x) + line.margin(x)));
             add(String::new(), colour, Shape::Band(band.collect()));
             add(
@@ -39,6 +41,7 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             colour,
             Shape::Points(means),
         );
+
         if metric == Metric::Time {
             let maxima = group.points(metric, |sample| sample.quantile(1.0));
             add(
@@ -48,6 +51,7 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             );
         }
     }
+
     let title = match metric {
         Metric::Time => "Time for a change to reach all members",
         Metric::Hops => "Hops in the longest forwarding chain",
@@ -56,12 +60,12 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
     let sizes: Vec<usize> = groups
         .iter()
         .take(1)
-        .flat_map(|it| &it.rows)
+        .flat_map(|group| &group.rows)
         .map(|row| row.nodes)
         .collect();
     Chart::by_size(
         title,
-        groups.first().map_or("", |it| it.unit(metric)),
+        groups.first().map_or("", |group| group.unit(metric)),
         &sizes,
         series,
     )
@@ -91,7 +95,10 @@ pub fn medians<'a>(groups: impl Iterator<Item = &'a Group>, sizes: &[usize]) -> 
 
 /// The informed fraction per round in the largest cluster, beside its prediction.
 pub fn informed(groups: &[Group]) -> Chart {
-    let (mut series, mut nodes, mut rounds) = (Vec::new(), 1, 0);
+    let mut series = Vec::new();
+    let mut nodes = 1;
+    let mut rounds = 0;
+
     for (colour, group) in groups.iter().enumerate() {
         if let Some(row) = group.rows.last() {
             let points = |values: &[f64]| {
@@ -107,9 +114,12 @@ pub fn informed(groups: &[Group]) -> Chart {
                 colour,
                 shape,
             }));
-            (nodes, rounds) = (row.nodes, rounds.max(row.informed.len()));
+
+            nodes = row.nodes;
+            rounds = rounds.max(row.informed.len());
         }
     }
+
     Chart {
         title: format!("Informed fraction per round, {nodes} members"),
         across: "round (dots are measured, any lines predicted)".to_owned(),

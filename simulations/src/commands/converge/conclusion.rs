@@ -26,11 +26,12 @@ pub fn conclusions(groups: &[Group]) -> Vec<String> {
 /// The conclusion from one protocol's groups.
 fn conclusion(groups: &[Group]) -> String {
     let protocol = groups[0].protocol();
-    let rows = groups.iter().flat_map(|it| &it.rows);
-    let lost: usize = rows.map(|it| it.lost).sum();
+    let rows = groups.iter().flat_map(|group| &group.rows);
+    let lost: usize = rows.map(|row| row.lost).sum();
     if lost > 0 {
         return format!("With {protocol}, {lost} of the changes did not reach all members.");
     }
+
     let subject = match groups[0].together() {
         1 => format!("With {protocol}"),
         many => format!("With {protocol} and up to {many} changes at once"),
@@ -50,7 +51,9 @@ fn describe_growth(groups: &[Group]) -> String {
         );
     }
 
-    let fits = groups.iter().filter_map(|it| Some((it, Growth::of(it)?)));
+    let fits = groups
+        .iter()
+        .filter_map(|group| Some((group, Growth::of(group)?)));
     let (good, poor): (Vec<_>, Vec<_>) = fits.partition(|(_, fit)| fit.is_logarithmic());
     if !poor.is_empty() {
         let poor = poor.iter().map(|(group, fit)| {
@@ -128,6 +131,7 @@ fn describe_wait(groups: &[Group], wait: Wait) -> String {
     if rows.is_empty() {
         return String::new();
     }
+
     let cause = match wait {
         Wait::Retransmission => {
             "the first push usually misses a member, which waits for a retransmission, so the time \
@@ -232,11 +236,12 @@ impl Growth {
 
 /// Explains the effects of loss on single changes that would otherwise look like errors.
 pub fn notes(groups: &[Group], adaptive_fanout: bool) -> Vec<String> {
-    let single = |it: &&Group| it.spreader == Spreader::Product && it.together() == 1;
-    let groups = || groups.iter().filter(single);
+    let is_single = |group: &&Group| group.spreader == Spreader::Product && group.together() == 1;
+    let groups = || groups.iter().filter(is_single);
     let Some(base) = groups().min_by(|one, other| one.loss.total_cmp(&other.loss)) else {
         return Vec::new();
     };
+
     let wider = groups().filter(|_| adaptive_fanout);
     let wider = wider.filter_map(|group| wider_pushes(base, group)).take(1);
     wider.chain(groups().filter_map(retransmissions)).collect()
@@ -244,9 +249,12 @@ pub fn notes(groups: &[Group], adaptive_fanout: bool) -> Vec<String> {
 
 /// Explains why `group` is faster than `base`, which has less loss.
 fn wider_pushes(base: &Group, group: &Group) -> Option<String> {
-    let (calm, lossy) = (base.rows.last()?, group.rows.last()?);
+    let calm = base.rows.last()?;
+    let lossy = group.rows.last()?;
     let time = |row: &Row| median(row.sample(Metric::Time));
-    let (hops, calm_hops) = (lossy.mean(Metric::Hops), calm.mean(Metric::Hops));
+    let hops = lossy.mean(Metric::Hops);
+    let calm_hops = calm.mean(Metric::Hops);
+
     // Extra probes alone add less than a quarter to the traffic.
     let is_wider = lossy.datagrams > 1.25 * calm.datagrams && hops < calm_hops;
     (is_wider && time(lossy) < time(calm)).then(|| {
@@ -266,12 +274,14 @@ fn wider_pushes(base: &Group, group: &Group) -> Option<String> {
 /// Explains why the means of `group` are far above its medians.
 fn retransmissions(group: &Group) -> Option<String> {
     let samples = || group.rows.iter().map(|row| row.sample(Metric::Time));
-    let late = |sample: &Sample| {
+    let count_late = |sample: &Sample| {
         let limit = LATE_FACTOR * sample.quantile(0.0);
         sample.sorted().iter().filter(|&&time| time > limit).count()
     };
-    let (late, all): (usize, usize) = (samples().map(late).sum(), samples().map(Sample::len).sum());
-    let is_skewed = samples().any(|it| it.mean() > SKEWED_FACTOR * median(it));
+    let late: usize = samples().map(count_late).sum();
+    let all: usize = samples().map(Sample::len).sum();
+
+    let is_skewed = samples().any(|sample| sample.mean() > SKEWED_FACTOR * median(sample));
     (group.loss > 0.0 && late > 0 && is_skewed).then(|| {
         format!(
             "At {} % loss, {late} of {all} changes missed a member in the first push and waited \

@@ -81,10 +81,11 @@ pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Grou
             let mut sizes: BTreeMap<usize, Vec<&Run>> = BTreeMap::new();
             for run in runs
                 .iter()
-                .filter(|(it, _)| (it.spreader, it.loss) == (spreader, loss))
+                .filter(|(trial, _)| trial.spreader == spreader && trial.loss == loss)
             {
                 sizes.entry(run.0.nodes).or_default().push(run);
             }
+
             let rows = sizes
                 .values()
                 .map(|runs| Row::new(runs, &conditions.environment))
@@ -98,6 +99,7 @@ pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Grou
             });
         }
     }
+
     groups.retain(|group| !group.rows.is_empty());
     groups
 }
@@ -110,11 +112,12 @@ fn doubling_model(round: f64, nodes: usize) -> f64 {
 /// Accumulates the runs' counts per round as fractions of `total`, until they reach 1.
 fn fractions<'a>(runs: impl Iterator<Item = &'a Vec<u64>> + Clone, total: usize) -> Vec<f64> {
     let rounds = runs.clone().map(Vec::len).max().unwrap_or(0);
-    let (mut fractions, mut count) = (Vec::new(), 0);
+    let mut fractions = Vec::new();
+    let mut count = 0;
     while fractions.len() < rounds && count < total as u64 {
         count += runs
             .clone()
-            .filter_map(|it| it.get(fractions.len()))
+            .filter_map(|counts| counts.get(fractions.len()))
             .sum::<u64>();
         fractions.push(count as f64 / total as f64);
     }
@@ -131,11 +134,12 @@ impl Row {
         } = runs[0].0;
         let results = || runs.iter().map(|(_, result)| result);
         let changes: usize = runs.iter().map(|(trial, _)| trial.changes).sum();
-        let share = |total: u64| total as f64 / (changes * nodes) as f64;
+        let per_member_and_change = |total: u64| total as f64 / (changes * nodes) as f64;
+
         let times = |unit_ms: f64| {
             Sample::new(
                 results()
-                    .flat_map(|it| &it.times.milliseconds)
+                    .flat_map(|result| &result.times.milliseconds)
                     .map(|ms| ms / unit_ms)
                     .collect(),
             )
@@ -145,22 +149,24 @@ impl Row {
             Spreader::Product => 1.0,
             Spreader::Infection => round_ms,
         };
-        let predictions = || results().filter_map(|it| it.predicted.as_ref());
-        let predicted = predictions().flat_map(|it| &it.milliseconds);
+
+        let predictions = || results().filter_map(|result| result.predicted.as_ref());
+        let predicted = predictions().flat_map(|prediction| &prediction.milliseconds);
         let predicted = Sample::new(predicted.map(|ms| ms / unit_ms).collect());
+
         let mut row = Row {
             nodes,
             changes,
             together: runs[0].0.concurrency(),
-            lost: results().map(|it| it.times.lost).sum(),
-            datagrams: share(results().map(|it| it.times.datagrams).sum()),
+            lost: results().map(|result| result.times.lost).sum(),
+            datagrams: per_member_and_change(results().map(|result| result.times.datagrams).sum()),
             bytes: results()
-                .map(|it| it.bytes)
+                .map(|result| result.bytes)
                 .sum::<Option<u64>>()
-                .map_or(f64::NAN, share),
-            informed: fractions(results().map(|it| &it.informed), changes * nodes),
+                .map_or(f64::NAN, per_member_and_change),
+            informed: fractions(results().map(|result| &result.informed), changes * nodes),
             predicted: fractions(
-                predictions().map(|it| &it.informed),
+                predictions().map(|prediction| &prediction.informed),
                 predicted.len() * nodes,
             ),
             predicted_median: (!predicted.is_empty()).then(|| predicted.quantile(0.5)),
@@ -170,13 +176,14 @@ impl Row {
                 times(unit_ms),
                 Sample::new(
                     results()
-                        .flat_map(|it| &it.hops)
+                        .flat_map(|result| &result.hops)
                         .map(|&hops| hops.into())
                         .collect(),
                 ),
                 times(round_ms),
             ],
         };
+
         if spreader == Spreader::Product && row.together == 1 {
             row.wait = row.find_wait(environment, runs[0].0.loss);
         }
@@ -185,13 +192,16 @@ impl Row {
 
     /// Requires a cause as well as a long time, so that a slow protocol is not excused.
     fn find_wait(&self, environment: &Environment, loss: f64) -> Option<Wait> {
-        let (config, latency) = (&environment.config, environment.highest_latency());
+        let config = &environment.config;
+        let latency = environment.highest_latency();
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         let median = self.sample(Metric::Time).quantile(0.5);
+
         let expected = self.predicted_median.unwrap_or(median);
         if 2 * latency > config.ack_timeout && median > PREDICTION_FACTOR * expected {
             return Some(Wait::Batch);
         }
+
         let in_transit = self.mean(Metric::Hops) * ms(config.push_delay + latency);
         let can_miss = loss > 0.0 || environment.spec.fanout.is_some();
         (can_miss && median > in_transit + ms(config.push_gap / 2)).then_some(Wait::Retransmission)
@@ -293,9 +303,10 @@ impl Group {
             }
             fits.push((
                 "median",
-                Line::through(&self.points(metric, |it| it.quantile(0.5))),
+                Line::through(&self.points(metric, |sample| sample.quantile(0.5))),
             ));
         }
+
         fits.into_iter()
             .filter_map(|(label, line)| Some((label, line?)))
             .collect()
@@ -315,8 +326,10 @@ impl Group {
                 "datagrams_per_member_and_change": row.datagrams,
                 "bytes_per_member_and_change": row.bytes,
             });
+
             for metric in Metric::ALL {
-                let (unit, sample) = (self.unit(metric), row.sample(metric));
+                let unit = self.unit(metric);
+                let sample = row.sample(metric);
                 for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
                     record[format!("{name}_{unit}")] =
                         (!sample.is_empty()).then(|| sample.quantile(share)).into();

@@ -27,10 +27,13 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
     } = row;
     let p999 = row.sample(Metric::Time).format_tail(0.999, 3);
     let [p50, max] = [0.5, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
-    let (mean, hops, rounds) = (row.mean(Metric::Time), row.mean(Metric::Hops), row.rounds());
+    let mean = row.mean(Metric::Time);
+    let hops = row.mean(Metric::Hops);
+    let rounds = row.rounds();
     let predicted = row
         .predicted_median
-        .map_or("-".to_owned(), |it| format!("{it:.3}"));
+        .map_or("-".to_owned(), |median| format!("{median:.3}"));
+
     writeln!(
         out,
         "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9} {max:>9.3} {lost:>5} \
@@ -43,7 +46,8 @@ pub fn foot(group: &Group, out: &mut dyn Write) -> Result<()> {
     for metric in Metric::ALL {
         let unit = group.unit(metric);
         for (label, line) in group.fits(metric) {
-            let (slope, margin) = (line.slope, line.slope_margin);
+            let slope = line.slope;
+            let margin = line.slope_margin;
             writeln!(
                 out,
                 "  {label}: {slope:+.3} {unit} per doubling (95 % confidence {:.3} to {:.3}, R² \

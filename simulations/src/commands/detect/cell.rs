@@ -31,7 +31,7 @@ pub struct Quality {
 }
 
 impl Quality {
-    /// Mistakes about members.
+    /// The number of mistakes.
     pub fn mistakes(&self) -> usize {
         self.lengths.len()
     }
@@ -89,15 +89,15 @@ impl<'a> Cell<'a> {
         })
     }
 
-    /// Crashes, found or not.
+    /// The number of crashes, including undetected ones.
     pub fn crashes(&self) -> usize {
         self.findings().map(|finding| finding.crashes.len()).sum()
     }
 
     /// A sample of one timing over all crashes that have it.
-    pub fn times(&self, of: impl Fn(&Crash) -> Option<f64>) -> Sample {
+    pub fn times(&self, select: impl Fn(&Crash) -> Option<f64>) -> Sample {
         let crashes = self.findings().flat_map(|finding| &finding.crashes);
-        Sample::new(crashes.filter_map(of).collect())
+        Sample::new(crashes.filter_map(select).collect())
     }
 
     /// Total running time of all members, in seconds.
@@ -107,14 +107,17 @@ impl<'a> Cell<'a> {
     }
 
     /// Mistakes of one kind.
-    pub fn quality(&self, of: impl Fn(&Finding) -> &Mistakes) -> Quality {
+    pub fn quality(&self, select: impl Fn(&Finding) -> &Mistakes) -> Quality {
         let member_seconds = self.member_seconds();
-        let (mut accusations, mut lengths, mut in_error) = (0, Vec::new(), 0.0);
-        for mistakes in self.findings().map(of) {
+        let mut accusations = 0;
+        let mut lengths = Vec::new();
+        let mut in_error = 0.0;
+        for mistakes in self.findings().map(select) {
             accusations += mistakes.accusations;
             lengths.extend(&mistakes.lengths);
             in_error += mistakes.pair_seconds;
         }
+
         let others = self.trial.nodes.saturating_sub(1) as f64;
         Quality {
             accusations,
@@ -127,7 +130,7 @@ impl<'a> Cell<'a> {
     /// Datagrams and bytes that a member sends per second, IP and UDP headers included.
     pub fn load(&self) -> (f64, f64) {
         let seconds = self.member_seconds();
-        let sum = |of: fn(&Finding) -> u64| self.findings().map(of).sum::<u64>() as f64;
+        let sum = |select: fn(&Finding) -> u64| self.findings().map(select).sum::<u64>() as f64;
         let datagrams = sum(|finding| finding.datagrams);
         let bytes = sum(|finding| finding.bytes) + HEADER_BYTES * datagrams;
         (datagrams / seconds, bytes / seconds)
@@ -152,7 +155,7 @@ impl<'a> Cell<'a> {
     /// The statistics as JSON.
     pub fn record(&self) -> Value {
         let (datagrams, bytes) = self.load();
-        let mut record = place(&self.trial);
+        let mut record = parameters(&self.trial);
         let figures = json!({
             "runs": self.runs.len(),
             "crashes": self.crashes(),
@@ -177,13 +180,13 @@ impl<'a> Cell<'a> {
 
 /// One run as a line of JSON.
 pub fn run_record((trial, observation): &Run) -> Value {
-    let mut record = place(trial);
+    let mut record = parameters(trial);
     extend(&mut record, json!({"seed": trial.seed}));
     extend(&mut record, json!(observation));
     record
 }
 
-fn place(trial: &Watchfulness) -> Value {
+fn parameters(trial: &Watchfulness) -> Value {
     let (healthy, together) = match trial.course {
         Course::Healthy(length) => (Some(length.as_secs_f64()), None),
         Course::Crashes { together, .. } => (None, Some(together)),

@@ -25,6 +25,7 @@ pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
         };
         charts.push(("detect.svg", chart));
     }
+
     let mut losses: Vec<f64> = cells.iter().map(|cell| cell.trial.loss).collect();
     losses.sort_by(f64::total_cmp);
     losses.dedup();
@@ -42,22 +43,24 @@ fn declared(cell: &Cell) -> Sample {
 fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let cells = &cells[..cells.len().min(HISTOGRAMS_MAX)];
     let samples: Vec<Sample> = cells.iter().map(declared).collect();
-    let found = || samples.iter().filter(|sample| !sample.is_empty());
-    let highest = found()
+    let non_empty = || samples.iter().filter(|sample| !sample.is_empty());
+    let highest = non_empty()
         .map(|sample| sample.quantile(1.0))
         .fold(0.0, f64::max);
-    let lowest = found().map(|sample| sample.quantile(0.0));
+    let lowest = non_empty().map(|sample| sample.quantile(0.0));
     let lowest = libm::floor(lowest.fold(highest, f64::min));
     let width = ((highest - lowest) / BARS).max(0.001);
-    let mark = |place: usize| {
-        let x = lowest + (highest - lowest) * place as f64 / MARKS as f64;
+
+    let mark = |index: usize| {
+        let x = lowest + (highest - lowest) * index as f64 / MARKS as f64;
         (x, format!("{x:.2}"))
     };
-    let bars = |(place, cell): (usize, &Cell)| Series {
+    let bars = |(index, cell): (usize, &Cell)| Series {
         name: format!("{}, {}", cell.detector(), cell.loss()),
-        colour: place,
-        shape: Shape::Bars(histogram(&samples[place], lowest, width)),
+        colour: index,
+        shape: Shape::Bars(histogram(&samples[index], lowest, width)),
     };
+
     Chart {
         title: format!("Time to the first verdict after a crash, {nodes} members"),
         across: "seconds".to_owned(),
@@ -70,21 +73,21 @@ fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
 fn histogram(sample: &Sample, lowest: f64, width: f64) -> Vec<(f64, f64, f64)> {
     let mut counts = BTreeMap::new();
     for value in sample.sorted() {
-        let place = libm::floor((value - lowest) / width) as u64;
-        *counts.entry(place).or_insert(0_u64) += 1;
+        let index = libm::floor((value - lowest) / width) as u64;
+        *counts.entry(index).or_insert(0_u64) += 1;
     }
-    let bar = |(place, count): (u64, u64)| (lowest + place as f64 * width, width, count as f64);
+    let bar = |(index, count): (u64, u64)| (lowest + index as f64 * width, width, count as f64);
     counts.into_iter().map(bar).collect()
 }
 
 /// Groups cells that differ only in size or loss, preserving order.
 fn grouped<'a>(
     cells: &'a [Cell<'a>],
-    named: impl Fn(&Cell) -> String,
+    name_of: impl Fn(&Cell) -> String,
 ) -> Vec<(String, Vec<&'a Cell<'a>>)> {
     let mut groups: Vec<(String, Vec<&Cell>)> = Vec::new();
     for cell in cells {
-        let name = named(cell);
+        let name = name_of(cell);
         match groups.iter_mut().find(|(known, _)| *known == name) {
             Some((_, group)) => group.push(cell),
             None => groups.push((name, vec![cell])),
@@ -114,25 +117,25 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
     )
 }
 
-/// Mistakes per hour of one member against the share of datagrams that is lost.
+/// Mistakes per hour of one member against the loss rate.
 fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
     let mut series = Vec::new();
     let groups = grouped(cells, |cell| {
         format!("{}, {} members", cell.detector(), cell.trial.nodes)
     });
-    for (place, (name, mut group)) in groups.into_iter().enumerate() {
+    for (index, (name, mut group)) in groups.into_iter().enumerate() {
         group.sort_by(|one, other| one.trial.loss.total_cmp(&other.trial.loss));
-        let points = |of: fn(&Cell) -> f64| -> Vec<(f64, f64)> {
-            let point = |cell: &&Cell| (cell.trial.loss * 100.0, of(cell));
+        let points = |rate: fn(&Cell) -> f64| -> Vec<(f64, f64)> {
+            let point = |cell: &&Cell| (cell.trial.loss * 100.0, rate(cell));
             group.iter().map(point).collect()
         };
-        let suspicions = points(|cell| cell.quality(|it| &it.suspicions).per_hour());
-        let deaths = points(|cell| cell.quality(|it| &it.deaths).per_hour());
-        for (offset, trial, points) in [(0, "suspicions", suspicions), (1, "deaths", deaths)] {
-            let colour = 2 * place + offset;
+        let suspicions = points(|cell| cell.quality(|finding| &finding.suspicions).per_hour());
+        let deaths = points(|cell| cell.quality(|finding| &finding.deaths).per_hour());
+        for (offset, kind, points) in [(0, "suspicions", suspicions), (1, "deaths", deaths)] {
+            let colour = 2 * index + offset;
             let dots = Shape::Points(points.clone());
             series.push(Series {
-                name: format!("false {trial}, {name}"),
+                name: format!("false {kind}, {name}"),
                 colour,
                 shape: dots,
             });
@@ -143,6 +146,7 @@ fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
             });
         }
     }
+
     let mark = |loss: &f64| (loss * 100.0, short(loss * 100.0));
     Chart {
         title: "False positives".to_owned(),

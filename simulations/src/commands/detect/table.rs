@@ -6,7 +6,7 @@ use rumord::wire::SEALING_BYTES;
 
 use super::cell::{Cell, Quality};
 use crate::commands::Trouble;
-use crate::experiments::detect::{Course, Failure, Method, Victim};
+use crate::experiments::detect::{Course, Failure, Method, Victim, Wrong};
 use crate::report::fit::Sample;
 use crate::report::number::{percent, significant};
 use crate::report::svg::short;
@@ -16,7 +16,9 @@ const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
 pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (nodes, detector, loss) = (cell.trial.nodes, cell.detector(), cell.loss());
+    let nodes = cell.trial.nodes;
+    let detector = cell.detector();
+    let loss = cell.loss();
     write!(out, "{detector}, {nodes} members, {loss}: ")?;
     match cell.trial.course {
         Course::Healthy(_) => writeln!(out, "no failures")?,
@@ -39,11 +41,11 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Tro
     }
 
     let (datagrams, bytes) = cell.load();
-    let sealed = bytes + datagrams * SEALING_BYTES as f64;
+    let encrypted = bytes + datagrams * SEALING_BYTES as f64;
     writeln!(
         out,
         "sent per member and second: {datagrams:.2} datagrams, {bytes:.0} bytes with \
-         headers, {sealed:.0} encrypted"
+         headers, {encrypted:.0} encrypted"
     )?;
     print_false_positives(cell, out)?;
     Ok(writeln!(out)?)
@@ -112,12 +114,15 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
 }
 
 fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (verdicts, mistakes) = (quality.accusations, quality.mistakes());
+    let verdicts = quality.accusations;
+    let mistakes = quality.mistakes();
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
     let lengths = &quality.lengths;
     let p99 = lengths.format_tail(0.99, 3);
     let [mean, max] = [lengths.mean(), lengths.quantile(1.0)].map(|value| seconds(lengths, value));
-    let (rate, error) = (significant(quality.per_hour()), percent(quality.error));
+    let rate = significant(quality.per_hour());
+    let error = percent(quality.error);
+
     writeln!(
         out,
         "{label:<16} {verdicts:>8} {mistakes:>8} {recurrence:>8} {mean:>8} {p99:>8} {max:>8} \
@@ -127,30 +132,37 @@ fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<
 }
 
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
-    let told = cell.runs.iter().flat_map(|(trial, observation)| {
+    let examples = cell.runs.iter().flat_map(|(trial, observation)| {
         let seed = trial.seed;
         observation
             .finding
             .told
             .iter()
-            .map(move |wrong| (seed, wrong))
+            .map(move |mistake| (seed, mistake))
     });
-    let mut told: Vec<_> = told.collect();
-    told.sort_by_key(|(_, wrong)| !wrong.dead);
-    let all = cell.quality(|finding| &finding.suspicions).accusations
-        + cell.quality(|finding| &finding.deaths).accusations;
-    for (seed, wrong) in told.iter().take(EXAMPLES_MAX) {
-        let status = if wrong.dead { "dead" } else { "suspect" };
-        let (observer, subject, why) = (wrong.observer, wrong.subject, &wrong.why);
-        let at = short(wrong.at);
+    let mut examples: Vec<_> = examples.collect();
+    examples.sort_by_key(|(_, mistake)| !mistake.dead);
+
+    for (seed, mistake) in examples.iter().take(EXAMPLES_MAX) {
+        let status = if mistake.dead { "dead" } else { "suspect" };
+        let Wrong {
+            observer,
+            subject,
+            why,
+            ..
+        } = mistake;
+        let at = short(mistake.at);
         writeln!(
             out,
             "  seed {seed}, {at} s: n{observer} declared n{subject} {status}: {why}"
         )?;
     }
-    let rest = all.saturating_sub(told.len().min(EXAMPLES_MAX) as u64);
-    if rest > 0 {
-        writeln!(out, "  and {rest} more")?;
+
+    let total = cell.quality(|finding| &finding.suspicions).accusations
+        + cell.quality(|finding| &finding.deaths).accusations;
+    let omitted = total.saturating_sub(examples.len().min(EXAMPLES_MAX) as u64);
+    if omitted > 0 {
+        writeln!(out, "  and {omitted} more")?;
     }
     Ok(())
 }

@@ -243,10 +243,10 @@ fn bandwidth(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     page.element("h2", "Bandwidth");
     page.element("p", BANDWIDTH);
     let bytes: [Curve; 2] = [
-        ("unencrypted", |it| it.idle.bytes),
-        ("encrypted", |it| it.idle.encrypted_bytes),
+        ("unencrypted", |cell| cell.idle.bytes),
+        ("encrypted", |cell| cell.idle.encrypted_bytes),
     ];
-    let datagrams: [Curve; 1] = [("sent", |it| it.idle.datagrams)];
+    let datagrams: [Curve; 1] = [("sent", |cell| cell.idle.datagrams)];
     page.charts(&[
         plot(
             "Idle traffic per member",

@@ -22,8 +22,7 @@ pub enum Job {
 }
 
 impl Job {
-    /// The size and the loss rate.
-    pub fn place(&self) -> (usize, f64) {
+    pub fn size_and_loss(&self) -> (usize, f64) {
         match self {
             Job::Converge(trial) | Job::Health(trial) => (trial.nodes, trial.loss),
             Job::Detect(trial) => (trial.nodes, trial.loss),
@@ -132,7 +131,10 @@ impl Cell {
             loss,
             crashes: crashes().count(),
             missed: crashes().filter(|crash| crash.known.is_none()).count(),
-            false_deaths: detections.iter().map(|it| it.deaths.lengths.len()).sum(),
+            false_deaths: detections
+                .iter()
+                .map(|finding| finding.deaths.lengths.len())
+                .sum(),
             suspected_mean_seconds: seconds(&suspected, Sample::mean),
             known_mean_seconds: seconds(&known, Sample::mean),
             known_max_seconds: seconds(&known, |sample| sample.quantile(1.0)),

@@ -38,7 +38,7 @@ pub struct Prediction {
     pub informed: Vec<u64>,
 }
 
-/// Returns `None` for concurrent pushes, which members batch, and if no datagram arrives.
+/// Returns `None` for the tree, for concurrent pushes, which members batch, and if no datagram arrives.
 pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Option<Prediction> {
     let (full_pushes, forwards) = match trial.spreader {
         _ if trial.loss >= 1.0 || change == Change::Health => return None,
@@ -49,6 +49,7 @@ pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Opti
         ),
         Spreader::Infection => Default::default(),
     };
+
     let mut model = Model {
         environment,
         trial,
@@ -59,8 +60,10 @@ pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Opti
         rings: Vec::new(),
         steps: BinaryHeap::new(),
     };
+
     let round = trial.spreader.round(environment);
-    let (mut milliseconds, mut informed) = (Vec::new(), vec![0; ROUNDS_MAX + 1]);
+    let mut milliseconds = Vec::new();
+    let mut informed = vec![0; ROUNDS_MAX + 1];
     for _ in 0..SAMPLES {
         let times = model.spread();
         milliseconds.extend(times.last().map(|last| last.as_secs_f64() * 1000.0));
@@ -93,6 +96,7 @@ fn pushes(environment: &Environment, trial: &Trial, is_routine: bool) -> Vec<Pus
     } else {
         vec![(2, 3, 0), (1, 2, 3), (0, 2, 5)]
     };
+
     if let Some(fanout) = environment.spec.fanout {
         let fanout = usize::from(fanout.get());
         let random = (fanout / 2).max(1);
@@ -133,16 +137,20 @@ struct Model<'a> {
 impl Model<'_> {
     /// Spreads one change, and returns the ascending times at which members learn it.
     fn spread(&mut self) -> Vec<Duration> {
-        let (config, nodes) = (&self.environment.config, self.trial.nodes);
+        let config = &self.environment.config;
+        let nodes = self.trial.nodes;
         self.topology.zones.shuffle(&mut self.rng);
         self.draw_rings();
+
         self.steps.clear();
         self.plan(Duration::ZERO, 0, Step::Receive);
         for member in 0..nodes {
             let phase = config.probe_period.mul_f64(self.rng.random());
             self.plan(phase, member, Step::Probe);
         }
-        let (mut informed, mut times) = (vec![false; nodes], Vec::new());
+
+        let mut informed = vec![false; nodes];
+        let mut times = Vec::new();
         while times.len() < nodes
             && let Some(Reverse((now, member, step))) = self.steps.pop()
         {
@@ -157,7 +165,7 @@ impl Model<'_> {
                 Step::Push(index) => {
                     let peers = self.peers(member, self.schedule(member)[index]);
                     for peer in peers.into_iter().filter(|&peer| !informed[peer]) {
-                        self.tell(now, member, peer);
+                        self.send(now, member, peer);
                     }
                     self.plan(now + config.push_gap, member, Step::Push(index + 1));
                 }
@@ -182,11 +190,11 @@ impl Model<'_> {
     fn probe(&mut self, now: Duration, member: usize, informed: &[bool]) {
         let target = (member + self.rng.random_range(1..informed.len())) % informed.len();
         if informed[member] {
-            self.tell(now, member, target);
+            self.send(now, member, target);
         } else if informed[target]
             && let Some(delay) = self.transit(member, target)
         {
-            self.tell(now + delay, target, member);
+            self.send(now + delay, target, member);
         }
     }
 
@@ -196,10 +204,10 @@ impl Model<'_> {
             for (member, &zone) in self.topology.zones.iter().enumerate() {
                 self.rings[zone].push(member);
             }
-            self.rings.retain(|it| !it.is_empty());
+            self.rings.retain(|ring| !ring.is_empty());
             self.rings
                 .iter_mut()
-                .for_each(|it| it.shuffle(&mut self.rng));
+                .for_each(|ring| ring.shuffle(&mut self.rng));
             self.rings.shuffle(&mut self.rng);
         }
     }
@@ -216,11 +224,17 @@ impl Model<'_> {
     }
 
     fn peers_by_zone(&mut self, member: usize, mut push: Push) -> Option<Vec<usize>> {
-        let count = Some(self.rings.len()).filter(|&it| it > 1)?;
-        let place = |(zone, ring): (usize, &Vec<usize>)| {
-            Some((zone, ring.iter().position(|&it| it == member)?, ring.len()))
+        let count = Some(self.rings.len()).filter(|&count| count > 1)?;
+        let locate = |(zone, ring): (usize, &Vec<usize>)| {
+            Some((
+                zone,
+                ring.iter().position(|&other| other == member)?,
+                ring.len(),
+            ))
         };
-        let (zone, rank, size) = self.rings.iter().enumerate().find_map(place)?;
+        let (zone, rank, size) = self.rings.iter().enumerate().find_map(locate)?;
+
+        // The members of a zone take turns to send its copies to other zones.
         let copies = self
             .on_ring(zone, count, push)
             .into_iter()
@@ -228,23 +242,24 @@ impl Model<'_> {
             .take(push.ring + push.random);
         let share = copies
             .zip(2 * push.offset..)
-            .filter(|it| it.1 % size == rank);
-        let mut zones = BTreeSet::from_iter(share.map(|it| it.0));
+            .filter(|(_, turn)| turn % size == rank);
+        let mut zones = BTreeSet::from_iter(share.map(|(zone, _)| zone));
         if member == 0 && push.offset == 0 {
-            zones.extend([1, 2, count - 1, count - 2].map(|it| (zone + it) % count));
+            zones.extend([1, 2, count - 1, count - 2].map(|distance| (zone + distance) % count));
             zones.remove(&zone);
         } else {
             let left = (push.ring + push.random - zones.len()).max(1);
             push.ring = push.ring.min(left);
             push.random = left - push.ring;
         }
+
         let near = self
             .on_ring(rank, size, push)
             .into_iter()
-            .map(|it| self.rings[zone][it]);
+            .map(|rank| self.rings[zone][rank]);
         let far = zones
             .iter()
-            .filter_map(|&it| self.rings[it].choose(&mut self.rng).copied());
+            .filter_map(|&zone| self.rings[zone].choose(&mut self.rng).copied());
         Some(near.chain(far).collect())
     }
 
@@ -263,7 +278,7 @@ impl Model<'_> {
         peers
     }
 
-    fn tell(&mut self, now: Duration, from: usize, to: usize) {
+    fn send(&mut self, now: Duration, from: usize, to: usize) {
         if let Some(delay) = self.transit(from, to) {
             self.plan(now + delay, to, Step::Receive);
         }
