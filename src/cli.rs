@@ -174,7 +174,7 @@ enum Command {
     /// List, retry or discard failed handler and webhook deliveries
     #[command(subcommand)]
     Outbox(outbox::Command),
-    /// Validate configuration files or print the defaults
+    /// Validate configuration files, import those of Serf or Consul, or print the defaults
     #[command(subcommand)]
     Config(config::Command),
     /// Print shell completions

@@ -69,6 +69,7 @@ kinds! {
         KeyFileStale = "key-file-stale",
         DataDiscarded = "data-discarded",
         DefinitionSkipped = "definition-skipped",
+        ImportOutdated = "import-outdated",
         JoinCommandFailing = "join-command-failing",
         ListenerMissing = "listener-missing",
         RecursorsFailing = "recursors-failing",

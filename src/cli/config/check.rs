@@ -107,8 +107,8 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
     problems.extend(linked.find_map(|path| {
         let user = unit.user_who_cannot_read(path)?;
         Some(format!(
-            "{}: the service's user {user} cannot read it; add that user to its group, as in: \
-             usermod -aG consul {user}",
+            "{0}: the service's user {user} cannot read it; add that user to its group, and let the \
+             group read it, as in: usermod -aG consul {user} && chmod g+rX {0}",
             path.display()
         ))
     }));

@@ -63,6 +63,7 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
         Kind::AgentStalling | Kind::UdpSendsFailing | Kind::PacketLoss => ("host", kind.as_str()),
         Kind::ServiceDown | Kind::ServiceFlapping => ("service", kind.as_str()),
         Kind::RestartOverdue | Kind::MemberUnhealthy => return ("member", None),
+        Kind::ImportOutdated => return ("import", None),
         Kind::ServiceDegraded => return ("service", None),
         Kind::LockGroupChanging => return ("locks", None),
         Kind::PathBroken => return ("reachability", None),

@@ -21,8 +21,8 @@ const ISOLATED: &str = "no contact with the rest of the cluster; check this host
                         is gone for good";
 const EVICTED: &str = "this node was evicted for heavy packet loss and will rejoin once its \
                        probes succeed, after a minute at the earliest; check this host's network";
-const RETURNING: &str = "this node has restarted and is still reconnecting to its previous \
-                         peers; retry in a few seconds";
+const SEARCHING: &str = "this node does not have its cluster's whole member table yet; retry in a few \
+                         seconds, and if this lasts, check TCP and the MTU between the members";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
@@ -97,7 +97,7 @@ impl Condition {
             Self::Name => conflict(snapshot),
             Self::Serving => LEAVING.into(),
             Self::Membership => FORGOTTEN.into(),
-            Self::Cluster => RETURNING.into(),
+            Self::Cluster => SEARCHING.into(),
             Self::Contact => ISOLATED.into(),
             Self::Network => EVICTED.into(),
             Self::Store => format!(
@@ -114,7 +114,7 @@ impl Condition {
             Self::Join | Self::Clock | Self::Membership => {
                 (Kind::NotJoined, "This node has not joined a cluster")
             }
-            Self::Cluster => (Kind::NotJoined, "This node is reconnecting"),
+            Self::Cluster => (Kind::NotJoined, "This node is waiting for the member table"),
             Self::Name => (Kind::NameConflict, "Another process has this node's name"),
             Self::Contact => (
                 Kind::Isolated,

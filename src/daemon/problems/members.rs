@@ -68,7 +68,7 @@ pub(crate) fn find_among(
     let groups = groups.chain(exits.chunks(1));
 
     let dead = groups.map(|group| match group {
-        [member] => failure(Kind::MemberDead, member),
+        [member] => death(member, exited.contains(&*member.name)),
         _ => partition(group, lost_zone(group, &is_reachable)),
     });
     let suspects = with_status("suspect").map(|member| failure(Kind::MemberSuspect, member));
@@ -105,14 +105,23 @@ fn failure(kind: Kind, member: &Member<'_>) -> Finding {
         since,
         ..
     } = member;
-    let mut remedy = format!("`rumord explain {name}` shows the evidence");
-    if kind == Kind::MemberDead {
-        remedy += &format!(
-            "; check its host and network, and only if it is gone for good, run `rumord forget {name}`"
-        );
-    }
+    let remedy = format!("`rumord explain {name}` shows the evidence");
     let title = format!("{} is {status}", display_name(member));
     Finding::new(kind, title, format!("{status} since {since}"), remedy).about(name)
+}
+
+fn death(member: &Member<'_>, has_exited: bool) -> Finding {
+    let action = match has_exited {
+        true => "its process has exited, so read its log and start it again",
+        false => "check its host and network",
+    };
+
+    let mut finding = failure(Kind::MemberDead, member);
+    finding.remedy += &format!(
+        "; {action}, and only if it is gone for good, run `rumord forget {}`",
+        member.name
+    );
+    finding
 }
 
 /// The name of the zone that has all of `group`, and no alive member.
@@ -312,6 +321,18 @@ mod tests {
     fn a_partition_stays_whole_if_its_detection_takes_long() {
         assert_eq!(partitions([0, 8, 17, 25], 0), [4]);
         assert_eq!(partitions((0..300).step_by(2), 0), [150]);
+    }
+
+    #[test]
+    fn only_a_silent_death_casts_doubt_on_the_network() {
+        let member = json!({
+            "name": "n1", "status": "dead", "since": "", "generation": 1, "tags": {}, "services": [],
+        });
+        let members = [serde_json::from_value(member).unwrap()];
+        let remedy = |exited: &[NodeName]| find_among(&members, exited, |_| true).remove(0).remedy;
+
+        assert!(remedy(&[]).contains("network"));
+        assert!(!remedy(&["n1".parse().unwrap()]).contains("network"));
     }
 
     #[test]

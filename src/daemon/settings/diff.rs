@@ -30,6 +30,7 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "tag" => one.tags == other.tags,
         "service" => one.services == other.services && one.definitions == other.definitions,
         "consul_config" => one.link.paths == other.link.paths,
+        "consul_imported" => one.link.imported == other.link.imported,
         "key_file" => one.key_file == other.key_file,
         "http_token_file" => security.tokens == others.tokens,
         "http_write_from" => one.http_write_from == other.http_write_from,

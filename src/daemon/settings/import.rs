@@ -9,13 +9,13 @@ mod duplicates;
 mod files;
 mod serf;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(super) use self::consul::SCRIPT_SWITCHES;
+pub(super) use self::consul::{SCRIPT_SWITCHES, fingerprints};
 pub(super) use self::files::Files;
 use super::addresses::is_cloud_auto_join;
 use super::error::SettingsError;
@@ -82,11 +82,23 @@ pub(crate) struct Import {
     settings: toml::Table,
     /// The decisions that the operator must make before a start, by option.
     decisions: BTreeMap<String, String>,
+    /// The options of Consul that have no counterpart.
+    unconverted: BTreeSet<String>,
     /// The options that were dropped or need the operator's attention, one line each.
     pub(crate) notes: Vec<String>,
 }
 
 impl Import {
+    fn new(product: Product) -> Self {
+        Import {
+            product,
+            settings: toml::Table::new(),
+            decisions: BTreeMap::new(),
+            unconverted: BTreeSet::new(),
+            notes: Vec::new(),
+        }
+    }
+
     /// Converts files, and directories of them.
     pub(crate) fn read(
         paths: &[PathBuf],
@@ -110,12 +122,7 @@ impl Import {
             _ => {}
         }
 
-        let mut import = Import {
-            product: files.product,
-            settings: toml::Table::new(),
-            decisions: BTreeMap::new(),
-            notes: Vec::new(),
-        };
+        let mut import = Import::new(files.product);
         match files.product {
             Product::Serf => import.convert_serf(files.options.clone()),
             Product::Consul => import.convert_consul(files.options.clone()),

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 
 use super::error::SettingsError;
-use super::import::{Files, ImportMode, Product, SCRIPT_SWITCHES};
+use super::import::{Files, ImportMode, Product, SCRIPT_SWITCHES, fingerprints};
 use super::sources::RawSettings;
+use crate::api::{Finding, FindingKind};
 
 /// The reference to Consul's files.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,6 +15,8 @@ pub(crate) struct Link {
     pub(crate) paths: Vec<PathBuf>,
     /// Stands for Consul's flag `-enable-local-script-checks`.
     pub(super) allows_commands: bool,
+    /// The fingerprints of the converted options at the time of the import. Empty if they are unknown.
+    pub(super) imported: BTreeSet<String>,
     pub(crate) found: Linked,
 }
 
@@ -23,10 +26,32 @@ pub(crate) struct Linked {
     pub(crate) files: Vec<PathBuf>,
     /// A hash of each option that only an import converts. The values may be secrets.
     options: BTreeMap<String, u64>,
+    fingerprints: BTreeSet<String>,
     unknown: Vec<(PathBuf, String)>,
 }
 
 impl Link {
+    /// The problem of converted options that have been edited since the import.
+    pub(crate) fn outdated_import(&self) -> Option<Finding> {
+        if self.imported.is_empty() || self.paths.is_empty() {
+            return None;
+        }
+
+        let differing = self.imported.symmetric_difference(&self.found.fingerprints);
+        let options =
+            BTreeSet::from_iter(differing.filter_map(|item| Some(item.rsplit_once('=')?.0)));
+        let options = Vec::from_iter(options).join(", ");
+        (!options.is_empty()).then(|| {
+            Finding::new(
+                FindingKind::ImportOutdated,
+                "Consul's options have changed since the import",
+                format!("the change of {options} has no effect, because only services and checks are linked"),
+                "run `rumord config import --link` again and restart the agent, or remove consul_imported if \
+                 you maintain rumord's settings yourself",
+            )
+        })
+    }
+
     /// Fails if an edit has added an unknown key, because a mistyped `service` must not remove a running one.
     pub(crate) fn check_edits(&self, reloaded: &Link) -> Result<(), String> {
         let mut unknown = reloaded.found.unknown.iter();
@@ -46,6 +71,7 @@ impl Link {
             self.clone_from(reloaded);
         }
         self.allows_commands = reloaded.allows_commands;
+        self.imported.clone_from(&reloaded.imported);
         self.found.unknown.clone_from(&reloaded.found.unknown);
 
         let old = &self.found.options;
@@ -89,10 +115,12 @@ pub(super) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
     raw.warnings
         .extend(files.unknown.iter().map(describe_unknown));
 
+    let fingerprints = fingerprints(&files.options);
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let options = files.options.into_iter();
     raw.linked = Linked {
         files: files.paths,
+        fingerprints,
         unknown: files.unknown,
         options: options
             .filter(|(name, _)| !SCRIPT_SWITCHES.contains(&name.as_str()))

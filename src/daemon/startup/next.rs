@@ -1,5 +1,5 @@
-//! Lists the problems of the agent's files: whatever would stop its next start, a stale key file and
-//! discarded data.
+//! Lists the problems of the agent's files: whatever would stop its next start, a stale key file, an outdated
+//! import and discarded data.
 //!
 //! The check runs when the problems are read, so that it is current and costs an idle agent nothing.
 
@@ -61,7 +61,7 @@ impl NextStart {
         }
         let check = move || {
             let primary = parts.node.snapshot().node.sealing.primary;
-            parts.record(parts.obstacle(primary));
+            *locked(&parts.latest) = parts.find(primary);
             *due = Instant::now() + PAUSE_MAX.min(began.elapsed() * PAUSE_FACTOR);
         };
         // A panic has already been printed by its thread.
@@ -80,44 +80,17 @@ impl ProblemSource for NextStart {
 }
 
 impl Parts {
-    /// The problem that the next start would have, in the form `cause; remedy`.
-    fn obstacle(&self, primary: Option<KeyId>) -> Option<(FindingKind, String)> {
-        // A pipe can be read only once, and says nothing about the next start.
-        let has_pipe = |config: &AgentConfig| {
-            config
-                .secrets()
-                .chain(&config.origin.paths)
-                .any(|it| is_special(it))
-        };
-        if has_pipe(&self.settings) {
-            return None;
-        }
-        let next = match (self.running.reread)() {
-            Ok(next) if has_pipe(&next) => return None,
-            Ok(next) => next,
-            Err(error) => return Some((FindingKind::StartBlocked, error.to_string())),
-        };
-        let check = match next.has_resources_of(&self.settings) {
-            true => super::check::of_files(&next),
-            false => self.running.check(&next),
-        };
-
-        let keys = next.key_file.as_deref().zip(primary);
-        let outdated = || keys.and_then(|(file, id)| key_file::start_problem(file, id));
-        let is_saved = next
-            .data_dir
-            .as_ref()
-            .is_some_and(|dir| RingFile::of(dir).path().exists());
-        Some(match check {
-            Err(error) => (FindingKind::StartBlocked, error.to_string()),
-            // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
-            Ok(()) if !is_saved => (FindingKind::StartBlocked, outdated()?),
-            Ok(()) => (FindingKind::KeyFileStale, outdated()?),
-        })
-    }
-
-    fn record(&self, obstacle: Option<(FindingKind, String)>) {
+    fn find(&self, primary: Option<KeyId>) -> Vec<Finding> {
         let mut all = Vec::new();
+        let obstacle = match self.read_next() {
+            Ok(None) => None,
+            Ok(Some(next)) => {
+                all.extend(next.link.outdated_import());
+                self.obstacle(&next, primary)
+            }
+            Err(error) => Some((FindingKind::StartBlocked, error)),
+        };
+
         if let Some((kind, cause)) = obstacle {
             let finding = describe(kind, cause.clone());
             if kind == FindingKind::StartBlocked && !locked(&self.latest).contains(&finding) {
@@ -132,7 +105,48 @@ impl Parts {
                 .iter()
                 .flat_map(|dir| discarded::find(dir)),
         );
-        *locked(&self.latest) = all;
+        all
+    }
+
+    /// The settings of the next start, if they can be known.
+    fn read_next(&self) -> Result<Option<AgentConfig>, String> {
+        // A pipe can be read only once, and says nothing about the next start.
+        let has_pipe = |config: &AgentConfig| {
+            config
+                .secrets()
+                .chain(&config.origin.paths)
+                .any(|it| is_special(it))
+        };
+        if has_pipe(&self.settings) {
+            return Ok(None);
+        }
+        let next = (self.running.reread)().map_err(|error| error.to_string())?;
+        Ok((!has_pipe(&next)).then_some(next))
+    }
+
+    /// The problem that a start with the `next` settings would have, in the form `cause; remedy`.
+    fn obstacle(
+        &self,
+        next: &AgentConfig,
+        primary: Option<KeyId>,
+    ) -> Option<(FindingKind, String)> {
+        let check = match next.has_resources_of(&self.settings) {
+            true => super::check::of_files(next),
+            false => self.running.check(next),
+        };
+
+        let keys = next.key_file.as_deref().zip(primary);
+        let outdated = || keys.and_then(|(file, id)| key_file::start_problem(file, id));
+        let is_saved = next
+            .data_dir
+            .as_ref()
+            .is_some_and(|dir| RingFile::of(dir).path().exists());
+        Some(match check {
+            Err(error) => (FindingKind::StartBlocked, error.to_string()),
+            // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
+            Ok(()) if !is_saved => (FindingKind::StartBlocked, outdated()?),
+            Ok(()) => (FindingKind::KeyFileStale, outdated()?),
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::{fs, thread};
 use rustix::process::Signal;
 use serde_json::json;
 use support::alerts::{Recording, scrape};
-use support::problems::{await_problem, failed_checks, has_problem, history};
+use support::problems::{await_absence, await_problem, failed_checks, history};
 use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, key_file, keygen, member, poll};
 
@@ -22,11 +22,6 @@ fn run(agent: &Agent, line: &str) -> String {
 fn change(agent: &Agent, line: &str) {
     run(agent, line);
     run(agent, "wait --converged");
-}
-
-fn await_absence(agents: &[Agent], kind: &str) {
-    let is_listed = |agent| has_problem(agent, kind);
-    poll(kind, || (!agents.iter().any(is_listed)).then_some(()));
 }
 
 fn await_loss(agents: &[Agent]) {

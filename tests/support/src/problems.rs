@@ -36,6 +36,12 @@ pub fn await_problem(agent: &Agent, kind: &str, title: &str) -> Value {
     })
 }
 
+/// Waits until none of `agents` lists a problem of this kind.
+pub fn await_absence(agents: &[Agent], kind: &str) {
+    let is_listed = |agent| has_problem(agent, kind);
+    poll(kind, || (!agents.iter().any(is_listed)).then_some(()));
+}
+
 /// The output of `rumord history` with these space-separated flags.
 #[track_caller]
 pub fn history(agent: &Agent, flags: &str) -> String {

@@ -1,6 +1,6 @@
 // The frame around the views: the title, header, tabs, banner, footer and announcements.
 
-import { byId, el, patch, setText } from "./dom.js";
+import { byId, el, patch, setText, withCode } from "./dom.js";
 import { counted, number, visible } from "./format.js";
 import { command, copied } from "./panel.js";
 import { total } from "./problems.js";
@@ -67,7 +67,8 @@ function showTabs({ table, catalog, group }, current, problems) {
     const own = problems.filter((problem) => problem.view === view);
     const [count, flag] = tab.children;
     tab.ariaCurrent = view === current ? "page" : null;
-    setText(count, counts[view] ? number(counts[view]) : "");
+    // Beside the mark of a problem, the total would read as the number of failures.
+    setText(count, counts[view] && own.length === 0 ? number(counts[view]) : "");
     flag.hidden = own.length === 0;
     if (own.length > 0) {
       flag.dataset.severity = own[0].severity;
@@ -79,5 +80,5 @@ function showTabs({ table, catalog, group }, current, problems) {
 function showBanner(problems) {
   byId("notice").hidden = problems.length === 0;
   patch(byId("notice"), problems.map(({ title, detail }) =>
-    el("p", {}, el("strong", {}, `${visible(title)}:`), ` ${visible(detail)}`)));
+    el("p", {}, el("strong", {}, `${visible(title)}:`), " ", withCode(visible(detail)))));
 }

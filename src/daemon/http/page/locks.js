@@ -1,6 +1,6 @@
 // The locks view: the voters, their quorum and the held locks.
 
-import { byId, el, patch, setText } from "./dom.js";
+import { byId, el, patch, setText, withCode } from "./dom.js";
 import { matcher } from "./filter.js";
 import { length, number, shortened, visible } from "./format.js";
 import { PagedList, badge, memberLink } from "./list.js";
@@ -29,7 +29,7 @@ export class Locks {
     const state = ready ? "quorum" : group?.state.replace("-", " ");
     patch(byId("locks-state"), [group && badge(ready ? "alive" : "dead", state)]);
     const problem = visible(group?.problem ?? failures.get("voters") ?? "");
-    setText(byId("locks-problem"), problem);
+    patch(byId("locks-problem"), [el("span", {}, withCode(problem))]);
     byId("locks-problem").hidden = problem === "";
 
     if (query !== this.#query) {
@@ -69,7 +69,7 @@ function voterRow({ name, id, role, applied, problem }) {
     el("p", {}, memberLink(name)),
     el("code", {}, `id ${visible(id)}`),
     el("span", { class: "quiet" }, Number.isInteger(applied) ? `applied ${number(applied)}` : ""),
-    problem && el("p", { class: "reason" }, visible(problem)));
+    problem && el("p", { class: "reason" }, withCode(visible(problem))));
 }
 
 function lockRow({ name, member, token, value, ttl_ms: ttl }) {

@@ -1,6 +1,6 @@
 // The overview: what is wrong, then the diagram, the services and the latest events.
 
-import { byId, el, patch, setText } from "./dom.js";
+import { byId, el, patch, setText, withCode } from "./dom.js";
 import { eventRow, isRoutine } from "./events.js";
 import { counted, length, number, visible } from "./format.js";
 import { showFacts, showRemarks } from "./node.js";
@@ -93,5 +93,5 @@ function problemRow({ severity, title, detail, target }) {
     el(target ? "a" : "div", { href: target },
       el("span", { class: "unseen" }, `${severity}: `),
       el("b", {}, visible(title)), " ",
-      el("span", { class: "quiet" }, visible(detail))));
+      el("span", { class: "quiet" }, withCode(visible(detail)))));
 }

@@ -24,6 +24,15 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
+        // An empty list could not be told from an import by an earlier release.
+        let mut fingerprints = consul::fingerprints(&files.options);
+        if fingerprints.is_empty() {
+            fingerprints.insert("none".into());
+        }
+        for fingerprint in fingerprints {
+            self.set("--link", "consul_imported", &fingerprint);
+        }
+
         // Consul would not have started with commands unless the files or a flag had allowed them.
         let permission = consul::allows_commands(&files.options);
         let has_flag = files.has_commands() && permission.is_none();

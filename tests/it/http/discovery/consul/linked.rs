@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use support::problems::problems;
+use support::problems::{await_absence, await_problem, problems};
 use support::tools::{clean, failed, require};
 use support::{Agent, Dir, binary, poll, unstartable};
 
@@ -157,6 +157,45 @@ fn a_reload_warns_of_the_edits_that_it_ignores() {
     );
     assert!(!said.contains("SECRET"));
     assert_eq!(get(&agent, "agent/service/web")["Service"], "web");
+}
+
+#[test]
+fn an_edit_of_a_converted_option_is_a_problem_until_it_is_undone() {
+    let host = Host::new();
+    let original = r#"node_meta { rack = "a" }"#;
+    host.consul.write("agent.hcl", original);
+    drop(host.start(&["--link"]));
+
+    let edited =
+        r#"node_meta { rack = "b" } http_config { allow_write_http_from = ["127.0.0.0/8"] }"#;
+    host.consul.write("agent.hcl", edited);
+    let agent = Agent::start(
+        "n1",
+        &["--config", &host.own.path("rumord.toml"), "--dns", "off"],
+    );
+    let problem = await_problem(&agent, "import-outdated", "import").to_string();
+    assert!(
+        problem.contains("http_config.allow_write_http_from, node_meta.rack"),
+        "{problem}"
+    );
+
+    let ignored = "ui_config { enabled = true } enable_local_script_checks = true retry_join = []";
+    host.consul.write("ignored.hcl", ignored);
+    host.consul.write("web.hcl", WEB);
+    host.consul.write("agent.hcl", original);
+    await_absence(&[agent], "import-outdated");
+}
+
+#[test]
+fn only_an_import_with_hashes_notices_a_first_option() {
+    let host = Host::new();
+    let (agent, _) = host.start(&["--link"]);
+    host.consul.write("agent.hcl", r#"datacenter = "east""#);
+    await_problem(&agent, "import-outdated", "import");
+
+    let earlier = format!("consul_config = [{:?}]", host.consul.path(""));
+    host.own.write("rumord.toml", &earlier);
+    await_absence(&[agent], "import-outdated");
 }
 
 #[test]
