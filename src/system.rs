@@ -1,6 +1,6 @@
 //! The calls that differ between operating systems, with one module for each subject.
 //!
-//! `embedding.md` lists the differences that users can notice.
+//! `docs/reference/platforms.md` lists the differences that users can notice.
 
 pub(crate) mod clock;
 pub(crate) mod host;

@@ -2,6 +2,7 @@
 
 mod imports;
 mod links;
+mod tutorial;
 
 use std::collections::BTreeMap;
 use std::fs;

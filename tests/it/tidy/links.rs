@@ -5,13 +5,13 @@ use std::path::Path;
 use support::Dir;
 use support::tools::{clean, repository, run};
 
-use super::{Files, read_files, read_files_in};
+use super::{Files, read_files, read_files_in, tutorial};
 
 /// Describes each link to a missing file or heading.
 fn dead_links(documents: &Files, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut offences = Vec::new();
     for (path, text) in documents {
-        for (line, link) in links(text).filter(|(_, link)| is_relative(link)) {
+        for (line, link) in links(text).filter(|(_, link)| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = resolve(path, file);
             if !exists(&target) {
@@ -24,11 +24,6 @@ fn dead_links(documents: &Files, exists: impl Fn(&str) -> bool) -> Vec<String> {
         }
     }
     offences
-}
-
-/// Excludes external URLs, and Rust paths, which rustdoc checks.
-fn is_relative(link: &str) -> bool {
-    !link.contains("://") && !link.contains("::")
 }
 
 /// The link targets in `text`, with their line numbers.
@@ -90,9 +85,14 @@ fn anchor_of(heading: &str) -> String {
 #[test]
 fn every_link_leads_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let documents = read_files("", ".md");
+    let mut documents = read_files("", ".md");
     assert!(documents.contains_key("README.md"), "{documents:?}");
-    let offences = dead_links(&documents, |path| root.join(path).exists());
+
+    // Only rustdoc can follow the links in the tutorial's source, so no page may send a reader there.
+    documents.remove(tutorial::SOURCE);
+    let offences = dead_links(&documents, |path| {
+        path != tutorial::SOURCE && root.join(path).exists()
+    });
     assert!(offences.is_empty(), "\n{}\n", offences.join("\n"));
 }
 
@@ -156,6 +156,7 @@ fn links_to_nowhere_are_found() {
         "b/two.md:2: one.svg: there is no b/one.svg",
         "one.md:4: two.md: there is no two.md",
         "one.md:4: b/two.md#deep: b/two.md has no such heading",
+        "one.md:9: node::Node: there is no node::Node",
         "one.md:9: #no-heading: one.md has no such heading",
     ];
     assert_eq!(found, expected);
