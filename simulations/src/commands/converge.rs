@@ -19,7 +19,7 @@ use super::{Trouble, files, zones};
 use crate::experiments::converge::{Change, Dissemination, Spreader, Trial, converge_in, timeout};
 
 const HEALTH_HINT: &str = "A health change takes a cheaper path than a refutation, and is much slower \
-    under loss. --health measures it, and `rumord-sim report` compares the two.";
+    under loss. --health measures it, and `rumord-sim report --loss 0,1%` compares the two.";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..512", "0,0.1")))]

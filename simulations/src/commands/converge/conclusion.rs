@@ -1,7 +1,7 @@
 //! Writes the conclusion and notes of the dissemination experiment.
 
 use super::summary::{Group, Metric, Row, Wait};
-use crate::experiments::converge::{NARROW_MAX, Spreader};
+use crate::experiments::converge::{Change, NARROW_MAX, Spreader};
 use crate::report::fit::{Line, Sample};
 use crate::report::number::significant;
 use crate::report::svg::short;
@@ -66,6 +66,9 @@ fn describe_growth(groups: &[Group]) -> String {
         });
         let remedy = match (first.spreader, first.together()) {
             (Spreader::Product, 2..) => "members batch concurrent changes, so leave out --together",
+            _ if first.change == Change::Health => {
+                "the tree's depth grows in steps, so give a wider span of sizes"
+            }
             _ => "try more --runs, or sizes well above the fanout",
         };
         return format!(
@@ -133,6 +136,9 @@ fn describe_wait(groups: &[Group], wait: Wait) -> String {
     }
 
     let cause = match wait {
+        Wait::Retransmission if groups[0].change == Change::Health => {
+            "the tree usually loses a datagram, and the members below it wait for a repair"
+        }
         Wait::Retransmission => {
             "the first push usually misses a member, which waits for a retransmission, so the time \
              grows in steps. For one peer in every round, run `rumord-sim textbook`"

@@ -338,7 +338,11 @@ impl Group {
             }
             record[format!("predicted_p50_{}", self.unit(Metric::Time))] =
                 row.predicted_median.into();
-            record["change"] = self.change.name().into();
+
+            // The columns of the default kind stay in their released positions.
+            if self.change == Change::Health {
+                record["change"] = self.change.name().into();
+            }
             record
         })
     }

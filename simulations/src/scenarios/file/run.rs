@@ -201,15 +201,13 @@ fn schedule(timeline: &Timeline, checks: &[&Check]) -> VecDeque<(Duration, Step)
 
 /// The advice for a final agreement that has failed while a member is still evicted.
 fn describe_eviction(world: &World) -> Option<String> {
-    world.up().find_map(|process| {
-        let left = process.node.state().quarantine_ends?.since(world.now());
-        Some(format!(
-            "; {} was evicted for packet loss and stays out for at least another {} s, so raise \
-             `bounds.agreement_seconds`",
-            process.name,
-            left.as_secs()
-        ))
-    })
+    let evicted = world
+        .up()
+        .find(|process| process.node.state().quarantine_ends.is_some())?;
+    Some(format!(
+        "; {} was evicted for packet loss and is still waiting to return, so raise `bounds.agreement_seconds`",
+        evicted.name
+    ))
 }
 
 /// Runs all steps. Returns how long each condition took to hold, by the index of its check.
