@@ -7,6 +7,7 @@ mod consul;
 mod definitions;
 mod duplicates;
 mod files;
+mod fingerprints;
 mod serf;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,9 @@ use std::path::PathBuf;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(super) use self::consul::{SCRIPT_SWITCHES, fingerprints};
+pub(super) use self::consul::SCRIPT_SWITCHES;
 pub(super) use self::files::Files;
+pub(super) use self::fingerprints::Fingerprints;
 use super::addresses::is_cloud_auto_join;
 use super::error::SettingsError;
 use super::keys::{self, Kind};
@@ -82,8 +84,10 @@ pub(crate) struct Import {
     settings: toml::Table,
     /// The decisions that the operator must make before a start, by option.
     decisions: BTreeMap<String, String>,
-    /// The options of Consul that have no counterpart.
-    unconverted: BTreeSet<String>,
+    /// The options from which each setting was made, by its key in a file.
+    sources: BTreeMap<&'static str, BTreeSet<String>>,
+    /// Whether the result may depend on this host's interfaces.
+    reads_interfaces: bool,
     /// The options that were dropped or need the operator's attention, one line each.
     pub(crate) notes: Vec<String>,
 }
@@ -94,7 +98,8 @@ impl Import {
             product,
             settings: toml::Table::new(),
             decisions: BTreeMap::new(),
-            unconverted: BTreeSet::new(),
+            sources: BTreeMap::new(),
+            reads_interfaces: true,
             notes: Vec::new(),
         }
     }
@@ -222,6 +227,11 @@ impl Import {
             Err(problem) => return self.skip(option, &problem),
             Ok(()) => {}
         }
+        self.sources
+            .entry(key.file_key())
+            .or_default()
+            .insert(option.into());
+
         let value = match key.takes_addresses() && text.contains(',') {
             true => Vec::from_iter(text.split(',')).into(),
             false => toml::Value::from(text),

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 
 use super::error::SettingsError;
-use super::import::{Files, ImportMode, Product, SCRIPT_SWITCHES, fingerprints};
+use super::import::{Files, Fingerprints, ImportMode, Product, SCRIPT_SWITCHES};
 use super::sources::RawSettings;
 use crate::api::{Finding, FindingKind};
 
@@ -15,7 +15,7 @@ pub(crate) struct Link {
     pub(crate) paths: Vec<PathBuf>,
     /// Stands for Consul's flag `-enable-local-script-checks`.
     pub(super) allows_commands: bool,
-    /// The fingerprints of the converted options at the time of the import. Empty if they are unknown.
+    /// The fingerprints of the converted settings at the time of the import. Empty if they are unknown.
     pub(super) imported: BTreeSet<String>,
     pub(crate) found: Linked,
 }
@@ -26,28 +26,28 @@ pub(crate) struct Linked {
     pub(crate) files: Vec<PathBuf>,
     /// A hash of each option that only an import converts. The values may be secrets.
     options: BTreeMap<String, u64>,
-    fingerprints: BTreeSet<String>,
+    fingerprints: Fingerprints,
     unknown: Vec<(PathBuf, String)>,
 }
 
 impl Link {
-    /// The problem of converted options that have been edited since the import.
-    pub(crate) fn outdated_import(&self) -> Option<Finding> {
-        if self.imported.is_empty() || self.paths.is_empty() {
+    /// The problem if the `current` files would no longer give the imported settings.
+    pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Finding> {
+        if self.imported.is_empty() || current.files.is_empty() {
             return None;
         }
 
-        let differing = self.imported.symmetric_difference(&self.found.fingerprints);
-        let options =
-            BTreeSet::from_iter(differing.filter_map(|item| Some(item.rsplit_once('=')?.0)));
-        let options = Vec::from_iter(options).join(", ");
-        (!options.is_empty()).then(|| {
+        let changed = current
+            .fingerprints
+            .changed_since(&self.imported)
+            .join(", ");
+        (!changed.is_empty()).then(|| {
             Finding::new(
                 FindingKind::ImportOutdated,
                 "Consul's options have changed since the import",
-                format!("the change of {options} has no effect, because only services and checks are linked"),
-                "run `rumord config import --link` again and restart the agent, or remove consul_imported if \
-                 you maintain rumord's settings yourself",
+                format!("only services and checks are linked, and a new import would change {}", changed.escape_debug()),
+                "run `rumord config import --link` again, merge the result with your own edits, and restart \
+                 the agent",
             )
         })
     }
@@ -71,7 +71,6 @@ impl Link {
             self.clone_from(reloaded);
         }
         self.allows_commands = reloaded.allows_commands;
-        self.imported.clone_from(&reloaded.imported);
         self.found.unknown.clone_from(&reloaded.found.unknown);
 
         let old = &self.found.options;
@@ -115,7 +114,7 @@ pub(super) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
     raw.warnings
         .extend(files.unknown.iter().map(describe_unknown));
 
-    let fingerprints = fingerprints(&files.options);
+    let fingerprints = Fingerprints::of(&files.options);
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let options = files.options.into_iter();
     raw.linked = Linked {
@@ -127,6 +126,10 @@ pub(super) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
             .map(|(name, value)| (name, hasher.hash_one(value)))
             .collect(),
     };
+
+    let outdated = config.link.outdated_import(&raw.linked);
+    raw.warnings
+        .extend(outdated.map(|finding| finding.to_string()));
     Ok(())
 }
 

@@ -85,7 +85,7 @@ impl Parts {
         let obstacle = match self.read_next() {
             Ok(None) => None,
             Ok(Some(next)) => {
-                all.extend(next.link.outdated_import());
+                all.extend(self.settings.link.outdated_import(&next.link.found));
                 self.obstacle(&next, primary)
             }
             Err(error) => Some((FindingKind::StartBlocked, error)),

@@ -11,9 +11,11 @@ pub const SOURCE: &str = "src/embedding.md";
 const FOOTER: &str = "`cargo doc --all-features --no-deps --open` shows this page with the API reference.\n\n\
     <!-- Generated from src/embedding.md by `REGENERATE=1 cargo test --test it generated_`. -->\n";
 
-/// Turns links to Rust items into text, and the paths of the manual's pages into links.
+/// Turns links to Rust items into text, and the paths of examples and pages into links.
 fn convert_links(prose: &str) -> String {
     let rules = [
+        (r"\[`\w+`\]\(([A-Z]\w*::\w+)\)", "`$1`"),
+        (r"`(examples/[\w.]+)`", "[`$1`](../../$1)"),
         (r"\[([^\]]+)\]\(\w+(::\w+)+\)", "$1"),
         (r"\[(`[\w:]+`)\]([^(])", "$1$2"),
         (

@@ -5,14 +5,11 @@ mod hosts;
 mod known;
 mod listeners;
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use self::hosts::bracketed;
 pub(super) use self::known::{is_distinctive, is_known, is_restriction};
-use super::{DATA_DIR, Import, Options, Product, serf};
-use crate::daemon::digest;
+use super::{DATA_DIR, Import, Options, serf};
 use crate::daemon::settings::values::on_or_off;
 
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
@@ -80,38 +77,10 @@ pub(super) fn is_lone_server(options: &Options) -> bool {
             .is_some_and(|value| value == 1)
 }
 
-/// An empty `client_addr` turns the servers off. Other empty values select the default.
-fn is_set(option: &str, value: &Value) -> bool {
-    option == "client_addr" || !is_empty(value)
-}
-
-/// `OPTION=HASH` for each option that an import converts. Imported files store these, so the hash must not change.
-pub(in crate::daemon::settings) fn fingerprints(options: &Options) -> BTreeSet<String> {
-    let mut import = Import::new(Product::Consul);
-    import.convert_consul(options.clone());
-
-    let converted = options
-        .iter()
-        .filter(|&(option, value)| is_set(option, value) && !import.unconverted.contains(option));
-    let fingerprint = |(option, value): (&String, &Value)| {
-        // An import uses only the presence of these.
-        let text = match option.as_str() {
-            "encrypt" | "data_dir" => String::new(),
-            _ => value.to_string(),
-        };
-        let [a, b, c, d, ..] = digest::sum(&[text.as_bytes()]);
-        format!(
-            "{}={:08x}",
-            option.escape_default(),
-            u32::from_be_bytes([a, b, c, d])
-        )
-    };
-    converted.map(fingerprint).collect()
-}
-
 impl Import {
     pub(super) fn convert_consul(&mut self, mut options: Options) {
-        options.retain(|option, value| is_set(option, value));
+        // An empty `client_addr` turns the servers off. Other empty values select the default.
+        options.retain(|option, value| option == "client_addr" || !is_empty(value));
         // Files with only definitions can then be merged with any other settings.
         if options.is_empty() {
             return;
@@ -196,18 +165,14 @@ impl Import {
                  in the firewall",
             ),
             ("partition", _) if value == "default" => {}
-            _ => self.drop_option(option),
-        }
-    }
-
-    fn drop_option(&mut self, option: &str) {
-        self.unconverted.insert(option.into());
-        match known::reason_to_skip(option).or(serf::reason_to_skip(option)) {
-            Some(reason) => self.skip(option, reason),
-            None => self.refuse(
-                option,
-                "this option or value is not converted, and may restrict access; replace it if it does",
-            ),
+            _ => match known::reason_to_skip(option).or(serf::reason_to_skip(option)) {
+                Some(reason) => self.skip(option, reason),
+                None => self.refuse(
+                    option,
+                    "this option or value is not converted, and may restrict access; replace it \
+                     if it does",
+                ),
+            },
         }
     }
 

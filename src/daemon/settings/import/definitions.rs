@@ -4,7 +4,7 @@ use std::path::{self, PathBuf};
 
 use toml::{Table, Value};
 
-use super::{Files, Import, Product, consul};
+use super::{Files, Fingerprints, Import, Product, consul};
 use crate::daemon::checks::{Check, CheckSpec};
 use crate::daemon::registry::{Definition, Definitions};
 use crate::daemon::settings::error::SettingsError;
@@ -24,13 +24,8 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
-        // An empty list could not be told from an import by an earlier release.
-        let mut fingerprints = consul::fingerprints(&files.options);
-        if fingerprints.is_empty() {
-            fingerprints.insert("none".into());
-        }
-        for fingerprint in fingerprints {
-            self.set("--link", "consul_imported", &fingerprint);
+        for item in Fingerprints::of(&files.options).items {
+            self.set("--link", "consul_imported", &item);
         }
 
         // Consul would not have started with commands unless the files or a flag had allowed them.

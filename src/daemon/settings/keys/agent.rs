@@ -397,12 +397,12 @@ pub(super) static KEYS: &[Key] = &[
     },
     Key {
         name: "consul_imported",
-        value_name: "OPTION=HASH",
+        value_name: "SETTING=HASH",
         heading: METADATA,
-        help: "An option in consul_config as `config import --link` converted it; the agent lists a problem \
+        help: "A setting from consul_config as `config import --link` converted it; the agent lists a problem \
                while the files differ",
         kind: Kind::List("consul_imported"),
-        example: "datacenter=5d0c11a7",
+        example: "cluster=5d0c11a7",
         default: |_| None,
         set: |settings, text| {
             settings.link.imported.insert(text.to_owned());

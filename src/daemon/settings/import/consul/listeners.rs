@@ -170,7 +170,7 @@ impl Import {
         }
         let mut entries = vec!["this host".to_owned()];
         self.set(&http.option, "http_write_from", THIS_HOST);
-        for network in http.remote_hosts().filter_map(hosts::local_network) {
+        for network in self.local_networks(http) {
             let entry = format!("{network} services");
             self.set(&http.option, "http_write_from", &entry);
             entries.push(entry);
@@ -207,7 +207,7 @@ impl Import {
     fn allow_local_forwarding(&mut self, dns: &Listener) {
         let mut clients = vec!["this host".to_owned()];
         self.set("recursors", "dns_forward_from", THIS_HOST);
-        for network in dns.remote_hosts().filter_map(hosts::local_network) {
+        for network in self.local_networks(dns) {
             self.set("recursors", "dns_forward_from", &network);
             clients.push(network);
         }
@@ -217,6 +217,12 @@ impl Import {
             clients.join(", ")
         );
         self.note("recursors", &note);
+    }
+
+    /// The private networks of the addresses that `listener` names.
+    fn local_networks(&self, listener: &Listener) -> Vec<String> {
+        let named = listener.remote_hosts().filter(|_| self.reads_interfaces);
+        named.filter_map(hosts::local_network).collect()
     }
 
     /// Converts the gossip addresses. Returns the suffix for a join address that has no port.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use support::problems::{await_absence, await_problem, problems};
+use support::problems::{await_absence, await_problem, has_problem, problems};
 use support::tools::{clean, failed, require};
 use support::{Agent, Dir, binary, poll, unstartable};
 
@@ -175,7 +175,7 @@ fn an_edit_of_a_converted_option_is_a_problem_until_it_is_undone() {
     );
     let problem = await_problem(&agent, "import-outdated", "import").to_string();
     assert!(
-        problem.contains("http_config.allow_write_http_from, node_meta.rack"),
+        problem.contains("allow_write_http_from") && problem.contains("node_meta.rack"),
         "{problem}"
     );
 
@@ -194,8 +194,14 @@ fn only_an_import_with_hashes_notices_a_first_option() {
     await_problem(&agent, "import-outdated", "import");
 
     let earlier = format!("consul_config = [{:?}]", host.consul.path(""));
-    host.own.write("rumord.toml", &earlier);
-    await_absence(&[agent], "import-outdated");
+    let file = host.own.write("rumord.toml", &earlier);
+    assert!(!has_problem(
+        &Agent::start("n2", &["--config", &file]),
+        "import-outdated"
+    ));
+
+    // The first agent still runs with the imported settings.
+    assert!(has_problem(&agent, "import-outdated"));
 }
 
 #[test]
