@@ -103,6 +103,7 @@ shared_with_followers! {
     }
 }
 
+#[cfg(any(feature = "daemon", feature = "follower"))]
 impl CheckState<'_> {
     /// The `output` of a TTL check that has not been renewed in time. Registered programs rely on this text.
     pub(crate) const TTL_EXPIRED: &'static str = "TTL expired";

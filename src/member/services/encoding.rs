@@ -257,7 +257,7 @@ impl<'a> InstanceRef<'a> {
     }
 
     /// The tags, each split at its first `=`.
-    #[cfg(feature = "status")]
+    #[cfg(feature = "daemon")]
     pub(crate) fn tag_pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.tags().map(crate::member::tags::split_tag)
     }
