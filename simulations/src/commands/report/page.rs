@@ -65,6 +65,11 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         Some(_) => "mostly waiting".to_owned(),
         None => format!("{rounds:.1} rounds"),
     };
+    let health = summary.health.first().and_then(|group| group.rows.last());
+    let health = health.map_or(String::new(), |row| {
+        format!(", and {:.1} ms for a health change", row.mean(Metric::Time))
+    });
+
     vec![
         (
             "cluster",
@@ -77,7 +82,7 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         (
             "convergence",
             format!(
-                "{time:.1} ms on average for a {change} to reach all members ({hops:.1} hops, {rounds})"
+                "{time:.1} ms on average for a {change} to reach all members ({hops:.1} hops, {rounds}){health}"
             ),
         ),
         (
@@ -129,10 +134,14 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
     let times = of_protocol(|groups| chart::by_size(groups, Metric::Time));
     let hops = chart::by_size(groups, Metric::Hops);
     let of_rumord = protocols().take(1).flatten().chain(&summary.health);
-    let kinds = chart::medians(of_rumord, &conditions.nodes);
+    // On a shared axis, the repairs under loss would flatten the other curves.
+    let kinds = conditions.loss.iter().map(|&loss| {
+        let groups = of_rumord.clone().filter(|group| group.loss == loss);
+        chart::medians(groups, &conditions.nodes)
+    });
     page.charts(&Vec::from_iter(
-        [kinds, hops]
-            .into_iter()
+        kinds
+            .chain([hops])
             .chain(times)
             .chain(of_protocol(chart::informed)),
     ));
