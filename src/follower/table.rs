@@ -146,9 +146,11 @@ pub(super) struct Table {
 impl Table {
     /// The instances that should receive traffic, which may be in doubt.
     pub(super) fn offered(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        let is_in_doubt = |member: &FollowedMember| match self.in_doubt.is_empty() {
-            // The agent may be older than 0.8.0, or its `doubt_timeout` may have passed.
-            true => member.isolated_verdict,
+        // An isolated agent holds nobody in doubt if it is older than 0.8.0, or after its `doubt_timeout`.
+        let doubts_all_peers = self.in_doubt.is_empty() && self.view.is_of_an_isolated_agent();
+        let is_peer = |member: &FollowedMember| self.view.agent.as_ref() != Some(&member.name);
+        let is_in_doubt = |member: &FollowedMember| match doubts_all_peers {
+            true => member.isolated_verdict || (member.status.is_active() && is_peer(member)),
             false => self.in_doubt.contains(member.name.as_str()),
         };
         selection.choose(self.view.candidates(selection, is_in_doubt))

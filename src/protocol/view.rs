@@ -466,15 +466,19 @@ impl Node {
             .filter_map(|it| self.cx.name_of(it))
     }
 
-    /// Whether the process of `member` has exited or announced a restart, which explains its silence.
+    /// Whether the process of `member` has exited, which explains its silence.
     #[cfg(feature = "runtime")]
-    pub(crate) fn has_stopped(&self, member: NameHash) -> bool {
+    pub(crate) fn is_exit_known(&self, member: NameHash) -> bool {
         self.cx.has_exited(member)
-            || self.cx.has_announced_restart(member)
             || self
                 .subsystems
                 .membership
                 .is_refused_after_exit(&self.cx, member)
+    }
+
+    #[cfg(feature = "runtime")]
+    pub(crate) fn has_announced_restart(&self, member: NameHash) -> bool {
+        self.cx.has_announced_restart(member)
     }
 
     /// Whether `member` has answered none of this node's probes for a probe period, whatever its status.

@@ -14,8 +14,10 @@ use crate::time::Instant;
 
 /// The default limit on a member's time in doubt. Its address may be reused.
 pub(crate) const DOUBT_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The time for which a death counts towards the loss of most members.
+/// The longest time for which a death counts towards the loss of most members.
 const RECENT: Duration = Duration::from_secs(30);
+/// The same for a lone death while all remaining members respond. The first death in a partition comes among missed probes.
+const RECENT_IF_CALM: Duration = Duration::from_secs(2);
 /// The time that the remaining members get, once enough others have returned.
 const HEALING: Duration = Duration::from_secs(10);
 /// The time between reviews while no status changes.
@@ -32,7 +34,9 @@ pub(in crate::node) struct Losses {
     doubts: Doubts,
     /// Whether a member has returned from doubt since one last entered it.
     has_returns: bool,
-    /// The time since which, after such a return, most members are no longer missing.
+    /// The members that have joined since then. A few may only have joined the smaller side of a partition.
+    joins: usize,
+    /// The time since which, after such a return or enough joins, most members are no longer missing.
     healing_since: Option<Instant>,
     review_at: Instant,
 }
@@ -41,6 +45,8 @@ pub(in crate::node) struct Losses {
 enum Loss {
     Recent(Instant),
     InDoubt(Instant),
+    /// The process has just exited. If most losses are exits, the others are probably unseen exits.
+    Exited(Instant),
     /// The member does not enter doubt unless it returns first.
     Final,
 }
@@ -77,7 +83,8 @@ impl Losses {
 
         self.follow([old, new], core, now);
         self.expire(now);
-        if self.lost_count() > 0 && !self.timeout.is_zero() {
+        let has_open_losses = self.count(|loss| !matches!(loss, Loss::Final)) > 0;
+        if has_open_losses && !self.timeout.is_zero() {
             self.judge([old, new], core, now);
         }
         self.publish()
@@ -89,30 +96,71 @@ impl Losses {
         let mut earlier = std::mem::take(&mut self.members);
 
         for row in new.iter().filter(|row| !row.local) {
+            let excuse = || self.excuse(row, core, is_isolated, now);
             let is_lost = match row.status {
                 Status::Left => false,
                 // A member that was dead when this node learned of it may have died long ago.
                 Status::Dead => earlier.contains_key(&row.name) || is_active(old, &row.name),
                 // The evidence of an exit can end with the suspicion.
-                Status::Suspect if is_excused(row, core) => true,
+                Status::Suspect if excuse().is_some() => true,
                 // An isolation begins and ends for all peers at once.
                 _ if was_isolated || is_isolated => is_isolated,
                 _ => earlier.contains_key(&row.name) && is_unresponsive(row, core),
             };
 
             if is_lost {
-                let loss = earlier.remove(&row.name).unwrap_or(Loss::Recent(now));
-                let loss = if is_excused(row, core) {
-                    Loss::Final
-                } else {
-                    loss
+                let loss = match earlier.remove(&row.name) {
+                    Some(loss @ (Loss::Exited(_) | Loss::Final)) => loss,
+                    loss => excuse().or(loss).unwrap_or(Loss::Recent(now)),
                 };
                 self.members.insert(row.name.clone(), loss);
             }
         }
 
-        let has_returned = |name: &NodeName| self.doubts.contains(name) && is_active(new, name);
-        self.has_returns |= earlier.keys().any(has_returned);
+        if !self.doubts.is_empty() {
+            self.note_arrivals([old, new]);
+        }
+    }
+
+    /// The loss of a member whose silence has another explanation than the network.
+    fn excuse(
+        &self,
+        row: &MemberView,
+        core: &Node,
+        is_cut_off: bool,
+        now: Instant,
+    ) -> Option<Loss> {
+        let member = row.name.hash();
+        if row.maintenance_until.is_some() {
+            Some(Loss::Final)
+        } else if core.has_announced_restart(member) {
+            // A node that is cut off cannot see the new process.
+            (self.doubts.is_empty() && !is_cut_off).then_some(Loss::Final)
+        } else {
+            core.is_exit_known(member).then_some(Loss::Exited(now))
+        }
+    }
+
+    /// Records the members that have returned or joined, and gives up those whose address they have taken.
+    fn note_arrivals(&mut self, [old, new]: [&[MemberView]; 2]) {
+        let present = Vec::from_iter(
+            new.iter()
+                .filter(|row| row.status.is_active() && !self.members.contains_key(&row.name)),
+        );
+        self.has_returns |= present.iter().any(|row| self.doubts.contains(&row.name));
+        self.joins += present
+            .iter()
+            .filter(|row| !is_active(old, &row.name))
+            .count();
+
+        let taken = BTreeSet::from_iter(present.iter().filter_map(|row| row.address));
+        for row in new {
+            if row.address.is_some_and(|address| taken.contains(&address))
+                && let Some(loss) = self.members.get_mut(&row.name)
+            {
+                *loss = Loss::Final;
+            }
+        }
     }
 
     fn expire(&mut self, now: Instant) {
@@ -121,7 +169,7 @@ impl Losses {
             .is_some_and(|since| now.since(since) >= HEALING);
         for loss in self.members.values_mut() {
             let is_over = match *loss {
-                Loss::Recent(since) => now.since(since) >= RECENT,
+                Loss::Recent(since) | Loss::Exited(since) => now.since(since) >= RECENT,
                 Loss::InDoubt(since) => has_healed || now.since(since) >= self.timeout,
                 Loss::Final => false,
             };
@@ -131,36 +179,58 @@ impl Losses {
         }
     }
 
-    fn lost_count(&self) -> usize {
-        self.members
-            .values()
-            .filter(|loss| !matches!(loss, Loss::Final))
-            .count()
+    fn count(&self, matches: impl Fn(Loss) -> bool) -> usize {
+        self.members.values().filter(|&&loss| matches(loss)).count()
     }
 
     /// Begins the doubt or its healing, by whether the missing members outnumber the others.
     fn judge(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) {
+        let is_isolated = is_isolated(new);
         let (mut unresponsive, responsive): (Vec<_>, Vec<_>) = new
             .iter()
             .filter(|row| {
                 !row.local && row.status.is_active() && !self.members.contains_key(&row.name)
             })
             .partition(|row| is_unresponsive(row, core));
-        unresponsive.retain(|row| !is_excused(row, core));
-
-        let is_outnumbered = self.lost_count() + unresponsive.len() > responsive.len() + 1;
-        if !is_outnumbered && !is_isolated(new) {
-            self.healing_since = self.healing_since.or(self.has_returns.then_some(now));
-            return;
-        }
-        self.healing_since = None;
-
-        // Only a death begins the doubt, so that a survivor's stall revives nobody.
-        if new
+        let is_unexplained = |row, is_cut_off| self.excuse(row, core, is_cut_off, now).is_none();
+        unresponsive.retain(|&row| is_unexplained(row, true));
+        let silent = unresponsive
             .iter()
-            .any(|row| row.status == Status::Dead && is_active(old, &row.name))
-        {
+            .filter(|&&row| is_unexplained(row, is_isolated))
+            .count();
+
+        let reachable = 1 + responsive.len();
+        let exited = self.count(|loss| matches!(loss, Loss::Exited(_)));
+        let missing = silent + self.count(|loss| matches!(loss, Loss::Recent(_)));
+        let in_doubt = self.count(|loss| matches!(loss, Loss::InDoubt(_)));
+        let is_cut_off = is_isolated || missing + in_doubt > reachable;
+        let may_heal = self.has_returns || (in_doubt > 0 && self.joins >= in_doubt);
+        self.healing_since = match is_cut_off {
+            true => None,
+            false => self.healing_since.or(may_heal.then_some(now)),
+        };
+
+        // A death long after the others is a separate failure.
+        let is_ongoing = self
+            .count(|loss| matches!(loss, Loss::InDoubt(since) if now.since(since) < RECENT))
+            > 0;
+        let is_mass_loss =
+            is_isolated || missing > reachable.max(exited) || (is_cut_off && is_ongoing);
+        // Only a death begins the doubt, so that a survivor's stall revives nobody.
+        let has_died = |row: &MemberView| row.status == Status::Dead && is_active(old, &row.name);
+        if is_mass_loss && new.iter().any(has_died) {
             self.doubt(&unresponsive, now);
+        } else if silent == 0 && missing == 1 && !is_isolated {
+            self.accept_death(now);
+        }
+    }
+
+    /// Accepts a lone death as final, because the remaining members have kept responding.
+    fn accept_death(&mut self, now: Instant) {
+        for loss in self.members.values_mut() {
+            if matches!(*loss, Loss::Recent(since) if now.since(since) >= RECENT_IF_CALM) {
+                *loss = Loss::Final;
+            }
         }
     }
 
@@ -176,6 +246,7 @@ impl Losses {
             self.members.insert(row.name.clone(), Loss::InDoubt(now));
         }
         self.has_returns = false;
+        self.joins = 0;
     }
 
     /// Renews the shared set, and returns whether it has changed.
@@ -201,21 +272,17 @@ impl Losses {
     }
 }
 
-/// Whether the member's silence says nothing about the network.
-fn is_excused(row: &MemberView, core: &Node) -> bool {
-    row.maintenance_until.is_some() || core.has_stopped(row.name.hash())
-}
-
-/// Whether the member is suspect or misses its probes. On the small side of a large partition, the
-/// missed probes come long before the verdict.
+/// Whether the member is suspect, restarts or misses its probes. On the small side of a large partition,
+/// the missed probes come long before the verdict.
 fn is_unresponsive(row: &MemberView, core: &Node) -> bool {
-    row.status == Status::Suspect || core.is_silent(row.name.hash())
+    let member = row.name.hash();
+    row.status == Status::Suspect || core.is_silent(member) || core.has_announced_restart(member)
 }
 
 fn is_active(rows: &[MemberView], name: &NodeName) -> bool {
     position(rows, name).is_ok_and(|at| rows[at].status.is_active())
 }
 
-fn is_isolated(rows: &[MemberView]) -> bool {
+pub(super) fn is_isolated(rows: &[MemberView]) -> bool {
     rows.iter().any(|row| row.isolated_verdict)
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::authority::Authority;
-use super::doubts::Doubts;
+use super::doubts::{Doubts, is_isolated};
 use super::instances::{Candidate, DiscoveredInstance};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
@@ -88,8 +88,9 @@ impl Snapshot {
         cache: &ServiceCache,
     ) -> Observation {
         // Where an isolated agent would return an error, a client that starts now still needs a first list.
-        let is_in_doubt = |member: &MemberView| match doubts.is_empty() {
-            true => member.isolated_verdict,
+        let is_isolated = self.node.isolated && is_isolated(&self.members);
+        let is_in_doubt = |member: &MemberView| match doubts.is_empty() && is_isolated {
+            true => member.isolated_verdict || (member.status.is_active() && !member.local),
             false => doubts.contains(&member.name),
         };
         Observation {

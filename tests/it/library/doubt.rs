@@ -136,7 +136,7 @@ async fn hosts_that_fail_one_by_one_are_not_in_doubt_even_for_a_new_member() {
     let site = Site::start(1, 7, TIMEOUT).await;
     for node in &site.nodes[2..] {
         site.network.crash(node).await;
-        sleep(MINUTE).await;
+        sleep(Duration::from_secs(12)).await;
     }
     assert_eq!(site.service.pick(), None);
 
@@ -147,7 +147,7 @@ async fn hosts_that_fail_one_by_one_are_not_in_doubt_even_for_a_new_member() {
 /// Several survivors of a larger cluster also accept each other's verdicts, which need not name an exit.
 #[tokio::test(start_paused = true)]
 async fn members_that_are_seen_to_exit_are_not_in_doubt() {
-    for (seed, size, survivors) in [(1, 5, 2), (2, 5, 1), (4, 12, 1)] {
+    for (seed, size, survivors) in [(1, 5, 2), (2, 5, 1), (4, 12, 1), (1, 12, 2), (2, 12, 2)] {
         let site = Site::start(seed, size, TIMEOUT).await;
         for node in &site.nodes[survivors..] {
             node.stop().await;
@@ -217,4 +217,88 @@ async fn a_member_in_maintenance_counts_only_while_it_responds() {
         sleep(MINUTE).await;
         assert_eq!(site.service.pick(), None, "{size} members");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_hosts_end_the_doubt_once_they_replace_all_lost_ones() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    for node in &site.nodes[2..] {
+        site.network.crash(node).await;
+    }
+    sleep(MINUTE).await;
+
+    let mut replacements = Vec::new();
+    for (host, offered) in [("a", 3), ("b", 3), ("c", 0)] {
+        replacements.push(site.network.node(host).join(["n1"]).spawn().await.unwrap());
+        sleep(MINUTE / 4).await;
+        assert_eq!(ports(&site.service).len(), offered, "after {host}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_address_is_reused_leaves_doubt() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    for node in &site.nodes[2..] {
+        site.network.crash(node).await;
+    }
+    sleep(MINUTE).await;
+
+    let _successor = site
+        .network
+        .node("n3")
+        .name("other")
+        .join(["n1"])
+        .spawn()
+        .await
+        .unwrap();
+    await_ports(&site.service, &[4, 5, 6, 7]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_failure_long_after_a_mass_loss_is_not_in_doubt() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    site.network.partition(&site.hosts[..3], &site.hosts[3..]);
+    sleep(MINUTE).await;
+
+    site.network.crash(&site.nodes[2]).await;
+    await_ports(&site.service, &[4, 5, 6, 7]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_restarts_behind_the_cut_is_in_doubt_like_the_others() {
+    for side in [1, 2] {
+        let site = Site::start(1, 6, TIMEOUT).await;
+        site.nodes[5].announce_restart().await.unwrap();
+        site.network
+            .partition(&site.hosts[..side], &site.hosts[side..]);
+        sleep(MINUTE / 4).await;
+        assert_stays(&site.service, &[3, 4, 5, 6], MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolation_without_doubts_does_not_shrink_the_list_verdict_by_verdict() {
+    let site = Site::start(1, 5, Duration::ZERO).await;
+    site.network.partition(&site.hosts[..1], &site.hosts[1..]);
+    assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_that_are_cut_off_in_stages_add_up() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    site.network.partition(&site.hosts[..4], &site.hosts[4..]);
+    sleep(Duration::from_secs(12)).await;
+
+    site.lose_backends().await;
+    await_ports(&site.service, &[3, 4, 5, 6, 7]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_exit_just_before_a_cut_does_not_prevent_the_doubt() {
+    let site = Site::start(1, 6, TIMEOUT).await;
+    site.nodes[5].stop().await;
+    sleep(Duration::from_millis(500)).await;
+
+    site.lose_backends().await;
+    await_ports(&site.service, &[3, 4, 5]).await;
 }

@@ -126,7 +126,7 @@ async fn an_isolation_revives_no_instance_and_delays_no_local_change() {
     network.crash(&backends[0]).await;
     wait_for(&client, Status::Dead, 1).await;
     // A more recent death could be the first sign of the isolation.
-    sleep(MINUTE / 2).await;
+    sleep(Duration::from_secs(3)).await;
 
     network.partition(&["client"], &BACKENDS);
     assert_stays(&service, &[2, 3], MINUTE).await;
