@@ -48,9 +48,9 @@ pub(crate) struct Directory {
     table_index: u64,
 }
 
-/// A table of only this node, as it was before its leave.
+/// A table of this node and the peers that leave with it, as they were before its leave.
 pub(super) struct Withdrawn {
-    pub(super) members: [MemberView; 1],
+    pub(super) members: Vec<MemberView>,
     pub(super) directory: Directory,
 }
 
@@ -139,17 +139,17 @@ impl Directory {
         is_same
     }
 
-    /// Remembers the `own` row that this node's leave withdraws.
-    pub(super) fn set_withdrawn(&mut self, own: MemberView) {
-        self.withdrawn.get_or_insert_with(|| {
-            let members = [own];
-            let mut directory = Directory {
+    /// Sets the `members` of the [`Withdrawn`] table.
+    pub(super) fn set_withdrawn(&mut self, members: Vec<MemberView>) {
+        let mut directory = match &self.withdrawn {
+            Some(earlier) => earlier.directory.clone(),
+            None => Directory {
                 is_withdrawn: true,
                 ..Directory::default()
-            };
-            directory.update(&members, None, 0);
-            Arc::new(Withdrawn { members, directory })
-        });
+            },
+        };
+        directory.update(&members, None, 0);
+        self.withdrawn = Some(Arc::new(Withdrawn { members, directory }));
     }
 
     /// Returns whether this node is among `members` and has changed its site.

@@ -82,8 +82,8 @@ impl Views {
             state.snapshot = Arc::downgrade(&snapshot);
             let replaced = state.cursor.advance(&snapshot);
             let directory = Arc::make_mut(&mut state.directory);
-            if let Some(own) = self.authority.withdrawn() {
-                directory.set_withdrawn(own);
+            if let Some(rows) = self.authority.withdrawn(&snapshot) {
+                directory.set_withdrawn(rows);
             }
             directory.doubts = doubts;
             directory.forgotten = self.authority.forgotten();

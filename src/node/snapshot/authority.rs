@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::doubts::Doubts;
 use super::{MemberView, Readiness, Snapshot};
-use crate::member::NodeName;
+use crate::member::{NodeName, Status};
 use crate::node::error::StopCause;
 use crate::protocol::{ClusterView, Node};
 
@@ -25,8 +25,8 @@ struct State {
     /// The index of the last snapshot that lacked a restarting peer.
     partial_until: Option<u64>,
     ends_with_process: bool,
-    /// This node's row as it was before its leave.
-    withdrawn: Option<MemberView>,
+    /// The rows of this node and its alive peers, as they were before its leave.
+    before_leave: Option<Vec<MemberView>>,
     /// Empty unless the node is alone.
     forgotten: Arc<[NodeName]>,
     /// The members that are in doubt in the latest snapshot.
@@ -64,15 +64,19 @@ impl Authority {
 
     /// Must be called with the `latest` snapshot before a leave withdraws anything.
     pub(in crate::node) fn begin_leave(&self, latest: &Snapshot, timeout: Duration) {
-        if let Some(own) = latest.members.iter().find(|member| member.local) {
-            let mut state = self.lock();
-            state.withdrawn.get_or_insert_with(|| own.clone());
+        let rows = latest
+            .members
+            .iter()
+            .filter(|row| row.local || row.status == Status::Alive);
+        let mut state = self.lock();
+        state
+            .before_leave
+            .get_or_insert_with(|| rows.cloned().collect());
 
-            let now = Instant::now();
-            state
-                .leave_period
-                .get_or_insert(now..now.checked_add(timeout).unwrap_or(now));
-        }
+        let now = Instant::now();
+        state
+            .leave_period
+            .get_or_insert(now..now.checked_add(timeout).unwrap_or(now));
     }
 
     /// Must be called before the last snapshot is published.
@@ -123,10 +127,21 @@ impl Authority {
         Some(snapshot.index) <= self.lock().partial_until
     }
 
-    /// This node's row as it was before its leave, once that has begun.
+    /// The former rows of this node and of the peers that leave with it, once its leave has begun.
     #[cfg(feature = "status")]
-    pub(crate) fn withdrawn(&self) -> Option<MemberView> {
-        self.lock().withdrawn.clone()
+    pub(crate) fn withdrawn(&self, latest: &Snapshot) -> Option<Vec<MemberView>> {
+        let has_left = |row: &MemberView| {
+            let current = latest.member(row.name.as_str());
+            current.is_some_and(|current| current.status == Status::Left)
+        };
+
+        let state = self.lock();
+        let rows = state.before_leave.as_ref()?.iter();
+        Some(
+            rows.filter(|row| row.local || has_left(row))
+                .cloned()
+                .collect(),
+        )
     }
 
     /// The members that a node which is alone knows to be gone, unlike the others that it does not list.

@@ -9,7 +9,7 @@ use crate::member::{Availability, Health, Status};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Tier {
     Confirmed,
-    /// Only this agent's own leave has withdrawn them. They precede the suspect ones, because the
+    /// Their member is this leaving agent, or leaves with it. They precede the suspect ones, because the
     /// agent's clients keep its last answer while it is away.
     #[cfg(any(feature = "status", feature = "follower"))]
     Withdrawn,

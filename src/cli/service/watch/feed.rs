@@ -149,7 +149,6 @@ fn routing(instance: &Instance) -> impl PartialEq {
         &instance.tags,
         &instance.meta,
         &instance.health,
-        &instance.doubt,
     )
 }
 
@@ -192,5 +191,12 @@ mod tests {
                 "{second}"
             );
         }
+    }
+
+    #[test]
+    fn the_agents_own_leave_is_no_change() {
+        let mut leaving = list("a", false);
+        leaving.instances[0].doubt = Some(Instance::LEAVING.into());
+        assert!(!is_change(&list("a", true), &leaving));
     }
 }

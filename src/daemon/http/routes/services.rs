@@ -285,9 +285,10 @@ impl Selection {
             let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
             let mut listed = Vec::from_iter(matching(name));
             drop_replaced(&mut listed);
+            // The library of 0.7.0 would take a withdrawn instance that is not routable for a suspect one.
             listed
                 .into_iter()
-                .map(|one| (one, chosen.contains(&key(&one))))
+                .map(|one| (one, one.is_withdrawn() || chosen.contains(&key(&one))))
                 .collect()
         };
 

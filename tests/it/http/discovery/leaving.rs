@@ -12,7 +12,8 @@ use support::tools::clean;
 use support::{Agent, BOUND, Cluster, all_alive, member, poll};
 
 /// Lookups that would be empty but for the instances that n1 has withdrawn, each with a part of its answer.
-const KEPT: [(&str, &str); 12] = [
+const KEPT: [(&str, &str); 13] = [
+    ("services?details&service=db", r#""routable":true"#),
     ("services?passing", r#""doubt":"leaving""#),
     ("services?passing&service=db", r#""doubt":"leaving""#),
     ("services?details&service=db", r#""doubt":"leaving""#),
@@ -184,6 +185,36 @@ fn an_announced_leave_empties_no_answer() {
 
     expect_no_answer_emptied(&n1, &n2);
     assert_eq!(resolve(&n1, "n1.node", Rtype::A), (Rcode::NOERROR, 1));
+}
+
+#[test]
+fn a_leaver_keeps_the_services_of_a_peer_that_leaves_with_it_but_not_before_it() {
+    for is_together in [true, false] {
+        let [n1, n2, _paused] = start();
+        // The handover of this event keeps n2 a member, so that it hears of the other leave.
+        clean(&n2.command_line("event deploy"));
+        let stop_observer = || {
+            n2.signal(Signal::TERM);
+            n2.wait_for_status("/readyz", 503);
+        };
+
+        if is_together {
+            stop_observer();
+        }
+        n1.signal(Signal::TERM);
+        n2.wait_for("the leave", |table| member(table, "n1")["status"] == "left");
+        if !is_together {
+            stop_observer();
+        }
+
+        for (path, part) in [
+            ("health/service/db?passing", OWN),
+            ("catalog/services", r#""db""#),
+        ] {
+            let answer = n2.json(&format!("/v1/{path}")).to_string();
+            assert_eq!(answer.contains(part), is_together, "{path}: {answer}");
+        }
+    }
 }
 
 #[test]
