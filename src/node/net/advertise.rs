@@ -266,7 +266,11 @@ impl Advertised {
         self.is_local = true;
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {
-            Reason::ReachedThere | Reason::Restored => InboundTraffic::confirmed(),
+            Reason::ReachedThere => InboundTraffic::confirmed(),
+            Reason::Restored => InboundTraffic {
+                is_on_trial: true,
+                ..InboundTraffic::confirmed()
+            },
             _ => InboundTraffic::default(),
         };
     }
@@ -343,6 +347,8 @@ impl Advertised {
 struct InboundTraffic {
     /// Whether another host has ever used the advertised address.
     is_confirmed: bool,
+    /// Whether none has used it since it was restored. The other ends of a tunnel may still be down.
+    is_on_trial: bool,
     /// First and latest arrival at each other address since the advertised one was last used.
     elsewhere: BTreeMap<IpAddr, (Instant, Instant)>,
 }
@@ -351,7 +357,7 @@ impl InboundTraffic {
     fn confirmed() -> Self {
         InboundTraffic {
             is_confirmed: true,
-            elsewhere: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -365,7 +371,7 @@ impl InboundTraffic {
     /// about once per period, so that silence means that probes do not arrive. The decision does
     /// not wait for another datagram, because the peers' pause tolerance is already running.
     fn alternative(&self, probe_period: Duration, now: Instant) -> Option<IpAddr> {
-        let periods = if self.is_confirmed {
+        let periods = if self.is_confirmed && !self.is_on_trial {
             CONFIRMED_PERIODS
         } else {
             UNCONFIRMED_PERIODS
@@ -497,6 +503,23 @@ mod tests {
         assert_eq!(unused.alternative(PERIOD, at(1)), None);
         assert_eq!(unused.alternative(PERIOD, at(2)), Some(ip(2)));
         assert!((0..60).all(|time| working.alternative(PERIOD, at(time)).is_none()));
+    }
+
+    #[test]
+    fn a_restored_address_is_given_up_early_unless_a_peer_reaches_it() {
+        for is_reached in [true, false] {
+            let mut advertised = on_loopback(None);
+            advertised.adopt((ip(1), 7600).into(), Reason::Restored);
+            if is_reached {
+                advertised.observe(ip(8), ip(1), true, at(0));
+            }
+
+            advertised.observe(ip(9), ip(2), true, at(0));
+            let alternative = advertised
+                .traffic
+                .alternative(PERIOD, at(UNCONFIRMED_PERIODS));
+            assert_eq!(alternative.is_none(), is_reached);
+        }
     }
 
     #[test]
