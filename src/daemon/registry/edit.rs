@@ -40,9 +40,9 @@ pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
 pub(super) enum Kind {
     /// It is refused unless it can be saved.
     Addition,
-    /// It is an addition that has not asked to be saved. With a new TTL check it counts as an update, so
+    /// It is an addition that has not asked to be saved. From the library it counts as an update, so
     /// that a program can replace its saved predecessor while the disk fails. If that change is lost, the
-    /// program's next report is refused, and it can register again.
+    /// program's next report is refused, and it registers again.
     Replacement,
     /// It needs the disk only if it must wait for an addition.
     Update,

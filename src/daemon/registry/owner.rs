@@ -124,7 +124,7 @@ impl Owner {
             && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
         let is_addition = match edit.kind {
             Kind::Addition => true,
-            Kind::Replacement => !next.adds_ttl_check_to(&self.state),
+            Kind::Replacement => !next.adds_program_to(&self.state),
             Kind::Update | Kind::Drain => false,
         };
         if is_addition

@@ -196,9 +196,10 @@ impl State {
         self.unpublished.insert(Some(key.to_owned()));
     }
 
-    pub(super) fn adds_ttl_check_to(&self, before: &State) -> bool {
-        let mut checks = self.checks.iter();
-        checks.any(|(id, check)| check.is_ttl() && !before.checks.contains_key(id))
+    /// Whether a program has registered through the library, which restores a registration that is lost.
+    pub(super) fn adds_program_to(&self, before: &State) -> bool {
+        let mut ids = self.checks.keys();
+        ids.any(|id| id.starts_with(CheckState::PROGRAM_PREFIX) && !before.checks.contains_key(id))
     }
 
     /// Refuses growth beyond the budget. Files of earlier releases may exceed it already.

@@ -193,14 +193,11 @@ async fn a_program_replaces_its_saved_predecessor_while_the_disk_is_full() {
     agent.put("/v1/self/services/db?persist", &fixed_check(80));
 
     dir.write("full", "");
-    // This client could not notice if the agent lost its change.
-    assert_eq!(
-        agent
-            .put("/v1/self/services/db", &fixed_check(81))
-            .unwrap()
-            .status,
-        503
-    );
+    // These clients might not notice if the agent lost their change.
+    for name in ["db", "web"] {
+        let answer = agent.put(&format!("/v1/self/services/{name}"), &fixed_check(81));
+        assert_eq!(answer.unwrap().status, 503, "{name}");
+    }
 
     for (name, is_routable) in [("web", true), ("drained", false)] {
         let _successor = client(&agent)
