@@ -198,7 +198,7 @@ fn warn_if_unreliable(client: &Client, table: &Value) {
         None | Some("leaving") => return,
         Some("ready") if own["isolated"] == true => "is isolated, so these statuses may be wrong",
         Some("ready") if table["incomplete"] == true => {
-            "is reconnecting, so members may be missing"
+            "does not have the whole table yet, so members may be missing"
         }
         Some("ready") => return,
         Some(_) => "has not joined a cluster",

@@ -67,8 +67,8 @@ pub(in crate::daemon) fn outdated(path: &Path, given: &Keyring, primary: KeyId) 
     (first != primary).then(|| {
         format!(
             "{}: the first key is {first}, but the primary key is {primary}, so one of them is out \
-             of date; put {primary} first in {place}, or, if the cluster uses {first}, restart without the \
-             saved keyring.json",
+             of date; if the other members use {first}, restart without the saved keyring.json, and \
+             otherwise put {primary} first in {place}",
             path.display()
         )
     })

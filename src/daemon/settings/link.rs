@@ -33,7 +33,7 @@ pub(crate) struct Linked {
 impl Link {
     /// The problem if the `current` files would no longer give the imported settings.
     pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Finding> {
-        if self.imported.is_empty() || current.files.is_empty() {
+        if self.imported.is_empty() || current.options.is_empty() {
             return None;
         }
 

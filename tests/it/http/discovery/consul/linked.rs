@@ -187,6 +187,19 @@ fn an_edit_of_a_converted_option_is_a_problem_until_it_is_undone() {
 }
 
 #[test]
+fn deleting_consuls_options_after_the_switch_is_no_problem() {
+    let host = Host::new();
+    host.consul.write("web.hcl", WEB);
+    host.consul.write("agent.hcl", r#"datacenter = "east""#);
+    let (agent, _) = host.start(&["--link"]);
+    host.consul.write("agent.hcl", r#"datacenter = "west""#);
+    await_problem(&agent, "import-outdated", "import");
+
+    fs::remove_file(host.consul.path("agent.hcl")).unwrap();
+    await_absence(&[agent], "import-outdated");
+}
+
+#[test]
 fn only_an_import_with_hashes_notices_a_first_option() {
     let host = Host::new();
     let (agent, _) = host.start(&["--link"]);
