@@ -50,7 +50,7 @@ use leases::Leases;
 use local::Local;
 use packing::PackingCache;
 use rngs::Rngs;
-use stalls::Stall;
+use stalls::OwnStalls;
 use timers::Timers;
 use wall_clock::WallClock;
 
@@ -100,7 +100,7 @@ pub struct Context {
     origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (ProcessKey, Instant)>,
-    own_stall: Stall,
+    own_stalls: OwnStalls,
     leases: Leases,
     packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
@@ -159,7 +159,7 @@ impl Context {
             current_sender: None,
             origins: SortedMap::new(),
             restarts: SortedMap::new(),
-            own_stall: Stall::default(),
+            own_stalls: OwnStalls::default(),
             leases: Leases::default(),
             packing: PackingCache::default(),
             exchanges: SortedMap::new(),

@@ -20,6 +20,7 @@ use std::time::Duration;
 use super::command::{Command, Notification};
 use super::context::{Context, Life};
 use super::coordinates::Locator;
+use super::events::fits_datagram;
 use super::gossip::Piggyback;
 use super::input::Input;
 use super::lifecycle::{self, ClusterView, Departure, Lifecycle};
@@ -30,6 +31,7 @@ use super::probe::Prober;
 use super::queries::Queries;
 use super::sync::{AntiEntropy, Checkpoints};
 use super::watch::Watches;
+use crate::member::Delivery;
 use crate::time::Instant;
 
 /// All subsystems of a node.
@@ -215,7 +217,14 @@ impl Subsystems {
             Input::Remember { members } => self.restore_members(cx, members),
             Input::Leave { timeout } => self.leave(cx, timeout),
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
-            Input::Publish { events } => piggyback.events.on_publish(cx, events),
+            Input::Publish { events } => {
+                for event in events {
+                    if event.delivery == Delivery::AtLeastOnce {
+                        membership.note_event(cx, !fits_datagram(cx, event));
+                    }
+                }
+                piggyback.events.on_publish(cx, events);
+            }
             Input::Stored { events } => piggyback.events.on_stored(cx, events),
             Input::RestoreEvents { events, marks } => {
                 piggyback.events.on_restore_events(cx, events, marks)

@@ -85,6 +85,8 @@ use series::Series;
 use stalls::Stalls;
 use write_window::WriteWindow;
 
+pub use broadcast::fits_datagram;
+
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {

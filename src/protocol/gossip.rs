@@ -20,6 +20,7 @@ mod push;
 mod queue;
 mod reach_reports;
 mod reachability;
+mod repeats;
 #[cfg(test)]
 mod tests;
 mod tree;

@@ -196,6 +196,11 @@ impl Membership {
         self.unprobed.on_ping(cx.now);
     }
 
+    /// Records that this node has published an at-least-once event.
+    pub fn note_event(&mut self, cx: &Context, needs_fetch: bool) {
+        self.unprobed.on_event(cx.now, needs_fetch);
+    }
+
     /// Whether this node has stopped refuting verdicts, because no probe reaches it.
     pub fn withholds_refutations(&self, cx: &Context) -> bool {
         self.unprobed.is_withholding(cx)

@@ -12,8 +12,8 @@ use crate::wire::{Ack, Extension};
 
 /// The time after which a stall counts half.
 const HALF_LIFE: Duration = Duration::from_secs(30 * 60);
-/// The longest allowance in probe periods, per unit of `phi_suspect`. An operator who raises only the pause
-/// tolerance still wants a failed host to leave discovery quickly.
+/// The longest allowance that a single stall earns, in probe periods per unit of `phi_suspect`. An operator who
+/// raises only the pause tolerance still wants a failed host to leave discovery quickly.
 const PERIODS_PER_PHI: f64 = 1.25;
 
 /// The length of a stall, and the time at which this node learned of it.
@@ -33,48 +33,80 @@ impl Stall {
     }
 }
 
+/// This node's own measurements.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OwnStalls {
+    longest: Stall,
+    /// The end of the latest stall that was too long to count by itself.
+    long_at: Option<Instant>,
+    /// The length of a recurring network gap, and the time until which it counts as a stall.
+    gap: Option<(Duration, Instant)>,
+}
+
 impl Context {
     /// The stall that every member is assumed to have. Shorter ones are not reported.
     pub fn assumed_stall(&self) -> Duration {
         self.config.probe_period / 8
     }
 
-    /// The longest silence that a stall can explain.
-    pub fn allowance_max(&self) -> Duration {
+    /// The longest silence that a reported `stall` can explain. Members report a long one only if it recurs.
+    pub fn allowance_max(&self, stall: Duration) -> Duration {
+        match stall > self.short_stall_max() {
+            true => self.config.pause_tolerance / 2,
+            false => self.short_stall_max(),
+        }
+    }
+
+    fn short_stall_max(&self) -> Duration {
         let config = &self.config;
         let limit = config.probe_period.as_secs_f64() * PERIODS_PER_PHI * config.phi_suspect;
         Duration::from_secs_f64(limit.min(config.pause_tolerance.as_secs_f64() / 2.0))
     }
 
-    /// Whether a stall of this `length` is worth reporting. No allowance covers a very long one, so counting
-    /// it would only delay the next detection.
+    /// Whether a single stall of this `length` is worth reporting.
     pub fn is_stall_relevant(&self, length: Duration) -> bool {
-        length > self.assumed_stall() && length <= self.allowance_max()
+        length > self.assumed_stall() && length <= self.short_stall_max()
     }
 
     /// Measures a stall that has just ended. Runs before every command, so that the acks of queued pings
     /// already report it.
     pub fn measure_stall(&mut self) {
-        let length = self.now.since(self.next_deadline());
+        let now = self.now;
+        let began = self.next_deadline();
+        let length = now.since(began);
         let has_started = self.life == Life::Ready && self.local.periods > 0;
-        if has_started && self.is_stall_relevant(length) {
-            self.record_own_stall(length);
+
+        // No allowance covers a longer pause, so counting it would only delay the next detection.
+        let is_covered = length <= self.config.pause_tolerance / 2;
+        if !has_started || length <= self.assumed_stall() || !is_covered {
+            return;
+        }
+
+        if length > self.short_stall_max() {
+            // Each queued command measures the same stall again.
+            let earlier = self.own_stalls.long_at.replace(now);
+            if !earlier.is_some_and(|at| at < began && now.since(at) <= HALF_LIFE) {
+                return;
+            }
+        }
+        if length > self.own_stalls.longest.faded(now) {
+            self.own_stalls.longest = Stall { length, at: now };
         }
     }
 
-    /// Reports `length` from now on, unless a longer stall still counts.
-    pub fn record_own_stall(&mut self, length: Duration) {
-        if length > self.own_stall.faded(self.now) {
-            self.own_stall = Stall {
-                length,
-                at: self.now,
-            };
-        }
+    /// Reports a network gap of this `length` as a stall, `until` the link counts as repaired.
+    pub fn record_gap(&mut self, length: Duration, until: Instant) {
+        self.own_stalls.gap = Some((length, until));
     }
 
-    /// The longest recent stall of this node, if it is worth reporting.
+    /// The longest recent stall or gap of this node, if it is worth reporting.
     pub fn own_stall(&self) -> Option<Duration> {
-        Some(self.own_stall.faded(self.now)).filter(|&length| length > self.assumed_stall())
+        let stall = self.own_stalls.longest.faded(self.now);
+        let longest = match self.own_stalls.gap {
+            Some((gap, until)) if self.now <= until => stall.max(gap),
+            _ => stall,
+        };
+        Some(longest).filter(|&length| length > self.assumed_stall())
     }
 
     /// Records the stall that `ack` reports. An ack without one comes from a steady member.

@@ -5,10 +5,11 @@
 //! it has the metadata, so children that need to fetch it can ask their parent.
 //!
 //! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
-//! in one batch to the member opposite on the ring, which is in another branch. A member that
+//! to the member opposite on the ring, which is in another branch. A member that
 //! learns of a change outside the tree pushes it like any other update, and that fills the hole.
 //!
-//! [`branches`] chooses the receivers, and keeps most copies within their zone.
+//! [`branches`] chooses the receivers, and keeps most copies within their zone. [`Repeats`] chooses
+//! the time of a repeat.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use super::payload::Payload;
 use super::queue::{Form, Urgency};
+use super::repeats::Repeats;
 use super::{Disseminator, branches};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, ProcessKey, Timer};
@@ -56,8 +58,7 @@ pub struct Tree {
     budget: TokenBucket,
     broadcasts: BTreeMap<NameHash, Broadcast>,
     forwards: VecDeque<NameHash>,
-    /// Each with the time at which it was forwarded, oldest first.
-    repeats: VecDeque<(Instant, NameHash)>,
+    repeats: Repeats,
 }
 
 impl Tree {
@@ -66,7 +67,7 @@ impl Tree {
             budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst),
             broadcasts: BTreeMap::new(),
             forwards: VecDeque::new(),
-            repeats: VecDeque::new(),
+            repeats: Repeats::default(),
         }
     }
 
@@ -87,9 +88,7 @@ impl Tree {
         if !self.forwards.is_empty() {
             return Some(cx.now);
         }
-        let &(oldest, _) = self.repeats.front()?;
-        // The oldest waits longer than it must, so that later changes share its datagram.
-        Some(oldest + 3 * repeat_gap(cx))
+        self.repeats.next_due(cx)
     }
 }
 
@@ -179,6 +178,11 @@ impl Disseminator {
             return false;
         };
 
+        let is_patched = broadcast.patch.is_some() && held.version == broadcast.digest.version;
+        if broadcast.role == Role::Bystander && is_patched {
+            self.tree.repeats.on_missed(cx, member);
+        }
+
         let wanted = cx.announced.wanted(member);
         let latest = wanted.map_or(held.version, |(_, digest)| digest.version);
         if broadcast.role == Role::Bystander || latest != broadcast.digest.version {
@@ -244,10 +248,7 @@ impl Disseminator {
                 for (child, span) in children {
                     batches.entry(child).or_default().push((member, span));
                 }
-                let repeats = &mut self.tree.repeats;
-                if repeats.iter().all(|&(_, queued)| queued != member) {
-                    repeats.push_back((cx.now, member));
-                }
+                self.tree.repeats.on_forwarded(cx, member);
             }
         }
 
@@ -258,10 +259,8 @@ impl Disseminator {
 
     /// Repeats the changes that have had time to pass through the tree.
     fn repeat(&mut self, cx: &mut Context) {
-        let repeats = &mut self.tree.repeats;
-        let count = repeats.partition_point(|&(at, _)| at + repeat_gap(cx) <= cx.now);
-        let due = repeats.drain(..count.min(BATCH_MAX));
-        let batch: Vec<_> = due.map(|(_, member)| (member, Span::None)).collect();
+        let due = self.tree.repeats.take_due(cx, BATCH_MAX);
+        let batch = Vec::from_iter(due.into_iter().map(|member| (member, Span::None)));
         for &(member, _) in &batch {
             self.queue.note_recent(member);
         }
@@ -305,11 +304,4 @@ impl Disseminator {
             }
         }
     }
-}
-
-/// The minimum time between forwarding a change and repeating it. Three times this would save about 12 % of
-/// a change's CPU time, but a lost datagram would take three times as long to repair.
-fn repeat_gap(cx: &Context) -> Duration {
-    let gap = cx.config.push_gap * cx.backoff.factor();
-    if cx.loss.is_low() { gap } else { gap / 4 }
 }

@@ -170,5 +170,5 @@ impl Membership {
 /// The silence at which a member with this longest `stall` reaches `phi_suspect`.
 fn silence_explained_by(cx: &Context, stall: Duration) -> Duration {
     let seconds = stall.as_secs_f64() * cx.config.phi_suspect / PHI_OF_LONGEST_STALL;
-    Duration::from_secs_f64(seconds.min(cx.allowance_max().as_secs_f64()))
+    Duration::from_secs_f64(seconds.min(cx.allowance_max(stall).as_secs_f64()))
 }

@@ -85,7 +85,7 @@ impl Gaps {
         if has_gap && (is_often_suspected || self.are_recurring(cx.now)) {
             situation::note("gaps-lengthen-the-stall");
             self.reported_at = Some(cx.now);
-            cx.record_own_stall(self.longest);
+            cx.record_gap(self.longest, cx.now + MEMORY);
         }
     }
 }

@@ -204,7 +204,7 @@ impl Row {
 
         let in_transit = self.mean(Metric::Hops) * ms(config.push_delay + latency);
         let can_miss = loss > 0.0 || environment.spec.fanout.is_some();
-        (can_miss && median > in_transit + ms(config.push_gap / 2)).then_some(Wait::Retransmission)
+        (can_miss && median > in_transit + ms(config.push_gap / 4)).then_some(Wait::Retransmission)
     }
 
     /// The mean rounds for a table.

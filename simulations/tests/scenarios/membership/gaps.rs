@@ -1,8 +1,8 @@
 //! A host whose link drops out again and again earns an allowance, and nobody else does.
 
 use rumord::member::Status;
-use rumord::protocol::EventKind;
-use rumord_sim::{ProcessId, World};
+use rumord::protocol::{Config, EventKind};
+use rumord_sim::{Options, ProcessId, World};
 
 use super::stalls::{MINIMUM, allowance, time_until};
 use crate::support::{seconds, settled_with_watches};
@@ -52,6 +52,41 @@ fn recurring_gaps_stop_causing_suspicions() {
             assert!(time_until(&mut world, nodes[0], Status::Dead) < 7.3);
         }
     }
+}
+
+#[test]
+fn the_allowance_ends_soon_after_the_link_has_recovered() {
+    let (mut world, nodes) = settled_with_watches(1, 5);
+    flap(&mut world, &nodes[..1], 1.8, 6);
+    assert!(allowance(&world, nodes[1], nodes[0]) > MINIMUM);
+
+    world.run_for(seconds(200.0));
+    assert_eq!(allowance(&world, nodes[1], nodes[0]), MINIMUM);
+}
+
+#[test]
+fn a_link_that_stays_bad_keeps_its_allowance() {
+    let (mut world, nodes) = settled_with_watches(1, 5);
+    flap(&mut world, &nodes[..1], 1.2, 4);
+    assert!(flap(&mut world, &nodes[..1], 1.2, 200) <= 20);
+}
+
+#[test]
+fn gaps_earn_at_most_five_periods_under_a_long_pause_tolerance() {
+    let config = Config {
+        pause_tolerance: seconds(60.0),
+        ..Config::lan()
+    };
+    let mut world = World::new(Options {
+        config,
+        ..Options::seeded(1)
+    });
+    let nodes = world.start_full(5);
+    world.run_for(seconds(10.0));
+
+    flap(&mut world, &nodes[..1], 2.0, 4);
+    flap(&mut world, &nodes[..1], 15.0, 1);
+    assert!(allowance(&world, nodes[0], nodes[0]) <= seconds(5.0));
 }
 
 #[test]

@@ -68,6 +68,24 @@ fn its_small_events_arrive_at_once_and_the_others_after_its_return() {
 }
 
 #[test]
+fn its_lost_events_are_retried_and_it_is_dead_again_afterwards() {
+    let (mut world, _, container) = with_container(4);
+    for round in 0..5 {
+        let cut = world.partition(&[container]);
+        let event = world.publish(container, Delivery::AtLeastOnce, vec![vec![7]])[0];
+        world.run_for(seconds(1.0));
+        cut.into_iter().for_each(|rule| world.lift(rule));
+
+        world.run_for(seconds(15.0));
+        assert!(world.everyone_has(&event), "round {round}");
+
+        // Each return doubles the pause tolerance, up to 40 s.
+        world.run_for(seconds(45.0));
+        assert!(world.everyone_sees(container, Status::Dead));
+    }
+}
+
+#[test]
 fn it_returns_when_its_address_is_forwarded_or_corrected() {
     for count in [1, 4, 20] {
         let (mut world, _, container) = with_container(count);

@@ -149,7 +149,7 @@ fn single_cuts_loss_distance_and_long_pauses_teach_nothing() {
 }
 
 #[test]
-fn a_long_pause_tolerance_allows_at_most_five_periods() {
+fn a_single_stall_earns_at_most_five_periods() {
     let config = Config {
         pause_tolerance: seconds(60.0),
         ..Config::lan()
@@ -166,6 +166,28 @@ fn a_long_pause_tolerance_allows_at_most_five_periods() {
 
     world.fail_host(nodes[1]);
     assert!(time_until(&mut world, nodes[1], Status::Suspect) < 2.0);
+}
+
+#[test]
+fn recurring_stalls_earn_up_to_half_the_pause_tolerance() {
+    for (tolerance, period, length) in [(30.0, 1.0, 7.0), (5.0, 0.2, 1.5)] {
+        let config = Config {
+            pause_tolerance: seconds(tolerance),
+            probe_period: seconds(period),
+            ..Config::lan()
+        };
+        let mut world = World::new(Options {
+            config,
+            ..Options::seeded(1)
+        });
+        let nodes = world.start_full(3);
+        world.run_for(seconds(10.0));
+        stall(&mut world, &nodes[1..2], length..length + 0.1, 2);
+
+        let before = suspicions(&world);
+        stall(&mut world, &nodes[1..2], length..length + 0.1, 5);
+        assert_eq!(suspicions(&world), before, "stalls of {length} s");
+    }
 }
 
 #[test]

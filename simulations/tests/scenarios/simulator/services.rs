@@ -39,6 +39,28 @@ fn figures_follow_the_latency_and_the_rate() {
 }
 
 #[test]
+fn a_rare_change_is_repaired_early() {
+    let space = Workspace::new("services-repair");
+    space.run("services --nodes 128 --instances 1 --rate 1 --duration 30 --loss 1% --out .");
+    let row = space.records("services.jsonl").remove(0);
+    assert!(row["p50_ms"].as_f64().unwrap() < 60.0, "{row}");
+}
+
+/// Members send two probe datagrams per second. A repeat that overtook the tree would cause pushes.
+#[test]
+fn a_change_takes_two_datagrams_per_member_at_any_latency_and_fewer_if_changes_are_frequent() {
+    let space = Workspace::new("services-datagrams");
+    for (rate, network, limit) in [(1.0, "", 2.5), (1.0, "--profile wan", 2.5), (20.0, "", 1.4)] {
+        let row = row(
+            &space,
+            &format!("--nodes 100 --instances 1 --rate {rate} {network}"),
+        );
+        let per_change = (row["datagrams"].as_f64().unwrap() - 2.0) / rate;
+        assert!(per_change < limit, "{row}");
+    }
+}
+
+#[test]
 fn delays_and_traffic_are_reported_by_zone() {
     let space = Workspace::new("zones");
     let sites =

@@ -1,0 +1,107 @@
+//! Decides when the changes that took the broadcast [`tree`](super::tree) are repeated.
+//!
+//! Frequent changes wait, so that several share a datagram. A rare change would wait for nothing, so it is
+//! repeated as soon as the tree has had time to finish. A repeat that overtook the tree would make its
+//! receiver push the change to many members.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::member::NameHash;
+use crate::protocol::context::Context;
+use crate::time::Instant;
+
+/// The wait of the oldest change in a batch, in units of [`repeat_gap`].
+const BATCH_GAPS: u32 = 3;
+/// The round trips that a tree may take. Its four levels need two, and the rest covers jitter.
+const TREE_ROUND_TRIPS: u32 = 4;
+/// The age in probe periods up to which a peer's round trip counts.
+const ROUND_TRIP_PERIODS: u32 = 10;
+
+/// The changes that remain to be repeated, at most one per member.
+#[derive(Clone, Debug, Default)]
+pub struct Repeats {
+    /// Each with the time at which it was queued, oldest first.
+    queue: VecDeque<(Instant, NameHash)>,
+    /// The time of the latest change.
+    changed_at: Instant,
+    /// The time at which the oldest is repeated alone, if it is a rare change.
+    early_at: Option<Instant>,
+}
+
+impl Repeats {
+    pub fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Queues a change that this node has just forwarded along the tree.
+    pub fn on_forwarded(&mut self, cx: &Context, member: NameHash) {
+        if self.is_quiet(cx) {
+            self.early_at = tree_time(cx).map(|time| cx.now + time);
+        }
+        self.changed_at = cx.now;
+
+        match self.queue.iter().position(|&(_, queued)| queued == member) {
+            // The repeat would carry this later version, and overtake its tree.
+            Some(0) => self.early_at = None,
+            Some(_) => {}
+            None => self.queue.push_back((cx.now, member)),
+        }
+    }
+
+    /// Repeats a rare change that has arrived outside the tree. The receiver may have missed it too, and
+    /// gets no other repeat.
+    pub fn on_missed(&mut self, cx: &Context, member: NameHash) {
+        if self.is_quiet(cx) {
+            self.early_at = Some(cx.now);
+            self.queue.push_back((cx.now, member));
+        }
+        self.changed_at = cx.now;
+    }
+
+    /// Whether the previous change is too old to have shared a datagram with a new one.
+    fn is_quiet(&self, cx: &Context) -> bool {
+        self.queue.is_empty() && cx.now.since(self.changed_at) > (BATCH_GAPS - 1) * repeat_gap(cx)
+    }
+
+    pub fn next_due(&self, cx: &Context) -> Option<Instant> {
+        let &(oldest, _) = self.queue.front()?;
+        let batch_at = oldest + BATCH_GAPS * repeat_gap(cx);
+        Some(self.early_at.map_or(batch_at, |at| at.min(batch_at)))
+    }
+
+    /// Takes up to `max` changes that have had time to pass through the tree.
+    pub fn take_due(&mut self, cx: &Context, max: usize) -> Vec<NameHash> {
+        if self.next_due(cx).is_none_or(|due| due > cx.now) {
+            return Vec::new();
+        }
+        self.early_at = None;
+
+        let count = self
+            .queue
+            .partition_point(|&(at, _)| at + repeat_gap(cx) <= cx.now);
+        let due = self.queue.drain(..count.clamp(1, max));
+        due.map(|(_, member)| member).collect()
+    }
+}
+
+/// The time within which a single change reaches all members, if this node has measured any round trip.
+fn tree_time(cx: &Context) -> Option<Duration> {
+    let is_recent = |at| cx.now.since(at) < ROUND_TRIP_PERIODS * cx.config.probe_period;
+    let contacts = cx.contacts.iter().map(|(_, contact)| contact);
+    let slowest = contacts
+        .filter(|contact| contact.answered_at.is_some_and(is_recent))
+        .filter_map(|contact| contact.round_trip.mean())
+        .max()?;
+
+    // Busy hosts take longer to apply a change than to answer a probe.
+    let processing = cx.config.push_gap * cx.backoff.factor() / 3;
+    Some(processing + TREE_ROUND_TRIPS * slowest)
+}
+
+/// The minimum time between forwarding a change and repeating it in a batch. Three times this would save about
+/// 12 % of a change's CPU time, but a lost datagram would take three times as long to repair.
+fn repeat_gap(cx: &Context) -> Duration {
+    let gap = cx.config.push_gap * cx.backoff.factor();
+    if cx.loss.is_low() { gap } else { gap / 4 }
+}
