@@ -107,12 +107,13 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
     assert!(trouble.is_some_and(|trouble| trouble.contains("failed with the seeds")));
     assert!(told.contains("rumord-sim replay --seed"), "{told}");
     let files = std::fs::read_dir(&*path).unwrap();
-    let mut files = files.map(|file| file.unwrap().path());
     let file = files
-        .find(|file| {
+        .map(|file| file.unwrap().path())
+        .filter(|file| {
             file.extension()
                 .is_some_and(|extension| extension == "json")
         })
+        .min()
         .unwrap();
     let (trace, trouble) = printed(&["replay", file.to_str().unwrap()]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("only-the-owner-refutes")));
