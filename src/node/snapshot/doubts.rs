@@ -16,7 +16,8 @@ use crate::time::Instant;
 pub(crate) const DOUBT_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The longest time for which a death counts towards the loss of most members.
 const RECENT: Duration = Duration::from_secs(30);
-/// The same for a lone death while all remaining members respond. The first death in a partition comes among missed probes.
+/// The same for a lone death while all remaining members respond. The first death in a partition comes
+/// among missed probes.
 const RECENT_IF_CALM: Duration = Duration::from_secs(2);
 /// The time that the remaining members get, once enough others have returned.
 const HEALING: Duration = Duration::from_secs(10);
@@ -49,6 +50,30 @@ enum Loss {
     Exited(Instant),
     /// The member does not enter doubt unless it returns first.
     Final,
+}
+
+/// The members, counted by what this node knows of them.
+struct Census<'a> {
+    is_isolated: bool,
+    /// This node and the members that respond.
+    reachable: usize,
+    /// The members that are not lost yet, but would enter doubt with those that are.
+    unresponsive: Vec<&'a MemberView>,
+    /// The unresponsive members whose silence no restart explains.
+    silent: usize,
+    recent: usize,
+    exited: usize,
+    in_doubt: usize,
+}
+
+impl Census<'_> {
+    fn missing(&self) -> usize {
+        self.silent + self.recent
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.is_isolated || self.missing() + self.in_doubt > self.reachable
+    }
 }
 
 impl Losses {
@@ -85,7 +110,9 @@ impl Losses {
         self.expire(now);
         let has_open_losses = self.count(|loss| !matches!(loss, Loss::Final)) > 0;
         if has_open_losses && !self.timeout.is_zero() {
-            self.judge([old, new], core, now);
+            let census = self.census(new, core, now);
+            self.review_healing(&census, now);
+            self.judge(&census, has_new_death([old, new]), now);
         }
         self.publish()
     }
@@ -183,15 +210,15 @@ impl Losses {
         self.members.values().filter(|&&loss| matches(loss)).count()
     }
 
-    /// Begins the doubt or its healing, by whether the missing members outnumber the others.
-    fn judge(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) {
-        let is_isolated = is_isolated(new);
-        let (mut unresponsive, responsive): (Vec<_>, Vec<_>) = new
+    fn census<'a>(&self, rows: &'a [MemberView], core: &Node, now: Instant) -> Census<'a> {
+        let is_isolated = is_isolated(rows);
+        let (mut unresponsive, responsive): (Vec<_>, Vec<_>) = rows
             .iter()
             .filter(|row| {
                 !row.local && row.status.is_active() && !self.members.contains_key(&row.name)
             })
             .partition(|row| is_unresponsive(row, core));
+
         let is_unexplained = |row, is_cut_off| self.excuse(row, core, is_cut_off, now).is_none();
         unresponsive.retain(|&row| is_unexplained(row, true));
         let silent = unresponsive
@@ -199,28 +226,39 @@ impl Losses {
             .filter(|&&row| is_unexplained(row, is_isolated))
             .count();
 
-        let reachable = 1 + responsive.len();
-        let exited = self.count(|loss| matches!(loss, Loss::Exited(_)));
-        let missing = silent + self.count(|loss| matches!(loss, Loss::Recent(_)));
-        let in_doubt = self.count(|loss| matches!(loss, Loss::InDoubt(_)));
-        let is_cut_off = is_isolated || missing + in_doubt > reachable;
-        let may_heal = self.has_returns || (in_doubt > 0 && self.joins >= in_doubt);
-        self.healing_since = match is_cut_off {
-            true => None,
-            false => self.healing_since.or(may_heal.then_some(now)),
-        };
+        Census {
+            is_isolated,
+            reachable: 1 + responsive.len(),
+            unresponsive,
+            silent,
+            recent: self.count(|loss| matches!(loss, Loss::Recent(_))),
+            exited: self.count(|loss| matches!(loss, Loss::Exited(_))),
+            in_doubt: self.count(|loss| matches!(loss, Loss::InDoubt(_))),
+        }
+    }
 
+    /// Starts the healing once members have arrived, and cancels it while most are missing.
+    fn review_healing(&mut self, census: &Census, now: Instant) {
+        let are_replaced = census.in_doubt > 0 && self.joins >= census.in_doubt;
+        if census.is_cut_off() {
+            self.healing_since = None;
+        } else if self.has_returns || are_replaced {
+            self.healing_since.get_or_insert(now);
+        }
+    }
+
+    /// Begins the doubt if the missing members outnumber the others.
+    fn judge(&mut self, census: &Census, has_new_death: bool, now: Instant) {
         // A death long after the others is a separate failure.
-        let is_ongoing = self
-            .count(|loss| matches!(loss, Loss::InDoubt(since) if now.since(since) < RECENT))
-            > 0;
-        let is_mass_loss =
-            is_isolated || missing > reachable.max(exited) || (is_cut_off && is_ongoing);
+        let is_fresh = |loss| matches!(loss, Loss::InDoubt(since) if now.since(since) < RECENT);
+        let is_mass_loss = census.is_isolated
+            || census.missing() > census.reachable.max(census.exited)
+            || (census.is_cut_off() && self.count(is_fresh) > 0);
+
         // Only a death begins the doubt, so that a survivor's stall revives nobody.
-        let has_died = |row: &MemberView| row.status == Status::Dead && is_active(old, &row.name);
-        if is_mass_loss && new.iter().any(has_died) {
-            self.doubt(&unresponsive, now);
-        } else if silent == 0 && missing == 1 && !is_isolated {
+        if is_mass_loss && has_new_death {
+            self.doubt(&census.unresponsive, now);
+        } else if census.silent == 0 && census.recent == 1 && !census.is_isolated {
             self.accept_death(now);
         }
     }
@@ -277,6 +315,11 @@ impl Losses {
 fn is_unresponsive(row: &MemberView, core: &Node) -> bool {
     let member = row.name.hash();
     row.status == Status::Suspect || core.is_silent(member) || core.has_announced_restart(member)
+}
+
+fn has_new_death([old, new]: [&[MemberView]; 2]) -> bool {
+    new.iter()
+        .any(|row| row.status == Status::Dead && is_active(old, &row.name))
 }
 
 fn is_active(rows: &[MemberView], name: &NodeName) -> bool {
