@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use rumord::member::Status;
-use rumord::protocol::{Direction, EventKind, Transport};
+use rumord::protocol::{Config, Direction, EventKind, Transport};
 use rumord::time::Instant;
 use rumord_sim::commands::{CommandLine, run};
 use rumord_sim::engine::world::{Checking, Keeping};
@@ -42,6 +42,17 @@ pub fn quiet_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
         keeping: Keeping::Nothing,
         checking: checking(count),
         ..Options::seeded(seed)
+    });
+    let nodes = world.start_full(count);
+    world.run_for(seconds(10.0));
+    (world, nodes)
+}
+
+/// Members that know each other from the start, and have run with `config` for ten seconds.
+pub fn configured(config: Config, count: usize) -> (World, Vec<ProcessId>) {
+    let mut world = World::new(Options {
+        config,
+        ..Options::seeded(1)
     });
     let nodes = world.start_full(count);
     world.run_for(seconds(10.0));

@@ -63,8 +63,8 @@ impl Context {
         Duration::from_secs_f64(limit.min(config.pause_tolerance.as_secs_f64() / 2.0))
     }
 
-    /// Whether a single stall of this `length` is worth reporting.
-    pub fn is_stall_relevant(&self, length: Duration) -> bool {
+    /// Whether a network gap of this `length` is worth reporting.
+    pub fn is_gap_relevant(&self, length: Duration) -> bool {
         length > self.assumed_stall() && length <= self.short_stall_max()
     }
 

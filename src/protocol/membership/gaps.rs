@@ -47,7 +47,7 @@ impl Gaps {
         };
 
         let length = cx.now.since(began);
-        if !cx.is_stall_relevant(length) {
+        if !cx.is_gap_relevant(length) {
             return;
         }
         if length > self.longest || cx.now.since(self.longest_at) > MEMORY {

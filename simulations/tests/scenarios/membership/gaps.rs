@@ -2,10 +2,10 @@
 
 use rumord::member::Status;
 use rumord::protocol::{Config, EventKind};
-use rumord_sim::{Options, ProcessId, World};
+use rumord_sim::{ProcessId, World};
 
 use super::stalls::{MINIMUM, allowance, time_until};
-use crate::support::{seconds, settled_with_watches};
+use crate::support::{configured, seconds, settled_with_watches};
 
 /// Cuts `side` off for `length` seconds, this many `times`. Returns the number of cuts in which its first
 /// member was suspected.
@@ -77,12 +77,7 @@ fn gaps_earn_at_most_five_periods_under_a_long_pause_tolerance() {
         pause_tolerance: seconds(60.0),
         ..Config::lan()
     };
-    let mut world = World::new(Options {
-        config,
-        ..Options::seeded(1)
-    });
-    let nodes = world.start_full(5);
-    world.run_for(seconds(10.0));
+    let (mut world, nodes) = configured(config, 5);
 
     flap(&mut world, &nodes[..1], 2.0, 4);
     flap(&mut world, &nodes[..1], 15.0, 1);

@@ -7,7 +7,7 @@ use rumord::member::Status;
 use rumord::protocol::{AllowanceBasis, Config, EventKind, SuspicionOutcome};
 use rumord_sim::{Latency, Link, Options, ProcessId, Restart, Start, World};
 
-use crate::support::{quiet_cluster, seconds, settled, settled_with_watches};
+use crate::support::{configured, quiet_cluster, seconds, settled, settled_with_watches};
 
 pub const MINIMUM: Duration = Duration::from_millis(250);
 const MAXIMUM: Duration = Duration::from_millis(2500);
@@ -154,12 +154,7 @@ fn a_single_stall_earns_at_most_five_periods() {
         pause_tolerance: seconds(60.0),
         ..Config::lan()
     };
-    let mut world = World::new(Options {
-        config,
-        ..Options::seeded(1)
-    });
-    let nodes = world.start_full(5);
-    world.run_for(seconds(10.0));
+    let (mut world, nodes) = configured(config, 5);
     stall(&mut world, &nodes[1..2], 20.0..20.1, 1);
     stall(&mut world, &nodes[2..3], 4.0..4.5, 1);
     assert_eq!(allowance(&world, nodes[0], nodes[2]), seconds(5.0));
@@ -176,12 +171,7 @@ fn recurring_stalls_earn_up_to_half_the_pause_tolerance() {
             probe_period: seconds(period),
             ..Config::lan()
         };
-        let mut world = World::new(Options {
-            config,
-            ..Options::seeded(1)
-        });
-        let nodes = world.start_full(3);
-        world.run_for(seconds(10.0));
+        let (mut world, nodes) = configured(config, 3);
         stall(&mut world, &nodes[1..2], length..length + 0.1, 2);
 
         let before = suspicions(&world);
