@@ -60,7 +60,7 @@ pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
 pub use join::{become_ready, is_for_own_name};
-pub use leave::Departure;
+pub use leave::{Departure, notify_successor};
 pub use rejoin::active_peers;
 
 // For the test of the table in `limits`.

@@ -363,6 +363,9 @@ impl Subsystems {
                 self.lifecycle.refuse_admission(cx, stream, responder);
             }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),
+            Purpose::Leave | Purpose::Restart => {
+                lifecycle::notify_successor(cx, &mut self.prober, &probe, &answer.sender);
+            }
             Purpose::Remembered { address } if is_acquainted => {
                 self.lifecycle
                     .on_cached_peer_reply(cx, probe.target.member, address);

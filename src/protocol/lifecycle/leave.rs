@@ -8,11 +8,11 @@ use crate::protocol::context::{Context, Exchange, Life, Timer};
 use crate::protocol::gossip::{Form, Piggyback, Urgency, bare_gossip};
 use crate::protocol::membership;
 use crate::protocol::outbox::Event;
-use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::probe::{self, Probe, Prober, Purpose};
 use crate::situation;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
-use crate::wire::Extension;
+use crate::wire::{Extension, Sender, Target};
 
 /// The interval between retries to members that have not acknowledged.
 pub(super) const ROUND: Duration = Duration::from_millis(100);
@@ -135,17 +135,17 @@ impl Lifecycle {
             return;
         }
 
-        let round: Vec<NameHash> = leaving
+        let round: Vec<Target> = leaving
             .unconfirmed
             .iter()
-            .copied()
+            .filter_map(|&member| cx.target(member))
             .take(ROUND_MEMBERS_MAX)
             .collect();
         let left = leaving.until.since(cx.now);
-        for member in round {
+        for target in round {
             match leaving.departure {
-                Departure::Leave => send_leave(cx, piggyback, prober, member),
-                Departure::Restart => send_restart(cx, prober, member),
+                Departure::Leave => send_leave(cx, piggyback, prober, target.member),
+                Departure::Restart => send_record(cx, prober, target, Purpose::Restart),
                 Departure::Unannounced => {}
             }
         }
@@ -229,15 +229,31 @@ fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, 
     prober.ping(cx, piggyback, member, Purpose::Leave);
 }
 
-/// The ping carries the local record too, so that the member keeps the latest health.
-fn send_restart(cx: &mut Context, prober: &mut Prober, member: NameHash) {
-    let Some(recipient) = cx.address_of(member).zip(cx.target(member)) else {
+/// Repeats the announcement in `probe` if a later run of its target has answered. That run may never enter
+/// the table, because a departing node refuses joins, and the reply has no room for a large record.
+pub fn notify_successor(cx: &mut Context, prober: &mut Prober, probe: &Probe, responder: &Sender) {
+    let target = Target {
+        member: responder.member,
+        generation: responder.generation,
+    };
+    if target.member == probe.target.member && target.generation > probe.target.generation {
+        send_record(cx, prober, target, probe.purpose);
+    }
+}
+
+/// Announces a departure with the local record, so that `target` has the latest status and health.
+fn send_record(cx: &mut Context, prober: &mut Prober, target: Target, purpose: Purpose) {
+    let Some(address) = cx.address_of(target.member) else {
         return;
     };
+
     let own = cx.table.get(cx.local.hash);
     let record = own.map(|entry| cx.datagram_update(cx.local.hash, entry));
     let mut gossip = bare_gossip(cx, record.into_iter().collect());
-    gossip.extensions.push(Extension::mark(Extension::RESTART));
-    let timeout = probe::ack_timeout(cx, member);
-    prober.ping_with(cx, recipient, Purpose::Restart, timeout, gossip);
+    if purpose == Purpose::Restart {
+        gossip.extensions.push(Extension::mark(Extension::RESTART));
+    }
+
+    let timeout = probe::ack_timeout(cx, target.member);
+    prober.ping_with(cx, (address, target), purpose, timeout, gossip);
 }

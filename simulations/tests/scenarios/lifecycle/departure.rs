@@ -1,5 +1,7 @@
 //! The waits of a leave or restart, and what clients see during them.
 
+use std::time::Duration;
+
 use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status};
 use rumord::protocol::{ClusterView, Command};
 use rumord_sim::{ProcessId, Start, World};
@@ -8,14 +10,18 @@ use super::leave::completed;
 use super::views::{assert_becomes, restart, watching};
 use crate::support::seconds;
 
+fn register(world: &mut World, id: ProcessId, count: u16) {
+    let put = |port| ServiceChange::Put(ServiceInstance::new(format!("web{port}"), port));
+    world.command(
+        id,
+        Command::ChangeServices(&Vec::from_iter((1..=count).map(put))),
+    );
+}
+
 /// Three members, of which the first has `count` instances.
 fn serving(count: u16) -> (World, Vec<ProcessId>) {
     let (mut world, nodes) = watching(1, 3);
-    let put = |port| ServiceChange::Put(ServiceInstance::new(format!("web{port}"), port));
-    world.command(
-        nodes[0],
-        Command::ChangeServices(&Vec::from_iter((1..=count).map(put))),
-    );
+    register(&mut world, nodes[0], count);
     world.run_for(seconds(2.0));
     (world, nodes)
 }
@@ -139,6 +145,66 @@ fn a_leave_waits_for_a_crashed_peer_if_no_member_stays_to_tell_it() {
             assert_eq!(world.status(returned, id), Some(Status::Left));
         }
         assert_becomes(&mut world, returned, ClusterView::Whole, 2.0);
+    }
+}
+
+/// Two members depart just after the third has exited for a restart. Returns a world in which its next
+/// process has had 300 ms, that process, and the two members.
+fn depart_during_a_restart(
+    depart: fn(&mut World, ProcessId, Duration),
+    start: impl FnOnce(&mut World, &[ProcessId]) -> ProcessId,
+) -> (World, ProcessId, [ProcessId; 2]) {
+    let (mut world, nodes) = watching(1, 3);
+    let departing = [nodes[1], nodes[2]];
+    world.announce_restart(nodes[0], seconds(1.0));
+    world.run_for(seconds(0.01));
+    world.exit(nodes[0]);
+
+    for id in departing {
+        depart(&mut world, id, seconds(5.0));
+    }
+    world.run_for(seconds(0.05));
+    let next = start(&mut world, &nodes);
+    world.run_for(seconds(0.3));
+    (world, next, departing)
+}
+
+#[test]
+fn a_departure_reaches_the_next_run_of_a_peer_with_a_larger_record() {
+    for instances in [0, 1, 5, 300] {
+        let start = |world: &mut World, nodes: &[ProcessId]| {
+            let next = restart(world, nodes[0], nodes);
+            register(world, next, instances);
+            next
+        };
+
+        let restarted = depart_during_a_restart(World::announce_restart, start);
+        let left = depart_during_a_restart(World::leave, start);
+        for ((world, next, departing), status) in [(restarted, Status::Alive), (left, Status::Left)]
+        {
+            for id in departing {
+                assert!(completed(&world, id).is_some(), "{instances} instances");
+                assert_eq!(world.status(next, id), Some(status));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_departure_is_not_announced_to_a_stranger_at_the_address_of_a_peer() {
+    let start = |world: &mut World, nodes: &[ProcessId]| {
+        world.start(Start {
+            address: Some(world.address(nodes[0])),
+            ..Start::named("stranger")
+        })
+    };
+
+    for depart in [World::announce_restart, World::leave] {
+        let (world, stranger, departing) = depart_during_a_restart(depart, start);
+        for id in departing {
+            assert_eq!(completed(&world, id), None);
+            assert_eq!(world.status(stranger, id), None);
+        }
     }
 }
 
