@@ -53,8 +53,13 @@ async fn ask(to: SocketAddr) -> std::io::Result<MessageKind> {
     let mut stream = TcpStream::connect(to).await?;
     stream.write_all(&question()).await?;
     stream.shutdown().await?;
+
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
+    if stream.read_to_end(&mut answer).await? == 0 {
+        // An eviction resets the connection only if it has unread data.
+        return Err(std::io::ErrorKind::UnexpectedEof.into());
+    }
+
     let frame = answer.get(4..).unwrap_or_default();
     let message = wire::decode(cluster(), frame, Carrier::Stream);
     Ok(message.expect("the response must decode").kind())
