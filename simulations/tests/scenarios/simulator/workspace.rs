@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use fixtures::Run;
+use fixtures::{Run, watchdog};
 use serde_json::Value;
 
 use crate::support::{Directory, directory};
@@ -53,6 +53,8 @@ impl Workspace {
     /// a busy machine causes.
     pub fn exits(&self, code: i32, arguments: &str) -> String {
         let output = shell(&self.0, &format!("rumord-sim {arguments}"));
+        watchdog::report_progress();
+
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
         assert_eq!(output.status.code(), Some(code), "{arguments}: {text}");
         let lines = text.split_inclusive('\n');
