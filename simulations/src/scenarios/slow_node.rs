@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rumord::protocol::Config;
+
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds, tolerance};
 use crate::experiments::compare::measure::Protocol;
@@ -11,7 +13,7 @@ use crate::experiments::interval::{Anomaly, Experiment, interval};
 const MEMBERS: usize = 128;
 /// The number of slow members, the stall length and the interval between stalls, in milliseconds.
 const COMBINATIONS: [(usize, u64, u64); 3] = [(4, 512, 64), (16, 2048, 64), (32, 8192, 4096)];
-/// After the tolerance a crash is declared within this.
+/// The time beyond the pause tolerance that a verdict may take if the crashed member's observers are running.
 const VERDICT: Duration = Duration::from_millis(1200);
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -47,7 +49,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                     protocol.as_str()
                 );
                 stage.record_as(&what, &label, figure);
-                let bound = (tolerance() + VERDICT).as_secs_f64();
+                let bound = detection_bound(milliseconds(length)).as_secs_f64();
                 if protocol == Protocol::Rumord && healthy > 0 {
                     broken = Some("a member that never stalled was declared dead".to_owned());
                 } else if protocol == Protocol::Rumord && declared.is_none_or(|it| it > bound) {
@@ -58,4 +60,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The maximum time from a crash to its first verdict. If the observer whose turn it is has stalled, the first
+/// probe waits for the end of that stall or for the next observer's turn.
+fn detection_bound(stall: Duration) -> Duration {
+    let probe_delay = stall.min(Config::lan().probe_period);
+    probe_delay + tolerance() + VERDICT
 }
