@@ -299,6 +299,11 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
+        let gap = cx.now.since(self.contact_at);
+        for suspicion in self.suspicions.values_mut() {
+            suspicion.note_contact(gap);
+        }
+
         self.contact_at = cx.now;
         self.gaps.on_contact(cx);
         self.end_isolation(cx);

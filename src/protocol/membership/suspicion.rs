@@ -29,6 +29,8 @@ const RELAYS_FOR_SHARE: usize = 6;
 /// The maximum age of a miss that a reply can validate. Contact now says nothing about the distant
 /// past.
 const VALIDATED_WITHIN: Duration = Duration::from_secs(1);
+/// The longest time without a reply that casts no doubt on the local link.
+const CONTACT_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// The phase of a suspicion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,6 +110,8 @@ pub struct Suspicion {
     suspected_at: Option<Instant>,
     phi: f64,
     late_phi: f64,
+    /// The part of phi that comes from missing heartbeats.
+    heartbeat_phi: f64,
     observers: SortedMap<NameHash, Tally>,
     witnesses: SortedSet<NameHash>,
     asked: SortedSet<NameHash>,
@@ -141,6 +145,7 @@ impl Suspicion {
             suspected_at: None,
             phi: 0.0,
             late_phi: 0.0,
+            heartbeat_phi: 0.0,
             observers: SortedMap::new(),
             witnesses: SortedSet::new(),
             asked: SortedSet::new(),
@@ -269,8 +274,19 @@ impl Suspicion {
 
     /// Adds the phi of missing heartbeats, as one more observer.
     pub fn missed_heartbeats(&mut self, weight: f64) {
+        self.heartbeat_phi += weight;
         self.phi += weight;
         self.late_phi += weight;
+    }
+
+    /// Handles a reply that comes `gap` after the previous one from any member. After a long gap, the local
+    /// link may have been down, so the missing heartbeats no longer count.
+    pub fn note_contact(&mut self, gap: Duration) {
+        if gap > CONTACT_GAP_MAX {
+            let weight = std::mem::take(&mut self.heartbeat_phi);
+            self.phi -= weight;
+            self.late_phi = (self.late_phi - weight).max(0.0);
+        }
     }
 
     /// Adds a missed local ping. It counts only once another member has replied after `sent_at`
@@ -523,6 +539,18 @@ mod tests {
         suspicion.validate_miss(who(0), at(7300), &c);
         assert_eq!(suspicion.late_phi(), 2.0, "one answer, one miss");
         assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
+    }
+
+    #[test]
+    fn only_a_long_gap_in_contact_discards_missing_heartbeats() {
+        let mut suspicion = Suspicion::new(at(0), at(20), at(20));
+        suspicion.witnessed(who(1), 1.5, at(50), &conditions(3, 1));
+        suspicion.missed_heartbeats(2.0);
+
+        for (gap, expected) in [(500, (3.5, 2.0)), (2000, (1.5, 0.0)), (2000, (1.5, 0.0))] {
+            suspicion.note_contact(Duration::from_millis(gap));
+            assert_eq!((suspicion.phi(), suspicion.late_phi()), expected);
+        }
     }
 
     /// In a cluster of three, a miss must wait for validation and not be dropped.

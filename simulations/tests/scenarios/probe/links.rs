@@ -89,6 +89,48 @@ fn a_deaf_node_is_declared_dead_and_spreads_no_verdicts() {
     }
 }
 
+/// A node loses its link while it suspects a paused member, and so misses the refutation. The heartbeats that
+/// it misses meanwhile must not count against the member.
+#[test]
+fn a_reconnected_node_does_not_bury_a_member_that_has_resumed() {
+    for (count, pause, outage) in [(3, 2.5, 4.0), (3, 4.8, 4.0), (6, 2.5, 20.0)] {
+        for seed in 1..=100 {
+            let (mut world, nodes) = settled(seed, count);
+            let deaf = nodes[2];
+            world.pause(nodes[0], seconds(pause));
+            world.run_for(seconds(pause - 0.05));
+
+            let rule = world.deafen(deaf, Carried::Everything);
+            world.run_for(seconds(outage));
+            let reconnected = world.now();
+            world.lift(rule);
+            world.run_for(seconds(10.0));
+
+            let wrong = other_deaths(&world, reconnected, &[deaf]);
+            assert_eq!(wrong, [""; 0], "seed {seed}, N = {count}, {pause} s");
+        }
+    }
+}
+
+#[test]
+fn a_reconnected_node_completes_the_verdict_on_a_crashed_member() {
+    for outage in [4.0, 20.0] {
+        for seed in 1..=20 {
+            let (mut world, nodes) = settled(seed, 3);
+            world.fail_host(nodes[0]);
+            world.run_for(seconds(2.5));
+
+            let rule = world.deafen(nodes[2], Carried::Everything);
+            world.run_for(seconds(outage));
+            world.lift(rule);
+            world.run_for(seconds(5.0));
+
+            assert!(world.everyone_buries(nodes[0]), "seed {seed}, {outage} s");
+            assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
+        }
+    }
+}
+
 /// The node receives everything, but its own packets are lost.
 #[test]
 fn a_mute_node_is_declared_dead_and_spreads_no_verdicts() {
