@@ -62,8 +62,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     Ok(())
 }
 
-/// The maximum time from a crash to its first verdict. If the observer whose turn it is has stalled, the first
-/// probe waits for the end of that stall or for the next observer's turn.
+/// The time allowed from a crash to its first verdict. It includes one missed turn: if the observer has stalled,
+/// the first probe waits for the end of that stall or for the next observer.
 fn detection_bound(stall: Duration) -> Duration {
     let probe_delay = stall.min(Config::lan().probe_period);
     probe_delay + tolerance() + VERDICT
