@@ -89,6 +89,14 @@ impl Sender {
             version: self.version,
         }
     }
+
+    /// The sender as the target of a probe.
+    pub(crate) fn target(&self) -> Target {
+        Target {
+            member: self.member,
+            generation: self.generation,
+        }
+    }
 }
 
 /// The target of a probe. No other instance may acknowledge it.

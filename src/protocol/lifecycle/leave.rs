@@ -232,10 +232,7 @@ fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, 
 /// Repeats the announcement in `probe` if a later run of its target has answered. That run may never enter
 /// the table, because a departing node refuses joins, and the reply has no room for a large record.
 pub fn notify_successor(cx: &mut Context, prober: &mut Prober, probe: &Probe, responder: &Sender) {
-    let target = Target {
-        member: responder.member,
-        generation: responder.generation,
-    };
+    let target = responder.target();
     if target.member == probe.target.member && target.generation > probe.target.generation {
         send_record(cx, prober, target, probe.purpose);
     }

@@ -141,7 +141,7 @@ impl Prober {
     ) {
         // The reply is smaller than the request and goes to its source address, which behind a
         // port mapping differs from the advertised one.
-        let asker = requester_of(request);
+        let asker = request.sender.target();
         let is_full = self.pending.relaying() >= RELAYING_MAX;
         if is_full || !self.relay_limiter.take(cx.now, asker.member) {
             cx.drop_for_limit(Queue::Relays);
@@ -196,14 +196,7 @@ pub fn may_relay(cx: &Context, request: &PingReq) -> bool {
         let listed = entry.is_some_and(|entry| entry.listed && !entry.is_forgotten());
         listed && cx.target(named.member) == Some(named) && named.member != cx.local.hash
     };
-    is_peer(requester_of(request)) && is_peer(request.target) && !cx.is_silent()
-}
-
-fn requester_of(request: &PingReq) -> Target {
-    Target {
-        member: request.sender.member,
-        generation: request.sender.generation,
-    }
+    is_peer(request.sender.target()) && is_peer(request.target) && !cx.is_silent()
 }
 
 /// Informs `requester` that its target has answered.

@@ -144,10 +144,7 @@ impl Checkpoints {
         if let Some(round) = &self.round
             && fingerprint.0 == cx.table.fingerprint()
         {
-            let Sender {
-                member, generation, ..
-            } = *sender;
-            self.on_reached(cx, round.began, Target { member, generation });
+            self.on_reached(cx, round.began, sender.target());
         }
     }
 }

@@ -140,11 +140,7 @@ impl OutgoingWatches {
         let connection = watch.connection.as_mut()?;
         let nonce = connection.challenge?;
 
-        let sender = Target {
-            member: ack.sender.member,
-            generation: ack.sender.generation,
-        };
-        if sender != subject.target || ack.seq != sequence_number(nonce) {
+        if ack.sender.target() != subject.target || ack.seq != sequence_number(nonce) {
             return None;
         }
 
