@@ -52,7 +52,7 @@ use leave::Leaving;
 use peer_cache::PeerCache;
 use refused_clock::RefusedClock;
 use saved_peers::SavedPeers;
-use search::Search;
+use search::{ContactSeries, Search};
 use seeds::Seeds;
 
 pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
@@ -92,6 +92,7 @@ pub struct Lifecycle {
     /// The cluster before the latest search. `None` if this node was not a member then.
     last_view: Option<LastView>,
     search: Option<Search>,
+    contacts: Option<ContactSeries>,
     saved_peers: SavedPeers,
     expects_scale_downs: bool,
     /// The open joins whose table was announced as partial.
@@ -143,6 +144,7 @@ impl Lifecycle {
             has_table: cx.life == Life::Ready,
             last_view: None,
             search: None,
+            contacts: None,
             saved_peers: SavedPeers::default(),
             expects_scale_downs: false,
             partial_replies: SortedSet::new(),

@@ -26,6 +26,32 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 pub(super) const RETURN_PATIENCE: Duration = Duration::from_secs(30);
 /// Peers last seen within this time of each other were lost together.
 const LOST_TOGETHER: Duration = Duration::from_secs(1);
+/// The longest pause within a series of contacts. It is twice the slowest probe interval for a lost member.
+const CONTACT_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A series of contacts from a cluster whose table this node lacks. It can span several searches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ContactSeries {
+    first: Instant,
+    latest: Instant,
+}
+
+impl ContactSeries {
+    /// Extends `series` by a contact, or starts a new one after a long pause.
+    fn extend(series: Option<Self>, now: Instant) -> Self {
+        let current = series.filter(|it| now.since(it.latest) <= CONTACT_PAUSE_MAX);
+        ContactSeries {
+            first: current.map_or(now, |it| it.first),
+            latest: now,
+        }
+    }
+
+    /// Whether the cluster is presumed to be running. That holds until it has been silent for the length
+    /// of the series, so a brief contact from a departing member delays nothing.
+    fn is_ongoing(self, now: Instant) -> bool {
+        now.since(self.latest) < self.latest.since(self.first).min(CONTACT_PAUSE_MAX)
+    }
+}
 
 /// The state of a search.
 #[derive(Clone, Debug, Default)]
@@ -140,6 +166,7 @@ impl Lifecycle {
         match self.last_view.as_ref().map_or(Peers::None, |it| it.peers) {
             Peers::Running if !search.expected.iter().all(|&it| self.has_left_earlier(it)) => false,
             Peers::Running | Peers::Departed if has_silent_seeds => false,
+            _ if self.contacts.is_some_and(|it| it.is_ongoing(search.now)) => false,
             _ if expects_peers || has_silent_seeds || search.is_contacted => search.is_overdue(),
             _ => true,
         }
@@ -214,6 +241,7 @@ impl Lifecycle {
         if cx.life == Life::Joining || cx.is_alone() {
             let new = || Search::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
             self.search.get_or_insert_with(new).is_contacted = true;
+            self.contacts = Some(ContactSeries::extend(self.contacts, cx.now));
         }
     }
 

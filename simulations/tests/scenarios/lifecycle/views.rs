@@ -4,7 +4,7 @@ use rumord::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
 use rumord::protocol::{Command, Config, EventKind, Forgetting};
 use rumord_sim::engine::world::NodeIdChoice;
-use rumord_sim::{Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Carried, Options, ProcessId, Restart, RuleId, Start, World};
 
 use crate::support::seconds;
 
@@ -165,6 +165,66 @@ fn the_last_of_a_join_list_serves_alone_until_its_peers_are_forgotten() {
         assert_stays(&mut world, back, Whole, 5.0);
         let again = restart(&mut world, back, &nodes);
         assert_becomes(&mut world, again, Whole, 11.0);
+    }
+}
+
+/// Restarts a cluster whose first node has lost its data and TCP. The others can ping it, but not join it.
+fn restart_with_blocked_seed(world: &mut World, nodes: &mut [ProcessId]) -> [RuleId; 2] {
+    let rules = [
+        world.deafen(nodes[0], Carried::Streams),
+        world.mute(nodes[0], Carried::Streams),
+    ];
+    nodes.iter().for_each(|&id| world.fail_host(id));
+
+    let without_data = Restart {
+        node_id: NodeIdChoice::Fresh,
+        ..Restart::default()
+    };
+    nodes[0] = world.restart_through(nodes[0], without_data, Vec::new());
+    for id in &mut nodes[1..] {
+        *id = world.restart_through(*id, Restart::default(), Vec::new());
+    }
+    rules
+}
+
+/// A peer pauses after its first ping, so it can take two searches. The run lasts until the pings slow down.
+#[test]
+fn a_seed_stays_alone_while_its_cluster_can_only_ping_it() {
+    for (seed, count) in [(1, 2), (2, 3), (3, 8)] {
+        let (mut world, mut nodes) = watching(seed, count);
+        let rules = restart_with_blocked_seed(&mut world, &mut nodes);
+        assert_becomes(&mut world, nodes[0], Alone, 12.0);
+        assert_stays(&mut world, nodes[0], Alone, 900.0);
+
+        rules.into_iter().for_each(|it| world.lift(it));
+        assert_becomes(&mut world, nodes[0], Whole, 40.0);
+        assert!(world.run_until(seconds(5.0), World::all_alive).is_some());
+    }
+}
+
+#[test]
+fn a_seed_trusts_its_view_once_the_pings_of_its_cluster_end() {
+    let (mut world, mut nodes) = watching(1, 3);
+    restart_with_blocked_seed(&mut world, &mut nodes);
+    world.run_for(seconds(300.0));
+    assert_eq!(view(&world, nodes[0]), Alone);
+
+    nodes[1..].iter().for_each(|&id| world.fail_host(id));
+    assert_becomes(&mut world, nodes[0], Whole, 62.0);
+    assert_stays(&mut world, nodes[0], Whole, 100.0);
+}
+
+#[test]
+fn a_brief_contact_does_not_isolate_a_seed() {
+    for seed in 1..=20 {
+        let (mut world, mut nodes) = watching(seed, 2);
+        restart_with_blocked_seed(&mut world, &mut nodes);
+        world.run_for(seconds(2.0));
+        assert_eq!(view(&world, nodes[0]), Searching);
+
+        world.fail_host(nodes[1]);
+        world.run_until(seconds(5.0), |world| view(world, nodes[0]) != Searching);
+        assert_stays(&mut world, nodes[0], Whole, 100.0);
     }
 }
 
