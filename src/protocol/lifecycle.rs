@@ -59,7 +59,7 @@ pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
-pub use join::{become_ready, is_for_own_name};
+pub use join::become_ready;
 pub use leave::{Departure, notify_successor};
 pub use rejoin::active_peers;
 

@@ -101,6 +101,9 @@ impl Extension {
     /// The longest recent stall of an ack's sender, or of a nack's target. Omitted for a steady member.
     pub const STALL: u16 = 34;
 
+    /// On a ping: the sender has forgotten the target, and will not join another process at its address.
+    pub const TARGET_FORGOTTEN: u16 = 35;
+
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
 

@@ -20,9 +20,7 @@ use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTa
 impl Subsystems {
     /// Merges the gossip on a ping and returns the reply.
     pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
-        if lifecycle::is_for_own_name(cx, ping) {
-            self.lifecycle.expect_cluster(cx);
-        }
+        self.lifecycle.expect_sender(cx, ping);
 
         let own = (cx.local.hash, cx.local.generation);
         if (ping.target.member, ping.target.generation) != own {

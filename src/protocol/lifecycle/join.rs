@@ -381,7 +381,7 @@ impl Lifecycle {
 }
 
 /// Whether another member has sent `ping` to any run of this node's name.
-pub fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
+pub(super) fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
     ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
 }
 

@@ -21,7 +21,7 @@ use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::MEMBERS_MAX;
 use crate::time::Instant;
-use crate::wire::{Fingerprint, Flags, Gossip, Target};
+use crate::wire::{Extension, Fingerprint, Flags, Gossip, Target};
 
 /// The number of cached addresses probed per period by the whole cluster.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
@@ -205,11 +205,17 @@ impl Lifecycle {
         self.peer_cache.asked(member, cx.now);
         let target = Target { member, generation };
         let purpose = Purpose::Remembered { address };
-        let gossip = Gossip {
+
+        let mut gossip = Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
             flags: Flags { quiet: false },
             ..Gossip::default()
         };
+        if !self.is_acquainted(cx, member) {
+            let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
+            gossip.extensions.push(mark);
+        }
+
         prober.ping_with(
             cx,
             (address, target),

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use super::join::is_for_own_name;
 use super::{Lifecycle, become_ready};
 use crate::member::{NameHash, NodeName, Remembered, Status};
 use crate::protocol::context::{Context, Life, Timer};
@@ -17,7 +18,7 @@ use crate::protocol::saved::Peers;
 use crate::situation;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
-use crate::wire::{Extension, Gossip};
+use crate::wire::{Extension, Gossip, Ping};
 
 /// The time for which a node answers nothing while it searches.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
@@ -47,7 +48,7 @@ impl ContactSeries {
     }
 
     /// Whether the cluster is presumed to be running. That holds until it has been silent for the length
-    /// of the series, so a brief contact from a departing member delays nothing.
+    /// of the series, so a series of less than half a search delays nothing.
     fn is_ongoing(self, now: Instant) -> bool {
         now.since(self.latest) < self.latest.since(self.first).min(CONTACT_PAUSE_MAX)
     }
@@ -242,6 +243,15 @@ impl Lifecycle {
             let new = || Search::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
             self.search.get_or_insert_with(new).is_contacted = true;
             self.contacts = Some(ContactSeries::extend(self.contacts, cx.now));
+        }
+    }
+
+    /// Expects the cluster of a member that pings this node's name, unless it only seeks a forgotten run.
+    pub fn expect_sender(&mut self, cx: &Context, ping: &Ping) {
+        let seeks_forgotten_run = ping.gossip.extensions.has(Extension::TARGET_FORGOTTEN)
+            && ping.target.generation != cx.local.generation;
+        if is_for_own_name(cx, ping) && !seeks_forgotten_run {
+            self.expect_cluster(cx);
         }
     }
 

@@ -168,6 +168,14 @@ fn the_last_of_a_join_list_serves_alone_until_its_peers_are_forgotten() {
     }
 }
 
+fn restart_without_data(world: &mut World, id: ProcessId) -> ProcessId {
+    let without_data = Restart {
+        node_id: NodeIdChoice::Fresh,
+        ..Restart::default()
+    };
+    world.restart_through(id, without_data, Vec::new())
+}
+
 /// Restarts a cluster whose first node has lost its data and TCP. The others can ping it, but not join it.
 fn restart_with_blocked_seed(world: &mut World, nodes: &mut [ProcessId]) -> [RuleId; 2] {
     let rules = [
@@ -176,11 +184,7 @@ fn restart_with_blocked_seed(world: &mut World, nodes: &mut [ProcessId]) -> [Rul
     ];
     nodes.iter().for_each(|&id| world.fail_host(id));
 
-    let without_data = Restart {
-        node_id: NodeIdChoice::Fresh,
-        ..Restart::default()
-    };
-    nodes[0] = world.restart_through(nodes[0], without_data, Vec::new());
+    nodes[0] = restart_without_data(world, nodes[0]);
     for id in &mut nodes[1..] {
         *id = world.restart_through(*id, Restart::default(), Vec::new());
     }
@@ -225,6 +229,22 @@ fn a_brief_contact_does_not_isolate_a_seed() {
         world.fail_host(nodes[1]);
         world.run_until(seconds(5.0), |world| view(world, nodes[0]) != Searching);
         assert_stays(&mut world, nodes[0], Whole, 100.0);
+    }
+}
+
+/// The survivor of a pair keeps pinging the member that it has forgotten, in case they were only cut apart.
+#[test]
+fn a_forgotten_host_serves_as_a_cluster_of_one() {
+    for delay in [1.0, 700.0] {
+        let (mut world, nodes) = watching(1, 2);
+        world.fail_host(nodes[1]);
+        world.run_for(seconds(10.0));
+        force_forget(&mut world, nodes[0], nodes[1]);
+        world.run_for(seconds(delay));
+
+        let reused = restart_without_data(&mut world, nodes[1]);
+        assert_stays(&mut world, reused, Whole, 200.0);
+        assert_eq!(world.status(reused, nodes[0]), None);
     }
 }
 
