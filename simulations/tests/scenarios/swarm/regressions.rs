@@ -54,6 +54,7 @@ fn a_script_that_misses_its_situation_fails() {
 #[test]
 fn the_known_faults_are_still_open() {
     for (name, invariant) in [
+        ("duplicate-crosses-a-cut", "a-lone-node-gains-no-keys"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
         (
             "reverted-leaver-counts-as-delivered",
