@@ -15,7 +15,7 @@ fn assert_holds(name: &str) {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes minutes; run it with --release")]
+#[ignore = "takes many minutes; tests/run-slow --long runs it"]
 fn every_large_scenario_holds() {
     LARGE.into_iter().for_each(assert_holds);
 }
