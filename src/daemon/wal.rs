@@ -1,4 +1,4 @@
-//! Makes the write-ahead log (WAL) of an SQLite database durable before a new connection extends it.
+//! Keeps an SQLite database and its write-ahead log (WAL) durable after a failed write.
 //!
 //! After a failed `fsync`, Linux keeps the unwritten pages in its cache and marks them as clean. A new
 //! connection, also in a new process, reads them back as commits and appends after them. The next power cut
@@ -15,7 +15,38 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
 const CHUNK_BYTES: usize = 64 * 1024;
+/// The length at which a log is checkpointed. This is SQLite's default.
+const CHECKPOINT_FRAMES: u64 = 1000;
+
+/// Leaves the checkpoints to [`checkpoint_if_due`]. SQLite ignores the failure of an automatic checkpoint, and
+/// repeats it without an eviction.
+pub(super) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite::Result<()> {
+    connection.pragma_update(None, "wal_autocheckpoint", 0)
+}
+
+/// Copies a long log into `database`, without waiting for readers. After an error, the caller must stop
+/// writing until it has disconnected and called [`evict_database`].
+pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
+    let is_due = match has_frames(database, CHECKPOINT_FRAMES) {
+        Ok(is_due) => is_due,
+        // An unreadable log must not grow without limit, and an early checkpoint does no harm.
+        Err(error) => error.kind() != io::ErrorKind::UnexpectedEof,
+    };
+    if !is_due {
+        return Ok(());
+    }
+
+    let outcome = connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()));
+    if outcome.is_err() {
+        // Closing would repeat the checkpoint before the eviction, and delete the log.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    }
+    outcome
+}
 
 /// Evicts `database` from the page cache if its last checkpoint may have failed. The log still has the pages
 /// that did not reach the disk. This process must not be connected, because it would lose its locks.
@@ -61,6 +92,24 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether the log has at least `count` frames. SQLite reuses the file after a checkpoint, so only frames
+/// with the header's salt count. See <https://sqlite.org/fileformat2.html#walformat>.
+fn has_frames(database: &Path, count: u64) -> io::Result<bool> {
+    let log = File::open(log_of(database)?)?;
+    let mut header = [0; 32];
+    log.read_exact_at(&mut header, 0)?;
+
+    let mut frame_header = [0; 24];
+    let page_bytes = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
+    let frame_bytes = frame_header.len() as u64 + u64::from(page_bytes);
+    log.read_exact_at(
+        &mut frame_header,
+        header.len() as u64 + (count - 1) * frame_bytes,
+    )?;
+
+    Ok(frame_header[8..16] == header[16..24])
+}
+
 /// SQLite puts the log beside the target of a link.
 fn log_of(database: &Path) -> io::Result<PathBuf> {
     let mut path = database.canonicalize()?.into_os_string();
@@ -95,4 +144,39 @@ fn read_from_disk(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
 #[cfg(not(target_os = "linux"))]
 fn read_from_disk(_: &Path, _: u64) -> io::Result<Vec<u8>> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_is_checkpointed_as_often_as_by_sqlite() {
+        let dir = tempfile::tempdir().unwrap();
+        let [(own, own_path), (automatic, automatic_path)] = ["own.db", "automatic.db"].map(|name| {
+            let path = dir.path().join(name);
+            let connection = Connection::open(&path).unwrap();
+            connection
+                .execute_batch(
+                    "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL; CREATE TABLE rows (data BLOB)",
+                )
+                .unwrap();
+            (connection, path)
+        });
+        disable_automatic_checkpoints(&own).unwrap();
+
+        let sizes = |path: &Path| {
+            [path.to_owned(), log_of(path).unwrap()].map(|file| file.metadata().unwrap().len())
+        };
+        for _ in 0..CHECKPOINT_FRAMES {
+            for connection in [&own, &automatic] {
+                connection
+                    .execute("INSERT INTO rows VALUES (zeroblob(5000))", [])
+                    .unwrap();
+            }
+            checkpoint_if_due(&own, &own_path).unwrap();
+            assert_eq!(sizes(&own_path), sizes(&automatic_path));
+        }
+        assert!(sizes(&own_path)[0] > 3_000_000, "too few checkpoints");
+    }
 }

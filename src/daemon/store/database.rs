@@ -311,6 +311,7 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     connection.pragma_update(None, "mmap_size", 0)?;
     connection.pragma_update(None, "cache_size", CACHE_PAGES)?;
     connection.pragma_update(None, "cache_spill", DIRTY_PAGES_MAX)?;
+    wal::disable_automatic_checkpoints(&connection)?;
     Ok(connection)
 }
 

@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::locks::{Api, voters};
 use support::recipes::{blocks, relocate};
-use support::{Agent, Starting, all_alive, binary, disk, member, own_address, poll, tools};
+use support::{
+    Agent, Starting, all_alive, binary, disk, member, own_address, poll, poll_with_progress,
+    system, tools,
+};
 
 use volume::{Filesystem, Volume};
 
@@ -136,6 +139,18 @@ impl Rack {
         })
     }
 
+    /// Makes `count` more writes and cuts the power. They and the `earlier` ones must be kept.
+    fn outlast_a_power_cut(
+        &mut self,
+        mut earlier: Vec<Write>,
+        count: usize,
+        write: fn(&Self) -> Option<Write>,
+    ) {
+        earlier.extend(self.repeat(count, write));
+        self.restart(Volume::cut_power);
+        self.assert_kept(&earlier);
+    }
+
     fn node_ids(&self) -> Vec<Value> {
         Vec::from_iter(
             self.agents
@@ -237,30 +252,26 @@ fn before_and_after_a_checkpoint(check: impl Fn(&mut Rack, usize)) {
 #[ignore = "needs root and loop devices"]
 fn events_outlast_a_failed_fsync() {
     before_and_after_a_checkpoint(|rack, count| {
-        let mut writes = fail_fsync(rack, Rack::post_event, || {
+        let writes = fail_fsync(rack, Rack::post_event, || {
             poll("further failures", || {
                 let failures = rack.agents[0].metric("rumord_store_failures_total", &[]);
                 (rack.post_event().is_none() && failures >= 3.0).then_some(())
             });
         });
 
-        writes.extend(rack.repeat(count, Rack::post_event));
-        rack.restart(Volume::cut_power);
-        rack.assert_kept(&writes);
+        rack.outlast_a_power_cut(writes, count, Rack::post_event);
     });
 }
 
 fn outlast_a_restart(rack: &mut Rack, count: usize, write: fn(&Rack) -> Option<Write>) {
-    let mut writes = fail_fsync(rack, write, || {
+    let writes = fail_fsync(rack, write, || {
         // Elections make every voter write.
         thread::sleep(Duration::from_secs(3));
         rack.signal(Signal::KILL);
     });
     rack.restart(|_| {});
 
-    writes.extend(rack.repeat(count, write));
-    rack.restart(Volume::cut_power);
-    rack.assert_kept(&writes);
+    rack.outlast_a_power_cut(writes, count, write);
 }
 
 #[test]
@@ -278,12 +289,10 @@ fn locks_outlast_a_failed_fsync_and_a_restart() {
 /// Kills the agents right after a failed write, and runs `meanwhile` on the recovered storage.
 fn outlast_another_connection(meanwhile: impl FnOnce(&Volume)) {
     let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
-    let mut writes = fail_fsync(&rack, Rack::post_event, || rack.signal(Signal::KILL));
+    let writes = fail_fsync(&rack, Rack::post_event, || rack.signal(Signal::KILL));
     rack.restart(meanwhile);
 
-    writes.extend(rack.repeat(5, Rack::post_event));
-    rack.restart(Volume::cut_power);
-    rack.assert_kept(&writes);
+    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
 }
 
 #[test]
@@ -308,6 +317,60 @@ fn events_outlast_a_failed_fsync_and_a_failed_rewrite_of_the_log() {
         ));
         assert!(errors.contains("No space left"), "{errors}");
     });
+}
+
+/// Exhausts the storage between the two stops of the first agent, which enclose one checkpoint.
+fn fail_checkpoint(rack: &Rack) {
+    let agent = &rack.agents[0];
+    let await_stop = || {
+        poll_with_progress(
+            "a checkpoint",
+            || rack.requests.load(Ordering::Relaxed),
+            || system::is_stopped(agent.pid()).then_some(()),
+        );
+    };
+
+    await_stop();
+    let exhausted = rack.volume.exhaust_storage();
+    agent.signal(Signal::CONT);
+
+    await_stop();
+    drop(exhausted);
+    agent.signal(Signal::CONT);
+}
+
+fn outlast_a_failed_checkpoint(database: &str, write: fn(&Rack) -> Option<Write>) {
+    let dir = disk::faulty();
+    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
+    let mut rack = Rack::new(
+        Filesystem::Ext4,
+        vec![preload, "STOP_AT_CHECKPOINT=1".into()],
+    );
+    rack.volume.run(&format!("touch disk/n1/{database}.stop"));
+
+    let mut writes = thread::scope(|scope| {
+        let failure = scope.spawn(|| fail_checkpoint(&rack));
+        let attempts = (0..2000).take_while(|_| !failure.is_finished());
+        Vec::from_iter(attempts.filter_map(|_| write(&rack)))
+    });
+
+    // The agent may repeat the checkpoint now. A voter refuses writes until it restarts.
+    writes.extend((0..3).filter_map(|_| write(&rack)));
+    rack.restart(|_| {});
+    rack.outlast_a_power_cut(writes, 5, write);
+    assert!(!rack.volume.run("ls disk/n1").contains("damaged"));
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn events_outlast_a_failed_fsync_in_a_checkpoint() {
+    outlast_a_failed_checkpoint("rumord.db", Rack::post_event);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn locks_outlast_a_failed_fsync_in_a_checkpoint() {
+    outlast_a_failed_checkpoint("locks.db", Rack::acquire);
 }
 
 #[test]

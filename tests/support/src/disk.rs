@@ -2,31 +2,44 @@
 
 use crate::{Agent, Dir, Starting, tools};
 
-const FAULTY_FSYNC: &str = r#"
+/// A library for `LD_PRELOAD`. Besides the faults of [`faulty`], it has these variables:
+///
+/// - `SKIP_FSYNC`: `fsync` does nothing.
+/// - `FAIL_LAST_REWRITE`: overwriting the end of a write-ahead log fails.
+/// - `STOP_AT_CHECKPOINT`: if `FILE.stop` exists, the process stops before its next write to `FILE`, and again
+///   after the `fsync` that follows.
+const FAULTY_DISK: &str = r#"
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-static int is_named(int fd, const char *name) {
-    char link[32], path[4096] = "";
+static __thread int stopping_fd = -1;
+static char *path_of(int fd, char *path) {
+    char link[32];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, name);
+    return readlink(link, path, 4096) > 0 ? path : strcpy(path, "unknown");
 }
+static int is_named(int fd, const char *name) { return strstr(path_of(fd, (char[4200]){0}), name) != NULL; }
 int fsync(int fd) {
     while (access(getenv("HANGING"), F_OK) == 0) usleep(10000);
     if (access(getenv("SLOW_KEYRING"), F_OK) == 0 && is_named(fd, "keyring.json")) sleep(6);
     if (access(getenv("FULL"), F_OK) == 0) return errno = ENOSPC, -1;
     if (getenv("SKIP_FSYNC")) return 0;
-    return syscall(SYS_fsync, fd);
+    int result = syscall(SYS_fsync, fd);
+    if (fd == stopping_fd) stopping_fd = -1, raise(SIGSTOP);
+    return result;
 }
 int fdatasync(int fd) { return fsync(fd); }
 ssize_t pwrite64(int fd, const void *bytes, size_t count, off_t offset) {
     struct stat file;
     if (getenv("FAIL_LAST_REWRITE") && is_named(fd, "-wal") && !fstat(fd, &file) && offset + count == file.st_size)
         return errno = ENOSPC, -1;
+    if (getenv("STOP_AT_CHECKPOINT") && !unlink(strcat(path_of(fd, (char[4200]){0}), ".stop")))
+        stopping_fd = fd, raise(SIGSTOP);
     return syscall(SYS_pwrite64, fd, bytes, count, offset);
 }
 "#;
@@ -36,7 +49,7 @@ ssize_t pwrite64(int fd, const void *bytes, size_t count, off_t offset) {
 pub fn faulty() -> Dir {
     let dir = Dir::new();
     let compile = ["-shared", "-fPIC", "-xc", "-", "-o", &dir.path("fsync.so")];
-    tools::clean(&tools::run("cc", &compile, FAULTY_FSYNC));
+    tools::clean(&tools::run("cc", &compile, FAULTY_DISK));
     dir
 }
 

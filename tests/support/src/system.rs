@@ -14,7 +14,7 @@ pub(crate) fn has_loopback_network() -> bool {
 }
 
 /// Whether all threads of a process are stopped or have ended.
-pub(crate) fn is_stopped(pid: u32) -> bool {
+pub fn is_stopped(pid: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
         let state = tools::run("ps", &["-o", "state=", "-p", &pid.to_string()], "");
         return tools::clean(&state).trim_start().starts_with(['T', 'Z']);

@@ -105,7 +105,10 @@ impl Database {
             }
             result => result?,
         };
+
         let (jobs, queue) = mpsc::channel::<Job>();
+        let database = Self::new(voter, move |job| drop(jobs.send(job)));
+        let failure = Arc::clone(&database.failure);
         std::thread::Builder::new()
             .name("locks-store".into())
             .spawn(move || {
@@ -114,9 +117,14 @@ impl Database {
                     if let Ok(commits) = commits(&connection) {
                         watermark.advance(voter, commits);
                     }
+                    if failure.get().is_none()
+                        && let Err(error) = wal::checkpoint_if_due(&connection, &path)
+                    {
+                        failure.get_or_init(|| DatabaseError::from(error).into());
+                    }
                 }
             })?;
-        Ok(Self::new(voter, move |job| drop(jobs.send(job))))
+        Ok(database)
     }
 
     /// A database whose jobs `execute` runs, in order, on a [prepared](prepare) connection.
@@ -208,6 +216,7 @@ fn connect(
 
     let mut connection = Connection::open(path)?;
     let voter = prepare(&mut connection, fresh_id)?;
+    wal::disable_automatic_checkpoints(&connection)?;
     if watermark.is_ahead_of(voter, commits(&connection)?) {
         return Err(DatabaseError::Damaged);
     }

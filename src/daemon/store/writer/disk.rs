@@ -53,13 +53,15 @@ impl Writer {
 
     fn ensure_writable(&mut self) -> Result<(), WriteError> {
         self.ensure_open()?;
-        if self.has_unsynced_wal
-            && let (Medium::File(path), Some(connection)) = (&self.medium, &mut self.connection)
-        {
+        let (Medium::File(path), Some(connection)) = (&self.medium, &mut self.connection) else {
+            return Ok(());
+        };
+
+        if self.has_unsynced_wal {
             database::rewrite_wal(connection, path)?;
             self.has_unsynced_wal = false;
         }
-        Ok(())
+        Ok(wal::checkpoint_if_due(connection, path)?)
     }
 
     fn ensure_open(&mut self) -> Result<(), WriteError> {
