@@ -21,6 +21,7 @@ use rusqlite::config::DbConfig;
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The length at which a log is checkpointed. This is SQLite's default.
 const CHECKPOINT_FRAMES: u64 = 1000;
+const INDEX_HEADER_BYTES: usize = 48;
 
 /// Leaves the checkpoints to [`checkpoint_if_due`]. SQLite ignores the failure of an automatic checkpoint, and
 /// repeats it without an eviction.
@@ -29,7 +30,7 @@ pub(super) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite
 }
 
 /// Copies a long log into `database`, without waiting for readers. After an error, the caller must stop
-/// writing until it has disconnected and called [`evict_database`].
+/// writing until it has disconnected and called [`forget_checkpoints`].
 pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
     let is_due = match has_frames(database, CHECKPOINT_FRAMES) {
         Ok(is_due) => is_due,
@@ -48,12 +49,20 @@ pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rus
     outcome
 }
 
-/// Evicts `database` from the page cache if its last checkpoint may have failed. The log still has the pages
-/// that did not reach the disk. This process must not be connected, because it would lose its locks.
-pub(super) fn evict_database(database: &Path) {
-    if log_of(database).is_ok_and(|log| log.exists())
-        && let Ok(file) = File::open(database)
-    {
+/// Makes the next connection repeat the checkpoints of `database`, which may not have reached the disk. The
+/// log still has their pages. This process must not be connected, because it would lose its locks.
+pub(super) fn forget_checkpoints(database: &Path) {
+    if !log_of(database).is_ok_and(|log| log.exists()) {
+        return;
+    }
+
+    // The index records a partial checkpoint without a sync, and lasts while another program is connected.
+    // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
+    let _ = companion(database, "-shm")
+        .and_then(|index| File::options().write(true).open(index))
+        .and_then(|index| index.write_all_at(&[0; INDEX_HEADER_BYTES], 0));
+
+    if let Ok(file) = File::open(database) {
         evict(&file, 0, None);
     }
 }
@@ -110,10 +119,14 @@ fn has_frames(database: &Path, count: u64) -> io::Result<bool> {
     Ok(frame_header[8..16] == header[16..24])
 }
 
-/// SQLite puts the log beside the target of a link.
 fn log_of(database: &Path) -> io::Result<PathBuf> {
+    companion(database, "-wal")
+}
+
+/// SQLite puts the log and its index beside the target of a link.
+fn companion(database: &Path, suffix: &str) -> io::Result<PathBuf> {
     let mut path = database.canonicalize()?.into_os_string();
-    path.push("-wal");
+    path.push(suffix);
     Ok(path.into())
 }
 

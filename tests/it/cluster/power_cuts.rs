@@ -2,6 +2,8 @@
 
 mod volume;
 
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -12,8 +14,8 @@ use support::event_log::user_events;
 use support::locks::{Api, voters};
 use support::recipes::{blocks, relocate};
 use support::{
-    Agent, Starting, all_alive, binary, disk, member, own_address, poll, poll_with_progress,
-    system, tools,
+    Agent, Lines, Process, Starting, all_alive, binary, disk, member, own_address, poll,
+    poll_with_progress, system, tools,
 };
 
 use volume::{Filesystem, Volume};
@@ -241,6 +243,14 @@ fn fail_fsync(
     writes
 }
 
+fn await_further_failures(rack: &Rack) {
+    let failures = || rack.agents[0].metric("rumord_store_failures_total", &[]);
+    let earlier = failures();
+    poll("further failures", || {
+        (rack.post_event().is_none() && failures() >= earlier + 2.0).then_some(())
+    });
+}
+
 /// Runs `check` twice: with the last writes still in the log, and with enough of them for a checkpoint.
 fn before_and_after_a_checkpoint(check: impl Fn(&mut Rack, usize)) {
     for count in [5, 400] {
@@ -252,13 +262,7 @@ fn before_and_after_a_checkpoint(check: impl Fn(&mut Rack, usize)) {
 #[ignore = "needs root and loop devices"]
 fn events_outlast_a_failed_fsync() {
     before_and_after_a_checkpoint(|rack, count| {
-        let writes = fail_fsync(rack, Rack::post_event, || {
-            poll("further failures", || {
-                let failures = rack.agents[0].metric("rumord_store_failures_total", &[]);
-                (rack.post_event().is_none() && failures >= 3.0).then_some(())
-            });
-        });
-
+        let writes = fail_fsync(rack, Rack::post_event, || await_further_failures(rack));
         rack.outlast_a_power_cut(writes, count, Rack::post_event);
     });
 }
@@ -371,6 +375,56 @@ fn events_outlast_a_failed_fsync_in_a_checkpoint() {
 #[ignore = "needs root and loop devices"]
 fn locks_outlast_a_failed_fsync_in_a_checkpoint() {
     outlast_a_failed_checkpoint("locks.db", Rack::acquire);
+}
+
+/// Starts a program that keeps a snapshot of the first agent's database open, as a backup does.
+fn start_reader(volume: &Volume) -> Process {
+    let [program, namespace] = volume.wrapper();
+    let mut command = Command::new(program);
+    command.args([&namespace, "sqlite3", &volume.path("n1/rumord.db")]);
+    let mut reader = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+
+    let input = reader.stdin.as_mut().unwrap();
+    writeln!(input, "BEGIN; SELECT 'reading' FROM node;").unwrap();
+    Lines::of(&mut reader.stdout).wait_for("the snapshot", |line| line == "reading");
+    reader
+}
+
+/// Makes a checkpoint fail that a reader limits, and that SQLite therefore does not sync. `meanwhile` runs
+/// on the recovered storage, while the reader is still connected.
+fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+
+    // The first reader delays the checkpoint until the storage is exhausted. The second one limits it.
+    let first = start_reader(&rack.volume);
+    let mut writes = rack.repeat(400, Rack::post_event);
+    let mut second = start_reader(&rack.volume);
+    writes.extend(rack.repeat(5, Rack::post_event));
+
+    let exhausted = rack.volume.exhaust_storage();
+    drop(first);
+    await_further_failures(&rack);
+    drop(exhausted);
+
+    meanwhile(&mut rack);
+    writes.extend(rack.repeat(5, Rack::post_event));
+    second.stdin = None;
+    assert!(second.wait_for_end().success());
+
+    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
+    assert!(!rack.volume.run("ls disk/n1").contains("damaged"));
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn events_outlast_a_failed_fsync_during_a_backup() {
+    outlast_a_failed_partial_checkpoint(|_| {});
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn events_outlast_a_failed_fsync_and_a_restart_during_a_backup() {
+    outlast_a_failed_partial_checkpoint(|rack| rack.restart(|_| {}));
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn connect(
         .create(true)
         .mode(0o600)
         .open(path)?;
-    wal::evict_database(path);
+    wal::forget_checkpoints(path);
     wal::rewrite(path)?;
 
     let mut connection = Connection::open(path)?;
