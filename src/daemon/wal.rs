@@ -12,11 +12,12 @@
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
+use rustix::io::Errno;
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The length at which a log is checkpointed. This is SQLite's default.
@@ -30,7 +31,7 @@ pub(super) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite
 }
 
 /// Copies a long log into `database`, without waiting for readers. After an error, the caller must stop
-/// writing until it has disconnected and called [`forget_checkpoints`].
+/// writing until it has disconnected and called [`prepare_recovery`].
 pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
     let is_due = match has_frames(database, CHECKPOINT_FRAMES) {
         Ok(is_due) => is_due,
@@ -49,12 +50,16 @@ pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rus
     outcome
 }
 
-/// Makes the next connection repeat the checkpoints of `database`, which may not have reached the disk. The
-/// log still has their pages. This process must not be connected, because it would lose its locks.
-pub(super) fn forget_checkpoints(database: &Path) {
+/// Prepares for a connection after writes that may not have reached the disk. That connection repeats the
+/// checkpoints, whose pages the log still has. This process must not be connected, because it would lose its
+/// locks.
+pub(super) fn prepare_recovery(database: &Path) {
     if !log_of(database).is_ok_and(|log| log.exists()) {
         return;
     }
+
+    // The next connection reports whatever makes this fail.
+    let _ = truncate_unreadable_end(database);
 
     // The index records a partial checkpoint without a sync, and lasts while another program is connected.
     // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
@@ -65,6 +70,37 @@ pub(super) fn forget_checkpoints(database: &Path) {
     if let Ok(file) = File::open(database) {
         evict(&file, 0, None);
     }
+}
+
+/// Ends the log before any unreadable last blocks, as a power cut would. Some versions of ext4 answer `EIO` for
+/// a failed append once it has left the cache, and SQLite would take the whole database for damaged.
+fn truncate_unreadable_end(database: &Path) -> io::Result<()> {
+    let path = log_of(database)?;
+    let mut log = File::options().read(true).write(true).open(&path)?;
+    if io::copy(&mut log, &mut io::sink()).is_ok() {
+        return Ok(());
+    }
+
+    // A disk that fails every read may come back with the whole log.
+    let metadata = log.metadata()?;
+    let block_bytes = metadata.blksize().clamp(512, CHUNK_BYTES as u64) as usize;
+    read_from_disk(database, 0, block_bytes)?;
+
+    let is_unreadable = |offset: &u64| {
+        read_from_disk(&path, *offset, block_bytes)
+            .is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))
+    };
+    let blocks = (0..metadata.len().div_ceil(block_bytes as u64)).map(|it| it * block_bytes as u64);
+    let Some(length) = blocks.rev().take_while(is_unreadable).last() else {
+        return Ok(());
+    };
+
+    log.set_len(length)?;
+    tracing::error!(
+        path = %path.display(), bytes = metadata.len() - length,
+        "dropped the unreadable end of the write-ahead log; check the disk"
+    );
+    Ok(())
 }
 
 /// Writes the log of `database` over itself, and syncs it. Nobody else may write to it meanwhile.
@@ -87,8 +123,8 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
     let mut offset = 0;
     while let length @ 1.. = file.read_at(&mut chunk, offset)? {
         let cached = &chunk[..length];
-        let is_on_disk =
-            is_space_short && read_from_disk(&path, offset).is_ok_and(|it| it == cached);
+        let is_on_disk = is_space_short
+            && read_from_disk(&path, offset, CHUNK_BYTES).is_ok_and(|it| it == cached);
         if !is_on_disk {
             evict(&file, offset, NonZeroU64::new(CHUNK_BYTES as u64));
             file.write_all_at(cached, offset)?;
@@ -140,22 +176,22 @@ fn evict(file: &File, offset: u64, length: Option<NonZeroU64>) {
 #[cfg(not(target_os = "linux"))]
 fn evict(_: &File, _: u64, _: Option<NonZeroU64>) {}
 
-/// Reads the chunk at `offset` without the page cache.
+/// Reads at most a chunk without the page cache. The range must be aligned to the filesystem's blocks.
 #[cfg(target_os = "linux")]
-fn read_from_disk(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
+fn read_from_disk(path: &Path, offset: u64, length: usize) -> io::Result<Vec<u8>> {
     use rustix::fs::{Mode, OFlags, open};
 
     let file = File::from(open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?);
     let mut buffer = vec![0; 2 * CHUNK_BYTES];
     let start = buffer.as_ptr().align_offset(CHUNK_BYTES);
-    let aligned = &mut buffer[start..][..CHUNK_BYTES];
+    let aligned = &mut buffer[start..][..length];
 
     let length = file.read_at(aligned, offset)?;
     Ok(aligned[..length].to_vec())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn read_from_disk(_: &Path, _: u64) -> io::Result<Vec<u8>> {
+fn read_from_disk(_: &Path, _: u64, _: usize) -> io::Result<Vec<u8>> {
     Err(io::ErrorKind::Unsupported.into())
 }
 

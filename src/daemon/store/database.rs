@@ -137,7 +137,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         reason,
     };
 
-    wal::forget_checkpoints(path);
+    wal::prepare_recovery(path);
     match header(path).map_err(|error| failed(error.to_string()))? {
         Header::Absent => return Ok(None),
         Header::Foreign => return Err(StoreError::Foreign { path: path.into() }),

@@ -151,6 +151,9 @@ impl Rack {
         earlier.extend(self.repeat(count, write));
         self.restart(Volume::cut_power);
         self.assert_kept(&earlier);
+
+        // The other members could hide a loss by sending the writes again.
+        assert!(!self.volume.run("ls disk/n1").contains("damaged"));
     }
 
     fn node_ids(&self) -> Vec<Value> {
@@ -291,35 +294,82 @@ fn locks_outlast_a_failed_fsync_and_a_restart() {
 }
 
 /// Kills the agents right after a failed write, and runs `meanwhile` on the recovered storage.
-fn outlast_another_connection(meanwhile: impl FnOnce(&Volume)) {
+fn outlast_a_crash(write: fn(&Rack) -> Option<Write>, meanwhile: impl FnOnce(&Volume)) {
     let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
-    let writes = fail_fsync(&rack, Rack::post_event, || rack.signal(Signal::KILL));
+    let writes = fail_fsync(&rack, write, || rack.signal(Signal::KILL));
     rack.restart(meanwhile);
 
-    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
+    rack.outlast_a_power_cut(writes, 5, write);
 }
 
 #[test]
 #[ignore = "needs root, loop devices and sqlite3"]
 fn events_outlast_a_failed_fsync_and_a_backup() {
-    outlast_another_connection(|volume| {
+    outlast_a_crash(Rack::post_event, |volume| {
         volume.run(r#"sqlite3 disk/n1/rumord.db "VACUUM INTO 'backup.db'""#);
     });
+}
+
+/// Runs the first agent with a `fault` of [`disk::faulty`] that stops its start, and returns its errors.
+fn fail_to_start(volume: &Volume, fault: &str) -> String {
+    let dir = disk::faulty();
+    volume.run(&format!(
+        "! LD_PRELOAD={} {fault} timeout 30 {} agent --name n1 --data-dir disk/n1 --bind {} --http off 2>&1",
+        dir.path("fsync.so"),
+        binary::path(),
+        own_address(),
+    ))
 }
 
 #[test]
 #[ignore = "needs root and loop devices"]
 fn events_outlast_a_failed_fsync_and_a_failed_rewrite_of_the_log() {
-    let dir = disk::faulty();
-    outlast_another_connection(|volume| {
-        let errors = volume.run(&format!(
-            "! LD_PRELOAD={} FAIL_LAST_REWRITE=1 timeout 30 {} agent --name n1 --data-dir disk/n1 \
-             --bind {} --http off 2>&1",
-            dir.path("fsync.so"),
-            binary::path(),
-            own_address(),
-        ));
+    outlast_a_crash(Rack::post_event, |volume| {
+        let errors = fail_to_start(volume, "FAIL_LAST_REWRITE=1");
         assert!(errors.contains("No space left"), "{errors}");
+    });
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn events_and_locks_outlast_a_failed_fsync_and_memory_pressure() {
+    for write in [Rack::post_event, Rack::acquire] {
+        outlast_a_crash(write, |volume| {
+            volume.run(
+                "for log in disk/n?/*-wal; do dd if=$log iflag=nocache count=0 status=none; done",
+            );
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn events_outlast_an_unreadable_end_of_the_log() {
+    let dir = disk::faulty();
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let writes = rack.repeat(5, Rack::post_event);
+
+    rack.environment = vec![
+        format!("LD_PRELOAD={}", dir.path("fsync.so")),
+        "FAIL_READS=n1/rumord.db-wal".into(),
+        format!("FAIL_READS_FROM={}", 2 << 20),
+    ];
+    rack.restart(|volume| drop(volume.run("truncate -s 3M disk/n1/rumord.db-wal")));
+
+    rack.environment.clear();
+    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_disk_that_fails_every_read_keeps_its_log() {
+    outlast_a_crash(Rack::post_event, |volume| {
+        let checksum = || volume.run("cksum disk/n1/rumord.db-wal");
+        let before = checksum();
+
+        let errors = fail_to_start(volume, "FAIL_READS=rumord.db");
+        assert!(errors.contains("Input/output error"), "{errors}");
+        assert_eq!(checksum(), before);
     });
 }
 
@@ -362,7 +412,6 @@ fn outlast_a_failed_checkpoint(database: &str, write: fn(&Rack) -> Option<Write>
     writes.extend((0..3).filter_map(|_| write(&rack)));
     rack.restart(|_| {});
     rack.outlast_a_power_cut(writes, 5, write);
-    assert!(!rack.volume.run("ls disk/n1").contains("damaged"));
 }
 
 #[test]
@@ -412,7 +461,6 @@ fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
     assert!(second.wait_for_end().success());
 
     rack.outlast_a_power_cut(writes, 5, Rack::post_event);
-    assert!(!rack.volume.run("ls disk/n1").contains("damaged"));
 }
 
 #[test]

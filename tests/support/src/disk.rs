@@ -1,10 +1,12 @@
-//! A disk whose `fsync` is slow, hangs, fails or does nothing on demand.
+//! A disk that is slow, hangs, fails or skips `fsync` on demand.
 
 use crate::{Agent, Dir, Starting, tools};
 
 /// A library for `LD_PRELOAD`. Besides the faults of [`faulty`], it has these variables:
 ///
 /// - `SKIP_FSYNC`: `fsync` does nothing.
+/// - `FAIL_READS=TEXT`: reading a file fails if its path contains `TEXT`. With `FAIL_READS_FROM=OFFSET`, the
+///   bytes before `OFFSET` stay readable.
 /// - `FAIL_LAST_REWRITE`: overwriting the end of a write-ahead log fails.
 /// - `STOP_AT_CHECKPOINT`: if `FILE.stop` exists, the process stops before its next write to `FILE`, and again
 ///   after the `fsync` that follows.
@@ -34,6 +36,20 @@ int fsync(int fd) {
     return result;
 }
 int fdatasync(int fd) { return fsync(fd); }
+static int is_unreadable(int fd, off_t offset, size_t count) {
+    const char *name = getenv("FAIL_READS"), *from = getenv("FAIL_READS_FROM");
+    off_t first = from ? atol(from) : 0;
+    struct stat file;
+    return name && is_named(fd, name) && offset + count > first && !fstat(fd, &file) && file.st_size > first;
+}
+ssize_t pread64(int fd, void *bytes, size_t count, off_t offset) {
+    if (is_unreadable(fd, offset, count)) return errno = EIO, -1;
+    return syscall(SYS_pread64, fd, bytes, count, offset);
+}
+ssize_t read(int fd, void *bytes, size_t count) {
+    if (getenv("FAIL_READS") && is_unreadable(fd, lseek(fd, 0, SEEK_CUR), count)) return errno = EIO, -1;
+    return syscall(SYS_read, fd, bytes, count);
+}
 ssize_t pwrite64(int fd, const void *bytes, size_t count, off_t offset) {
     struct stat file;
     if (getenv("FAIL_LAST_REWRITE") && is_named(fd, "-wal") && !fstat(fd, &file) && offset + count == file.st_size)

@@ -211,7 +211,7 @@ fn connect(
         .create(true)
         .mode(0o600)
         .open(path)?;
-    wal::forget_checkpoints(path);
+    wal::prepare_recovery(path);
     wal::rewrite(path)?;
 
     let mut connection = Connection::open(path)?;

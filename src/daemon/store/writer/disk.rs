@@ -159,7 +159,7 @@ impl Writer {
     fn disconnect(&mut self) {
         self.connection = None;
         if let Medium::File(path) = &self.medium {
-            wal::forget_checkpoints(path);
+            wal::prepare_recovery(path);
         }
     }
 
