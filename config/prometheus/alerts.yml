@@ -228,7 +228,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has discarded a damaged file"
-          description: "It has lost its stored events and pending deliveries, or its persistent services and tags."
+          description: "It may have lost stored events and pending deliveries, or its persistent services and tags."
           runbook: "`rumord doctor` says what was lost. Check the disk, and remove the damaged file to end this alert."
 
       - alert: RumordJoinCommandFailing

@@ -559,7 +559,7 @@ tests:
           - exp_labels: {severity: warning, job: rumord, instance: a}
             exp_annotations:
               summary: "a has discarded a damaged file"
-              description: "It has lost its stored events and pending deliveries, or its persistent services and tags."
+              description: "It may have lost stored events and pending deliveries, or its persistent services and tags."
               runbook: "`rumord doctor` says what was lost. Check the disk, and remove the damaged file to end this alert."
 
   - name: a failing join command

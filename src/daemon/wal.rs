@@ -14,10 +14,14 @@ use std::io;
 use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
+use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
+
+use super::mutex::locked;
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The length at which a log is checkpointed. This is SQLite's default.
@@ -50,56 +54,86 @@ pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rus
     outcome
 }
 
+/// Keeps [`prepare_recovery`] waiting. A connection other than a store's own needs this, because closing any
+/// descriptor of a file releases all of the process's locks on it.
+pub(super) fn delay_recovery() -> MutexGuard<'static, ()> {
+    static RECOVERY: Mutex<()> = Mutex::new(());
+    locked(&RECOVERY)
+}
+
 /// Prepares for a connection after writes that may not have reached the disk. That connection repeats the
-/// checkpoints, whose pages the log still has. This process must not be connected, because it would lose its
-/// locks.
-pub(super) fn prepare_recovery(database: &Path) {
+/// checkpoints, whose pages the log still has. The store must not be connected, because it would lose its locks.
+///
+/// Returns whether the log has lost an unreadable end.
+pub(super) fn prepare_recovery(database: &Path) -> bool {
     if !log_of(database).is_ok_and(|log| log.exists()) {
-        return;
+        return false;
     }
+    let _turn = delay_recovery();
 
+    let unreadable_end = find_unreadable_end(database).unwrap_or(None);
     // The next connection reports whatever makes this fail.
-    let _ = truncate_unreadable_end(database);
-
-    // The index records a partial checkpoint without a sync, and lasts while another program is connected.
-    // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
-    let _ = companion(database, "-shm")
-        .and_then(|index| File::options().write(true).open(index))
-        .and_then(|index| index.write_all_at(&[0; INDEX_HEADER_BYTES], 0));
-
+    let is_reset = reset_log(database, unreadable_end).is_ok();
     if let Ok(file) = File::open(database) {
         evict(&file, 0, None);
     }
+
+    let is_truncated = is_reset && unreadable_end.is_some();
+    if is_truncated {
+        tracing::error!(
+            database = %database.display(),
+            "dropped the unreadable end of the write-ahead log; check the disk"
+        );
+    }
+    is_truncated
 }
 
-/// Ends the log before any unreadable last blocks, as a power cut would. Some versions of ext4 answer `EIO` for
-/// a failed append once it has left the cache, and SQLite would take the whole database for damaged.
-fn truncate_unreadable_end(database: &Path) -> io::Result<()> {
+/// The offset from which the log is unreadable up to its end. Some versions of ext4 answer `EIO` for a failed
+/// append once it has left the cache, and SQLite would take the whole database for damaged.
+fn find_unreadable_end(database: &Path) -> io::Result<Option<u64>> {
     let path = log_of(database)?;
-    let mut log = File::options().read(true).write(true).open(&path)?;
+    let mut log = File::open(&path)?;
     if io::copy(&mut log, &mut io::sink()).is_ok() {
-        return Ok(());
+        return Ok(None);
     }
 
     // A disk that fails every read may come back with the whole log.
     let metadata = log.metadata()?;
-    let block_bytes = metadata.blksize().clamp(512, CHUNK_BYTES as u64) as usize;
-    read_from_disk(database, 0, block_bytes)?;
+    let block_bytes = metadata.blksize().clamp(512, CHUNK_BYTES as u64);
+    read_from_disk(database, 0, block_bytes as usize)?;
 
     let is_unreadable = |offset: &u64| {
-        read_from_disk(&path, *offset, block_bytes)
+        read_from_disk(&path, *offset, block_bytes as usize)
             .is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))
     };
-    let blocks = (0..metadata.len().div_ceil(block_bytes as u64)).map(|it| it * block_bytes as u64);
-    let Some(length) = blocks.rev().take_while(is_unreadable).last() else {
-        return Ok(());
+    let offsets = (0..metadata.len().div_ceil(block_bytes)).map(|block| block * block_bytes);
+    Ok(offsets.rev().take_while(is_unreadable).last())
+}
+
+/// Invalidates the log's index, and truncates the log to any given `length`. Fails without a change while
+/// another program is writing or checkpointing.
+fn reset_log(database: &Path, length: Option<u64>) -> io::Result<()> {
+    // SQLite's writers lock the index exclusively, and a last connection that closes locks the database.
+    let open_locked = |path: &Path| -> io::Result<File> {
+        let file = File::options().read(true).write(true).open(path)?;
+        fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;
+        Ok(file)
+    };
+    let _database_lock = open_locked(database)?;
+    let index = match open_locked(&companion(database, "-shm")?) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        opened => Some(opened?),
     };
 
-    log.set_len(length)?;
-    tracing::error!(
-        path = %path.display(), bytes = metadata.len() - length,
-        "dropped the unreadable end of the write-ahead log; check the disk"
-    );
+    // The index records a partial checkpoint without a sync, and lasts while another program is connected.
+    // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
+    if let Some(index) = &index {
+        index.write_all_at(&[0; INDEX_HEADER_BYTES], 0)?;
+    }
+    if let Some(length) = length {
+        let log = File::options().write(true).open(log_of(database)?)?;
+        log.set_len(length)?;
+    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Lists the damaged files that the agent has moved aside.
+//! Lists the damaged files that the agent has moved aside or truncated.
 //!
 //! The files themselves are the record. The problem therefore outlasts a restart, and an operator ends it by
 //! removing them.
@@ -13,11 +13,15 @@ use crate::api::{Finding, FindingKind};
 const LISTED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The files that can be discarded, each with what is lost then.
-const LOSSES: [(&str, &str); 2] = [
+const LOSSES: [(&str, &str); 3] = [
     (
         "rumord.db",
         "its stored events, idempotency keys and pending deliveries were lost, and at a start also the \
          node's id and saved members",
+    ),
+    (
+        "rumord.db-wal",
+        "its unreadable end was lost, which held a failed write or the last stored events",
     ),
     (
         "services.json",

@@ -137,7 +137,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         reason,
     };
 
-    wal::prepare_recovery(path);
+    prepare_recovery(path);
     match header(path).map_err(|error| failed(error.to_string()))? {
         Header::Absent => return Ok(None),
         Header::Foreign => return Err(StoreError::Foreign { path: path.into() }),
@@ -171,6 +171,14 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
          events"
     );
     Ok(None)
+}
+
+/// Calls [`wal::prepare_recovery`], and records any loss for the operator.
+pub(super) fn prepare_recovery(path: &Path) {
+    if wal::prepare_recovery(path) {
+        // The loss has been logged.
+        let _ = files::record_damaged_wal(path);
+    }
 }
 
 pub(super) fn check_schema(path: &Path, found: u32) -> Result<(), StoreError> {

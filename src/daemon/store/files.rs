@@ -54,6 +54,12 @@ pub(super) fn move_aside(path: &Path) -> io::Result<PathBuf> {
     Ok(moved)
 }
 
+/// Creates an empty file whose name records that the WAL has lost its end.
+pub(super) fn record_damaged_wal(path: &Path) -> io::Result<()> {
+    let [_, wal, _] = all(path);
+    fs::write(unused_name(&wal, "damaged"), "")
+}
+
 /// Renames a WAL that an earlier database left at `path`. SQLite cannot tell which database a WAL
 /// belongs to, and would corrupt the next one with it. The WAL is kept because it holds the last
 /// commits of a database that may only have been moved.

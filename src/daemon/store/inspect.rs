@@ -13,6 +13,7 @@ use super::files::with_suffix;
 use super::generation::next_generation;
 use super::lock::LOCK_FILE;
 use super::{SqliteStore, StoreError, check_cluster, event_rows, rows};
+use crate::daemon::wal;
 
 impl SqliteStore {
     /// Fails if this process could not write to `dir`. Its lock must be free, unless `is_own`.
@@ -40,6 +41,7 @@ impl SqliteStore {
 
     /// Whether the database in `dir` can be read, and lists no other member.
     pub(in crate::daemon) fn knows_no_member(dir: &Path) -> bool {
+        let _turn = wal::delay_recovery();
         let members = connect(&dir.join(database::FILE)).and_then(|connection| {
             let (.., seen) = rows::read_node(&connection)?;
             rows::read_members(&connection, seen)
@@ -55,6 +57,7 @@ impl SqliteStore {
         now_unix_seconds: u64,
     ) -> Result<(), StoreError> {
         let path = dir.join(database::FILE);
+        let _turn = wal::delay_recovery();
         let Ok(connection) = connect(&path) else {
             return Ok(());
         };

@@ -153,7 +153,7 @@ impl Rack {
         self.assert_kept(&earlier);
 
         // The other members could hide a loss by sending the writes again.
-        assert!(!self.volume.run("ls disk/n1").contains("damaged"));
+        assert!(!self.volume.run("ls disk/n1").contains(".db.damaged"));
     }
 
     fn node_ids(&self) -> Vec<Value> {
@@ -356,6 +356,9 @@ fn events_outlast_an_unreadable_end_of_the_log() {
     ];
     rack.restart(|volume| drop(volume.run("truncate -s 3M disk/n1/rumord.db-wal")));
 
+    let problems = rack.agents[0].json("/v1/problems").to_string();
+    assert!(problems.contains("rumord.db-wal.damaged-"), "{problems}");
+
     rack.environment.clear();
     rack.outlast_a_power_cut(writes, 5, Rack::post_event);
 }
@@ -426,17 +429,22 @@ fn locks_outlast_a_failed_fsync_in_a_checkpoint() {
     outlast_a_failed_checkpoint("locks.db", Rack::acquire);
 }
 
-/// Starts a program that keeps a snapshot of the first agent's database open, as a backup does.
-fn start_reader(volume: &Volume) -> Process {
-    let [program, namespace] = volume.wrapper();
+/// Connects another program to the first agent's database, and leaves it connected after the `statements`.
+fn start_sqlite(rack: &Rack, statements: &str) -> Process {
+    let [program, namespace] = rack.volume.wrapper();
     let mut command = Command::new(program);
-    command.args([&namespace, "sqlite3", &volume.path("n1/rumord.db")]);
-    let mut reader = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    command.args([&namespace, "env"]).args(&rack.environment);
+    command.args(["sqlite3", "-bail", &rack.volume.path("n1/rumord.db")]);
+    let mut sqlite = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
 
-    let input = reader.stdin.as_mut().unwrap();
-    writeln!(input, "BEGIN; SELECT 'reading' FROM node;").unwrap();
-    Lines::of(&mut reader.stdout).wait_for("the snapshot", |line| line == "reading");
-    reader
+    let input = sqlite.stdin.as_mut().unwrap();
+    writeln!(
+        input,
+        ".timeout 30000\n{statements} SELECT 'done' FROM node;"
+    )
+    .unwrap();
+    Lines::of(&mut sqlite.stdout).wait_for("the statements", |line| line == "done");
+    sqlite
 }
 
 /// Makes a checkpoint fail that a reader limits, and that SQLite therefore does not sync. `meanwhile` runs
@@ -445,9 +453,9 @@ fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
     let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
 
     // The first reader delays the checkpoint until the storage is exhausted. The second one limits it.
-    let first = start_reader(&rack.volume);
+    let first = start_sqlite(&rack, "BEGIN;");
     let mut writes = rack.repeat(400, Rack::post_event);
-    let mut second = start_reader(&rack.volume);
+    let mut second = start_sqlite(&rack, "BEGIN;");
     writes.extend(rack.repeat(5, Rack::post_event));
 
     let exhausted = rack.volume.exhaust_storage();
@@ -473,6 +481,54 @@ fn events_outlast_a_failed_fsync_during_a_backup() {
 #[ignore = "needs root, loop devices and sqlite3"]
 fn events_outlast_a_failed_fsync_and_a_restart_during_a_backup() {
     outlast_a_failed_partial_checkpoint(|rack| rack.restart(|_| {}));
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn a_start_does_not_disturb_the_checkpoint_of_a_closing_backup() {
+    let dir = disk::faulty();
+    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
+    let mut rack = Rack::new(
+        Filesystem::Ext4,
+        vec![preload, "STOP_AT_CHECKPOINT=1".into()],
+    );
+    let writes = rack.repeat(30, Rack::post_event);
+    let mut backup = start_sqlite(&rack, "");
+
+    rack.restart(|volume| {
+        volume.run("touch disk/n1/rumord.db.stop");
+        backup.stdin = None;
+        poll("the checkpoint", || {
+            system::is_stopped(backup.id()).then_some(())
+        });
+
+        let errors = fail_to_start(volume, "");
+        assert!(errors.contains("database is locked"), "{errors}");
+
+        poll("the end of the backup", || {
+            backup.signal(Signal::CONT);
+            backup.try_wait().unwrap()
+        });
+    });
+    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn a_failed_write_does_not_disturb_another_writer() {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let writes = rack.repeat(30, Rack::post_event);
+
+    let mut writer = start_sqlite(&rack, "BEGIN IMMEDIATE;");
+    await_further_failures(&rack);
+    let count = rack
+        .volume
+        .run("sqlite3 disk/n1/rumord.db 'SELECT count(*) FROM user_event'");
+    assert_eq!(count.trim(), "30");
+
+    writer.stdin = None;
+    assert!(writer.wait_for_end().success());
+    rack.outlast_a_power_cut(writes, 5, Rack::post_event);
 }
 
 #[test]

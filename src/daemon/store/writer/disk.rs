@@ -159,7 +159,7 @@ impl Writer {
     fn disconnect(&mut self) {
         self.connection = None;
         if let Medium::File(path) = &self.medium {
-            wal::prepare_recovery(path);
+            database::prepare_recovery(path);
         }
     }
 
