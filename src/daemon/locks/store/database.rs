@@ -211,6 +211,7 @@ fn connect(
         .create(true)
         .mode(0o600)
         .open(path)?;
+    // The watermark detects any commits that are lost with an unreadable end of the log.
     wal::prepare_recovery(path);
     wal::rewrite(path)?;
 
