@@ -14,7 +14,7 @@ use support::event_log::user_events;
 use support::locks::{Api, voters};
 use support::recipes::{blocks, relocate};
 use support::{
-    Agent, Lines, Process, Starting, all_alive, binary, disk, member, own_address, poll,
+    Agent, Dir, Lines, Process, Starting, all_alive, binary, disk, member, own_address, poll,
     poll_with_progress, system, tools,
 };
 
@@ -376,6 +376,15 @@ fn a_disk_that_fails_every_read_keeps_its_log() {
     });
 }
 
+/// A rack with the fault `STOP_AT_CHECKPOINT`. `dir` comes from [`disk::faulty`].
+fn rack_with_checkpoint_stops(dir: &Dir) -> Rack {
+    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
+    Rack::new(
+        Filesystem::Ext4,
+        vec![preload, "STOP_AT_CHECKPOINT=1".into()],
+    )
+}
+
 /// Exhausts the storage between the two stops of the first agent, which enclose one checkpoint.
 fn fail_checkpoint(rack: &Rack) {
     let agent = &rack.agents[0];
@@ -398,11 +407,7 @@ fn fail_checkpoint(rack: &Rack) {
 
 fn outlast_a_failed_checkpoint(database: &str, write: fn(&Rack) -> Option<Write>) {
     let dir = disk::faulty();
-    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
-    let mut rack = Rack::new(
-        Filesystem::Ext4,
-        vec![preload, "STOP_AT_CHECKPOINT=1".into()],
-    );
+    let mut rack = rack_with_checkpoint_stops(&dir);
     rack.volume.run(&format!("touch disk/n1/{database}.stop"));
 
     let mut writes = thread::scope(|scope| {
@@ -447,6 +452,11 @@ fn start_sqlite(rack: &Rack, statements: &str) -> Process {
     sqlite
 }
 
+fn finish_sqlite(mut sqlite: Process) {
+    sqlite.stdin = None;
+    assert!(sqlite.wait_for_end().success());
+}
+
 /// Makes a checkpoint fail that a reader limits, and that SQLite therefore does not sync. `meanwhile` runs
 /// on the recovered storage, while the reader is still connected.
 fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
@@ -455,7 +465,7 @@ fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
     // The first reader delays the checkpoint until the storage is exhausted. The second one limits it.
     let first = start_sqlite(&rack, "BEGIN;");
     let mut writes = rack.repeat(400, Rack::post_event);
-    let mut second = start_sqlite(&rack, "BEGIN;");
+    let second = start_sqlite(&rack, "BEGIN;");
     writes.extend(rack.repeat(5, Rack::post_event));
 
     let exhausted = rack.volume.exhaust_storage();
@@ -465,8 +475,7 @@ fn outlast_a_failed_partial_checkpoint(meanwhile: impl FnOnce(&mut Rack)) {
 
     meanwhile(&mut rack);
     writes.extend(rack.repeat(5, Rack::post_event));
-    second.stdin = None;
-    assert!(second.wait_for_end().success());
+    finish_sqlite(second);
 
     rack.outlast_a_power_cut(writes, 5, Rack::post_event);
 }
@@ -487,11 +496,7 @@ fn events_outlast_a_failed_fsync_and_a_restart_during_a_backup() {
 #[ignore = "needs root, loop devices and sqlite3"]
 fn a_start_does_not_disturb_the_checkpoint_of_a_closing_backup() {
     let dir = disk::faulty();
-    let preload = format!("LD_PRELOAD={}", dir.path("fsync.so"));
-    let mut rack = Rack::new(
-        Filesystem::Ext4,
-        vec![preload, "STOP_AT_CHECKPOINT=1".into()],
-    );
+    let mut rack = rack_with_checkpoint_stops(&dir);
     let writes = rack.repeat(30, Rack::post_event);
     let mut backup = start_sqlite(&rack, "");
 
@@ -519,15 +524,14 @@ fn a_failed_write_does_not_disturb_another_writer() {
     let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
     let writes = rack.repeat(30, Rack::post_event);
 
-    let mut writer = start_sqlite(&rack, "BEGIN IMMEDIATE;");
+    let writer = start_sqlite(&rack, "BEGIN IMMEDIATE;");
     await_further_failures(&rack);
     let count = rack
         .volume
         .run("sqlite3 disk/n1/rumord.db 'SELECT count(*) FROM user_event'");
     assert_eq!(count.trim(), "30");
 
-    writer.stdin = None;
-    assert!(writer.wait_for_end().success());
+    finish_sqlite(writer);
     rack.outlast_a_power_cut(writes, 5, Rack::post_event);
 }
 
