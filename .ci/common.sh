@@ -10,7 +10,7 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # The commits that the compatibility promises refer to, by version.
 declare -A releases=(
     [0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2 [0.5]=8357ec18 [0.6]=254489b1
-    [0.7]=c902e77f
+    [0.7]=c902e77f [0.8]=54363947
 )
 mapfile -t versions < <(printf '%s\n' "${!releases[@]}" | sort --version-sort)
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)

@@ -15,11 +15,12 @@ pub enum Release {
     V0_5,
     V0_6,
     V0_7,
+    V0_8,
 }
 
 impl Release {
     /// All releases, oldest first.
-    pub const ALL: [Release; 7] = [
+    pub const ALL: [Release; 8] = [
         Release::V0_1,
         Release::V0_2,
         Release::V0_3,
@@ -27,6 +28,7 @@ impl Release {
         Release::V0_5,
         Release::V0_6,
         Release::V0_7,
+        Release::V0_8,
     ];
 
     /// The predecessor of this version.
@@ -72,6 +74,7 @@ impl Release {
             Release::V0_5 => "8357ec18",
             Release::V0_6 => "254489b1",
             Release::V0_7 => "c902e77f",
+            Release::V0_8 => "54363947",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }
