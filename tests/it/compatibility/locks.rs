@@ -42,6 +42,12 @@ fn a_rolling_upgrade_from_0_7_and_a_rollback_lose_no_lock() {
     upgrade_and_roll_back(Release::V0_7);
 }
 
+#[test]
+#[ignore = "needs released binaries"]
+fn a_rolling_upgrade_from_0_8_and_a_rollback_lose_no_lock() {
+    upgrade_and_roll_back(Release::V0_8);
+}
+
 fn upgrade_and_roll_back(release: Release) {
     let released = release.program();
     let cluster = Cluster::new(&[]).voters(3);

@@ -1,5 +1,6 @@
 //! Opens the data directories that released agents left behind after a crash.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,6 +10,7 @@ use rumord::protocol::Peers;
 use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::http::JSON;
+use support::problems::{await_absence, await_problem};
 use support::{Agent, Dir, Starting, member, poll, tools};
 
 use super::{Release, get_json};
@@ -331,6 +333,46 @@ fn a_linked_import_keeps_its_services_and_script_checks() {
         assert_contains(&get_json(&agent, "/v1/agent/services"), &before, "services");
         poll("the script check", || {
             (get_json(&agent, "/v1/agent/checks")["disk"]["Status"] == "passing").then_some(())
+        });
+    }
+}
+
+#[test]
+fn the_hashes_of_an_import_tell_changed_options_from_unchanged_ones() {
+    for release in Release::V0_8.and_later() {
+        let dir = copy(release);
+        let settings = fs::read_to_string(release.fixture("linked.toml")).unwrap();
+        let settings = settings.replace("FIXTURE", &dir.path("copy"));
+        let file = dir.write("linked.toml", &settings);
+
+        let options = fs::read_to_string(release.fixture("consul.d/agent.hcl")).unwrap();
+        dir.write("copy/consul.d/agent.hcl", &options.replace('7', "8"));
+        let agent = start_as("n11", &dir, &[], &["--config", &file, "--dns", "off"]);
+        await_problem(&agent, "import-outdated", "import");
+
+        dir.write("copy/consul.d/agent.hcl", &options);
+        await_absence(&[agent], "import-outdated");
+    }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn damage_marks_are_still_listed() {
+    let titles = |problems: &Value| {
+        let all = problems["problems"].as_array().unwrap().iter();
+        let discarded = all.filter(|problem| problem["kind"] == "data-discarded");
+        BTreeSet::from_iter(discarded.map(|problem| problem["title"].to_string()))
+    };
+
+    for release in Release::V0_8.and_later() {
+        let before = titles(&recorded(release, "n13-problems.json"));
+        assert_eq!(before.len(), 2);
+
+        let dir = copy(release);
+        let clock = clock_after_recording(release);
+        let agent = start_as("n13", &dir, &tools::with_fake_clock(&clock), &[]);
+        poll("the problems", || {
+            (titles(&get_json(&agent, "/v1/problems")) == before).then_some(())
         });
     }
 }
