@@ -80,8 +80,6 @@ pub use snapshot::instances::DiscoveredInstance;
 pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
-#[cfg(any(feature = "status", feature = "follower"))]
-pub(crate) use snapshot::tier::Tier;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
@@ -91,6 +89,11 @@ pub(crate) use snapshot::{
     loopback::LOOPBACK_REMEDY,
     outages::Loss,
     row_history::RowCursor,
+};
+#[cfg(any(feature = "status", feature = "follower"))]
+pub(crate) use snapshot::{
+    doubts::Doubt,
+    tier::{MemberState, Tier},
 };
 #[cfg(feature = "follower")]
 pub(crate) use snapshot::{

@@ -49,8 +49,8 @@ shared_with_followers! {
         /// Whether discovery sends traffic to the instance, judging by its health and ignoring `doubt`.
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
-        /// value is `unreachable` if this node has lost its member together with most of the cluster, or
-        /// `leaving` if its member is this node during its leave, or a peer that leaves with it.
+        /// value is `unreachable` if this node has lost its member together with most of the cluster and
+        /// no connection has ruled it out, or `leaving` if its member is this node during its leave, or a peer that leaves with it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         pub(crate) doubt: Option<Cow<'static, str>>,
@@ -114,4 +114,7 @@ impl CheckState<'_> {
 impl ServiceInstance<'_> {
     /// The `doubt` of an instance that its agent's own leave has withdrawn.
     pub(crate) const LEAVING: &'static str = "leaving";
+    /// The `doubt` of an instance whose member is missing, like most of the cluster.
+    #[cfg(feature = "status")]
+    pub(crate) const UNREACHABLE: &'static str = "unreachable";
 }

@@ -1,6 +1,8 @@
 //! `GET /v1/members`: the member table.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,7 @@ shared_with_followers! {
         /// This node's name.
         pub(crate) local: Cow<'a, str>,
         /// Increases with every change to a name, address, status, generation, incarnation, tag,
-        /// service or maintenance window, and to `in_doubt`.
+        /// service or maintenance window, and to `in_doubt` and `unreachable_addresses`.
         pub(crate) index: u64,
         /// A hash of the table. Nodes with the same table have the same fingerprint.
         #[schema(pattern = "^[0-9a-f]{16}$")]
@@ -27,10 +29,16 @@ shared_with_followers! {
         /// is reconnecting.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub(crate) incomplete: bool,
-        /// The members that this node has lost together with most of its cluster, ignoring the filter.
+        /// The members that this node has lost together with most of its cluster and that may still be
+        /// running, ignoring the filter.
         /// Lookups offer their instances if a service has no others. Present only if there are any.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub(crate) in_doubt: Vec<String>,
+        /// For each member in doubt, the IP addresses of its instances that accept no connection. Lookups leave
+        /// those instances out. Present only if there are any.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        #[schema(value_type = BTreeMap<String, Vec<String>>)]
+        pub(crate) unreachable_addresses: BTreeMap<String, BTreeSet<IpAddr>>,
         pub(crate) members: Vec<Member<'a>>,
     }
 

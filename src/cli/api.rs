@@ -40,6 +40,11 @@ impl Instance {
         }
     }
 
+    /// Whether it counts as failed, but lookups offer it for lack of others.
+    pub(super) fn is_last_resort(&self) -> bool {
+        !self.routable && self.doubt.as_deref() == Some(Self::UNREACHABLE)
+    }
+
     /// The reason as people read it.
     pub(super) fn brief_reason(&self) -> String {
         reason::brief(&self.reason, &self.id)

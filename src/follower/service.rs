@@ -163,12 +163,8 @@ impl Poller {
 
 fn observe(listing: api::ServiceInstances<'_>) -> Result<Observation, String> {
     let coverage = coverage(&listing)?;
-    let has_doubts = listing
-        .instances
-        .iter()
-        .any(|listed| listed.doubt.is_some());
     let usable = listing.instances.into_iter().filter_map(|listed| {
-        let tier = tier(&listed, has_doubts)?;
+        let tier = tier(&listed)?;
         Some(candidate(listed, tier))
     });
     Ok(Observation {
@@ -200,7 +196,7 @@ fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
     known.map(Coverage::Only)
 }
 
-fn tier(listed: &api::ServiceInstance<'_>, has_doubts: bool) -> Option<Tier> {
+fn tier(listed: &api::ServiceInstance<'_>) -> Option<Tier> {
     let is_hidden = listed
         .details
         .as_ref()
@@ -208,8 +204,7 @@ fn tier(listed: &api::ServiceInstance<'_>, has_doubts: bool) -> Option<Tier> {
     match listed.doubt.as_deref() {
         Some(api::ServiceInstance::LEAVING) => Some(Tier::Withdrawn),
         Some(_) => Some(Tier::InDoubt),
-        // The agent is older than 0.8.0, or its `doubt_timeout` has passed.
-        None if is_hidden && !has_doubts => Some(Tier::InDoubt),
+        None if is_hidden => Some(Tier::Hidden),
         None if listed.routable => Some(Tier::Confirmed),
         // Only a suspicion keeps a healthy instance from being routable.
         None => (health(&listed.health) != Health::Critical).then_some(Tier::Suspect),

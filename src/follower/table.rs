@@ -1,6 +1,6 @@
 //! The member table as reported by an agent.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -8,7 +8,9 @@ use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Site, Status, Tags};
-use crate::node::{Candidate, DiscoveredInstance, Provider, Selection, Tier, serving};
+use crate::node::{
+    Candidate, DiscoveredInstance, Doubt, MemberState, Provider, Selection, serving,
+};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,6 +62,16 @@ impl FollowedMember {
     pub fn service_set(&self) -> ServiceSet {
         ServiceSet::decode(&self.tags, &self.services)
     }
+
+    /// The member's state if the agent has no doubts.
+    fn state(&self) -> MemberState<'_> {
+        MemberState {
+            status: self.status,
+            in_maintenance: self.in_maintenance,
+            doubt: None,
+            is_hidden: false,
+        }
+    }
 }
 
 impl View {
@@ -107,13 +119,13 @@ impl View {
     /// selection starts from the zone of this view's agent.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        selection.choose(self.candidates(selection, |_| false))
+        selection.choose(self.candidates(selection, FollowedMember::state))
     }
 
-    fn candidates(
-        &self,
+    fn candidates<'a>(
+        &'a self,
         selection: &Selection,
-        is_in_doubt: impl Fn(&FollowedMember) -> bool,
+        state: impl Fn(&'a FollowedMember) -> MemberState<'a>,
     ) -> Vec<Candidate> {
         let agent = self
             .agent
@@ -125,7 +137,7 @@ impl View {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                tier: Tier::of(member.status, member.in_maintenance, is_in_doubt(member))?,
+                state: state(member),
                 tags: &member.tags,
                 serving: move |name: &str| serving(&member.service_set(), name),
             })
@@ -139,21 +151,24 @@ impl View {
 pub(super) struct Table {
     pub(super) view: Arc<View>,
     #[cfg_attr(not(feature = "tower"), expect(dead_code))]
-    in_doubt: BTreeSet<String>,
+    doubts: BTreeMap<String, Doubt>,
 }
 
 #[cfg(feature = "tower")]
 impl Table {
     /// The instances that should receive traffic, which may be in doubt.
-    pub(super) fn offered(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        // An isolated agent holds nobody in doubt if it is older than 0.8.0, or after its `doubt_timeout`.
-        let doubts_all_peers = self.in_doubt.is_empty() && self.view.is_of_an_isolated_agent();
-        let is_peer = |member: &FollowedMember| self.view.agent.as_ref() != Some(&member.name);
-        let is_in_doubt = |member: &FollowedMember| match doubts_all_peers {
-            true => member.isolated_verdict || (member.status.is_active() && is_peer(member)),
-            false => self.in_doubt.contains(member.name.as_str()),
+    pub(super) fn offered<'a>(&'a self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        let is_isolated = self.view.is_of_an_isolated_agent();
+        let state = |member: &'a FollowedMember| {
+            let is_peer = self.view.agent.as_ref() != Some(&member.name);
+            let awaits_verdict = is_isolated && is_peer && member.status.is_active();
+            MemberState {
+                doubt: self.doubts.get(member.name.as_str()),
+                is_hidden: member.isolated_verdict || awaits_verdict,
+                ..member.state()
+            }
         };
-        selection.choose(self.view.candidates(selection, is_in_doubt))
+        selection.choose(self.view.candidates(selection, state))
     }
 }
 
@@ -165,8 +180,16 @@ pub(super) fn read(body: &[u8], source: &str) -> Result<Table, AgentError> {
         return Err(AgentError::Incomplete);
     }
 
+    let doubts = received.in_doubt.drain(..).map(|member| {
+        let unreachable = received.unreachable_addresses.remove(&member);
+        let doubt = Doubt {
+            unreachable: unreachable.unwrap_or_default(),
+            ..Doubt::default()
+        };
+        (member, doubt)
+    });
     Ok(Table {
-        in_doubt: received.in_doubt.drain(..).collect(),
+        doubts: doubts.collect(),
         view: view(received, source).map_err(AgentError::Table)?.into(),
     })
 }

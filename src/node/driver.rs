@@ -8,7 +8,7 @@
 //! | [`Core`] | The protocol core, and its output until the next flush |
 //! | [`Transport`] | The sockets and connections; encryption, checksums and the rate limit |
 //! | [`EventPipeline`] | Events on their way between the core, the store and the log |
-//! | [`Publisher`] | Snapshots |
+//! | [`Publisher`] | Snapshots, and the checks of missing members' addresses |
 //! | [`Joins`] | Lookups of join addresses, and their last outcomes |
 //! | [`QueryRouter`], [`Waiters`] | The callers that await results |
 //!
@@ -86,7 +86,7 @@ enum Wake {
     Lookup(Lookup),
     Store(StoreInput),
     QueryAnswer(Answer),
-    /// Datagrams, traffic reports or timers, which every iteration handles.
+    /// Datagrams, traffic reports, address checks or timers, which every iteration handles.
     Other,
 }
 
@@ -305,6 +305,7 @@ impl Driver {
             Some(input) = self.events.next_input() => Wake::Store(input),
             Some(answer) = self.queries.next_answer() => Wake::QueryAnswer(answer),
             () = self.traffic.has_failure() => Wake::Other,
+            () = self.publisher.await_evidence() => Wake::Other,
             () = sleep => Wake::Other,
         }
     }

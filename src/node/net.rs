@@ -2,6 +2,7 @@
 
 pub(super) mod accept_errors;
 pub(super) mod address;
+pub(super) mod address_checks;
 pub(super) mod advertise;
 pub(super) mod channels;
 pub(super) mod checksums;

@@ -466,16 +466,6 @@ impl Node {
             .filter_map(|it| self.cx.name_of(it))
     }
 
-    /// Whether the process of `member` has exited, which explains its silence.
-    #[cfg(feature = "runtime")]
-    pub(crate) fn is_exit_known(&self, member: NameHash) -> bool {
-        self.cx.has_exited(member)
-            || self
-                .subsystems
-                .membership
-                .is_refused_after_exit(&self.cx, member)
-    }
-
     #[cfg(feature = "runtime")]
     pub(crate) fn has_announced_restart(&self, member: NameHash) -> bool {
         self.cx.has_announced_restart(member)

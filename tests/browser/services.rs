@@ -4,6 +4,7 @@ use support::Agent;
 use support::tools::clean;
 
 use crate::browser::Browser;
+use crate::mock::{self, MockApi};
 
 #[test]
 #[ignore = "slow, and needs chromium"]
@@ -37,6 +38,23 @@ fn slow_a_failing_instance_is_listed_first_with_its_reason_as_text() {
     browser.resize(390, 844);
     browser.wait_for("document.documentElement.scrollWidth <= 390");
     browser.assert_clean(false);
+}
+
+#[test]
+#[ignore = "slow, and needs chromium"]
+fn slow_a_last_resort_is_not_shown_as_without_traffic() {
+    let api = MockApi::serve(vec![
+        mock::member("n1", "alive"),
+        mock::member("n2", "dead"),
+    ]);
+    let mut offered = mock::instance("db", "n2", "critical");
+    offered["doubt"] = "unreachable".into();
+    offered["reason"] = "offered as a last resort".into();
+    api.change(|answers| answers.instances = vec![offered]);
+
+    let browser = Browser::open_at(&api.address, "#/services");
+    browser.wait_for_texts("#service-list .quiet", &["1 of 1 as a last resort"]);
+    browser.wait_for_texts("#instances .reason", &["offered as a last resort"]);
 }
 
 #[test]

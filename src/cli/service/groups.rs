@@ -14,7 +14,7 @@ use crate::member::Health;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::cli) enum Status {
-    /// Discovery returns no instance.
+    /// No instance is healthy. Discovery returns at most a last resort.
     Down,
     /// Discovery returns some, but not all instances are passing.
     Degraded,
@@ -36,12 +36,15 @@ impl Status {
 pub(in crate::cli) struct Group {
     pub(in crate::cli) name: String,
     pub(in crate::cli) status: Status,
-    /// The number of instances that discovery returns.
+    /// The number of healthy instances that discovery returns.
     pub(in crate::cli) healthy: usize,
+    /// The number of instances that discovery returns because none is healthy.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(in crate::cli) last_resort: usize,
     pub(in crate::cli) total: usize,
     /// The member and reason of the worst instance. Empty if all are passing.
     pub(in crate::cli) reason: String,
-    /// The worst first.
+    /// The worst first, unless there is a last resort.
     #[serde(skip)]
     pub(in crate::cli) instances: Vec<Instance>,
 }
@@ -64,9 +67,13 @@ impl Group {
 
     fn new(mut instances: Vec<Instance>) -> Option<Self> {
         let name = instances.first()?.service.to_string();
+        let healthy = instances.iter().filter(|one| one.routable).count();
+        let is_last_resort = |one: &Instance| healthy == 0 && one.is_last_resort();
+        let last_resort = instances.iter().filter(|one| is_last_resort(one)).count();
+
         // Agents before 0.6.0 rank nothing.
-        instances.sort_by_cached_key(|it| Reverse((it.rank, it.severity())));
-        let healthy = instances.iter().filter(|it| it.routable).count();
+        instances
+            .sort_by_cached_key(|one| Reverse((is_last_resort(one), one.rank, one.severity())));
         let worst = instances.first()?;
         let status = match (healthy, worst.severity()) {
             (0, _) => Status::Down,
@@ -77,6 +84,7 @@ impl Group {
             name,
             status,
             healthy,
+            last_resort,
             total: instances.len(),
             reason: match status {
                 Status::Passing => String::new(),
@@ -98,6 +106,10 @@ impl Group {
             },
         ]
     }
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 /// The names of the services with this status.
@@ -125,6 +137,22 @@ pub(in crate::cli) mod tests {
             "routable": health != "critical", "checks": [],
         });
         serde_json::from_value(instance).expect("an instance")
+    }
+
+    #[test]
+    fn a_last_resort_explains_a_service_only_if_no_instance_is_healthy() {
+        for (health, expected) in [
+            ("critical", (1, "n1: offered")),
+            ("passing", (0, "n1: dead")),
+        ] {
+            let in_doubt = Instance {
+                doubt: Some(Instance::UNREACHABLE.into()),
+                ..instance("db", "db-2", "critical", "offered")
+            };
+            let dead = instance("db", "db-1", "critical", "dead");
+            let groups = Group::all([dead, in_doubt, instance("db", "db-3", health, "")]);
+            assert_eq!((groups[0].last_resort, &*groups[0].reason), expected);
+        }
     }
 
     #[test]

@@ -63,21 +63,37 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     show(arguments.format, &body, |_| table(&list.instances))?;
     // A filter may hide the healthy instances of a service.
     if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
-        let down = match arguments.nearby.count {
-            Some(_) if list.instances.is_empty() => Vec::from_iter(arguments.name.clone()),
-            _ => groups::names(&Group::all(list.instances), Status::Down),
-        };
-        if !down.is_empty() {
-            let down = names::list(&down, NAMES_MAX);
-            print_stderr(&format!("warning: no healthy instance of {down}"));
-            if arguments.nearby.count.is_some() && down.parse::<u32>().is_ok() {
-                print_stderr(&format!(
-                    "if {down} is a number of instances, write --nearby={down}"
-                ));
-            }
-        }
+        warn_of_down_services(arguments, &Group::all(list.instances));
     }
     Ok(())
+}
+
+fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
+    let is_nearby = arguments.nearby.count.is_some();
+    let down = match groups {
+        [] if is_nearby => Vec::from_iter(arguments.name.clone()),
+        _ => groups::names(groups, Status::Down),
+    };
+    if down.is_empty() {
+        return;
+    }
+
+    let down = names::list(&down, NAMES_MAX);
+    print_stderr(&format!("warning: no healthy instance of {down}"));
+    if is_nearby && down.parse::<u32>().is_ok() {
+        print_stderr(&format!(
+            "if {down} is a number of instances, write --nearby={down}"
+        ));
+    }
+
+    let served = groups.iter().filter(|group| group.last_resort > 0);
+    let served = Vec::from_iter(served.map(|group| group.name.clone()));
+    if !served.is_empty() {
+        print_stderr(&format!(
+            "lookups still offer {} as a last resort, because the agent misses most of its cluster",
+            names::list(&served, NAMES_MAX)
+        ));
+    }
 }
 
 /// Explains an older agent's refusal of `nearby`.

@@ -11,8 +11,8 @@ use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::table::align;
 
 const AFTER_HELP: &str = "\
-HEALTHY counts the instances that discovery returns. A service is down if there are none, and \
-otherwise degraded if any instance is not passing. The worst services come first.";
+HEALTHY counts the instances that discovery returns, except for a last resort. A service is down if \
+there are none, and otherwise degraded if any instance is not passing. The worst services come first.";
 
 /// Arguments of `rumord service summary`.
 #[derive(Args, Debug)]

@@ -16,7 +16,7 @@ pub(super) use self::row::Row;
 use self::row::{Difference, Standing};
 pub(crate) use self::topic::Topic;
 use crate::member::{Distance, NodeName, Site, Status, Tags};
-use crate::node::{Doubts, MemberView, ServiceCache, Tier};
+use crate::node::{Doubts, MemberState, MemberView, ServiceCache, Tier};
 
 /// The number of removed services and members whose index is remembered.
 const REMOVED_SCOPES_MAX: usize = 1024;
@@ -109,7 +109,7 @@ impl Directory {
             let member = &members[position];
             let old = &self.rows[position];
             let standing = self.standing(member);
-            if has_moved || !old.describes(member, standing) {
+            if has_moved || !old.describes(member, &standing) {
                 let (new, keys) = Row::new(
                     member,
                     standing,
@@ -174,21 +174,21 @@ impl Directory {
             Status::Suspect if self.keep_suspects => Status::Alive,
             status => status,
         };
-        let tier = Tier::of(
+        let doubt = self.doubts.get(&member.name);
+        let state = MemberState {
             status,
-            member.maintenance_until.is_some(),
-            self.doubts.contains(&member.name),
-        );
+            doubt,
+            ..member.state()
+        };
+
         Standing {
             status,
             isolated_verdict: member.isolated_verdict,
-            tier: tier.map(|tier| {
-                if self.is_withdrawn {
-                    Tier::Withdrawn
-                } else {
-                    tier
-                }
-            }),
+            tier: match state.best_tier() {
+                Some(_) if self.is_withdrawn => Some(Tier::Withdrawn),
+                tier => tier,
+            },
+            doubt: doubt.cloned(),
         }
     }
 

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use super::directory::{Directory, Row};
 use super::{View, address};
 use crate::member::{Availability, Check, Distance, Health, IndexedInstance, InstanceRef, Status};
-use crate::node::{MemberView, Tier};
+use crate::node::{Doubt, MemberView, Tier};
 
 /// The instances on the members that have not left, by service.
 #[derive(Clone, Copy)]
@@ -24,8 +24,11 @@ pub(crate) struct ServiceTable<'a> {
 pub(crate) struct Host<'a> {
     pub(crate) member: &'a MemberView,
     pub(crate) ip: IpAddr,
-    /// The status for discovery: alive instead of suspect if suspects are kept.
+    /// The status for discovery: alive instead of suspect if suspects are kept. In an [`Instance`] that
+    /// failed connections rule out, it is dead even before the verdict.
     pub(crate) status: Status,
+    /// The tier of its healthy instances, or of the [`Instance`] that holds it.
+    pub(crate) tier: Option<Tier>,
     pub(super) row: &'a Row,
 }
 
@@ -106,6 +109,7 @@ impl<'a> ServiceTable<'a> {
             member,
             ip: member.address?.ip().to_canonical(),
             status: Some(row.standing.status).filter(|&status| status != Status::Left)?,
+            tier: row.standing.tier,
             row,
         })
     }
@@ -151,6 +155,7 @@ pub(crate) fn routable<'a>(
 /// Like [`routable`], but falls back on the instances in doubt. Lookups use this, and monitoring does not.
 pub(crate) fn offered<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
     let mut candidates = Vec::from_iter(candidates);
+    candidates.retain(|one| one.host.tier != Some(Tier::Hidden));
     Tier::select(&mut candidates, Instance::tier);
     candidates
 }
@@ -166,9 +171,8 @@ pub(crate) fn drop_replaced(candidates: &mut Vec<Instance<'_>>) {
 }
 
 impl<'a> Host<'a> {
-    /// The tier of its healthy instances.
-    pub(crate) fn tier(self) -> Option<Tier> {
-        self.row.standing.tier
+    pub(crate) fn doubt(self) -> Option<&'a Doubt> {
+        self.row.standing.doubt.as_ref()
     }
 
     /// The health of the member itself, without its checks.
@@ -204,7 +208,13 @@ impl<'a> Host<'a> {
         kept.map(move |indexed| self.instance(indexed))
     }
 
-    fn instance(self, indexed: IndexedInstance<'a>) -> Instance<'a> {
+    fn instance(mut self, indexed: IndexedInstance<'a>) -> Instance<'a> {
+        if let Some(doubt) = self.doubt()
+            && doubt.rules_out(indexed.socket_address(self.ip))
+        {
+            self.status = Status::Dead;
+            self.tier = doubt.is_hidden.then_some(Tier::Hidden);
+        }
         Instance {
             host: self,
             indexed,
@@ -246,13 +256,40 @@ impl<'a> Instance<'a> {
             _ if self.check_health() > self.host.health() => self.indexed.reason(),
             _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
             Status::Alive => String::new(),
+            Status::Dead if self.is_last_resort() => {
+                format!(
+                    "the member is dead; offered as a last resort, {}",
+                    self.evidence()
+                )
+            }
+            Status::Dead if self.host.member.status.is_active() => {
+                "the member is missing, and the address accepts no connection".into()
+            }
             status => format!("the member is {}", status.as_str()),
         }
     }
 
+    /// Whether its member is in doubt, and lookups offer it for lack of others.
+    pub(crate) fn is_last_resort(&self) -> bool {
+        self.tier() == Some(Tier::InDoubt)
+    }
+
+    /// The reason why a last resort may be running.
+    fn evidence(&self) -> &'static str {
+        match self.indexed.socket_address(self.host.ip) {
+            Some(_) => "because most members are unreachable but its address accepts connections",
+            None => "because most members are unreachable and its address cannot be tried",
+        }
+    }
+
+    /// Whether this node's isolation keeps it from knowing the instance's health.
+    pub(crate) fn is_out_of_sight(&self) -> bool {
+        self.host.member.isolated_verdict || self.host.tier == Some(Tier::Hidden)
+    }
+
     /// Whether the instance is unhealthy only because this node is isolated and cannot reach it.
     pub(crate) fn is_hidden_by_isolation(&self) -> bool {
-        self.host.member.isolated_verdict
+        self.is_out_of_sight()
             && !self.host.is_in_maintenance()
             && self.check_health() != Health::Critical
     }
@@ -265,12 +302,12 @@ impl<'a> Instance<'a> {
     /// The instance's tier, or `None` if no lookup offers it.
     pub(crate) fn tier(&self) -> Option<Tier> {
         self.host
-            .tier()
+            .tier
             .filter(|_| self.check_health() != Health::Critical)
     }
 
     pub(crate) fn is_withdrawn(&self) -> bool {
-        self.host.tier() == Some(Tier::Withdrawn)
+        self.host.tier == Some(Tier::Withdrawn)
     }
 
     pub(crate) fn availability(&self) -> Availability {

@@ -6,7 +6,7 @@ use super::named;
 use super::planned::{Plans, Symptom};
 use super::reason::{brief, without_markup};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::catalog::table::{Rank, ServiceTable, routable};
+use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
 use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
 use crate::member::{Health, NodeName};
@@ -92,10 +92,8 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     let service = failing.first()?.indexed.name();
 
     // An isolated node does not know the health of other members' instances.
-    let is_known = !all
-        .iter()
-        .any(|instance| instance.host.member.isolated_verdict);
-    failing.retain(|instance| !instance.host.member.isolated_verdict);
+    let is_known = !all.iter().any(Instance::is_out_of_sight);
+    failing.retain(|instance| !instance.is_out_of_sight());
 
     let healthy = routable(all.iter().copied()).len();
     let (kind, title) = if healthy == 0 && is_known {
@@ -115,10 +113,11 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         )
     };
 
+    // The reason of a last resort tells the operator that the service still gets traffic.
     let worst = failing
         .iter()
         .rev()
-        .max_by_key(|instance| instance.rank())?;
+        .max_by_key(|instance| (healthy == 0 && instance.is_last_resort(), instance.rank()))?;
     let id = worst.indexed.id();
     let member = &worst.host.member.name;
     let detail = format!(

@@ -10,6 +10,7 @@
 mod tests;
 
 use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -372,6 +373,13 @@ impl<'a> IndexedInstance<'a> {
         Texts(self.definition())
             .nth(2)
             .filter(|text| !text.is_empty())
+    }
+
+    /// See [`ServiceInstance::socket_address`].
+    pub(crate) fn socket_address(self, member_ip: IpAddr) -> Option<SocketAddr> {
+        let ip = self.address().map_or(Ok(member_ip), str::parse).ok()?;
+        let port = self.get().port;
+        (port != 0).then_some(SocketAddr::new(ip, port))
     }
 
     /// The worst state of its checks and the node checks.

@@ -207,8 +207,9 @@ impl Builder {
         self
     }
 
-    /// Sets how long [`Node::follow_service`] falls back on the instances of dead members after this node has
-    /// lost most of its cluster. The default is an hour. An isolated node falls back on them without a limit.
+    /// Sets how long [`Node::follow_service`] falls back on the instances of dead members while this node misses
+    /// most of its cluster. The node opens TCP connections to them, and offers those that accept. The default is
+    /// an hour, and zero turns this off. An isolated node that has nothing else offers them all, without a limit.
     pub fn doubt_timeout(mut self, timeout: Duration) -> Self {
         self.options.doubt_timeout = timeout;
         self

@@ -26,8 +26,8 @@ const NO_SERVICE: &str = "the selection names no service; use `Selection::with_s
 /// `follower::AgentClient::follow_service`.
 ///
 /// Additions, drains, leaves and confirmed failures apply at once. If the node or the agent loses
-/// most of its cluster, the list keeps the instances that are out of sight, unless others are in sight.
-/// It stays as it is while the agent is away.
+/// most of its cluster, a list without other instances keeps the lost ones that accept TCP connections. An
+/// isolated node that reaches none keeps them all. The list stays as it is while the agent is away.
 /// A member of a cluster of two cannot tell that it is isolated, and drops the other's instances.
 ///
 /// ```

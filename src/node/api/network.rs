@@ -22,6 +22,9 @@ use crate::node::net::memory::{Switch, VirtualHost};
 ///
 /// The network carries gossip, events and queries, but not locks or the program's own traffic. Keep
 /// the default store, because the SQLite store runs in real time.
+///
+/// A node that misses most of its cluster [tries the missing instances](Builder::doubt_timeout). Here, those
+/// of a running node accept, even across a partition. No real connection is opened.
 #[derive(Clone, Debug)]
 pub struct TestNetwork(Arc<Switch>);
 

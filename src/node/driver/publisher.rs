@@ -4,6 +4,7 @@
 //! only changed members are replaced. Readers learn which from the [`RowHistory`].
 
 mod catalog_waker;
+mod missing;
 mod rows;
 pub(in crate::node) mod sampling;
 
@@ -24,7 +25,6 @@ use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
 use crate::node::snapshot::authority::Authority;
-use crate::node::snapshot::doubts::Losses;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
@@ -37,6 +37,7 @@ use crate::protocol::{
 };
 use crate::time::Instant;
 use catalog_waker::CatalogWaker;
+use missing::Missing;
 use rows::Rows;
 use sampling::{SampleGuard, Sampling};
 
@@ -82,7 +83,7 @@ pub(in crate::node) struct Publisher {
     spare: Option<Rows>,
     history: RowHistory,
     authority: Authority,
-    losses: Losses,
+    missing: Missing,
     /// Counts the changes of the doubts, which raise the index like those of the table.
     doubt_revision: u64,
     /// Counts the snapshots in which member addresses may have changed.
@@ -160,7 +161,7 @@ impl Publisher {
             revision: core.revision(),
             shown: core.state(),
             changes: watch::Sender::new(base + core.revision()),
-            catalog: CatalogWaker::new(services),
+            catalog: CatalogWaker::new(services.clone()),
             published: watch::Sender::new(None),
             converged: watch::channel(false).0,
             published_at: now,
@@ -172,7 +173,7 @@ impl Publisher {
             spare: None,
             history: RowHistory::default(),
             authority: Authority::default(),
-            losses: Losses::new(options.doubt_timeout),
+            missing: Missing::new(options, services),
             doubt_revision: 0,
             address_revision: 0,
             changed_addresses: BTreeSet::new(),
@@ -272,6 +273,11 @@ impl Publisher {
         std::mem::take(&mut self.changed_addresses)
     }
 
+    /// Waits until a check of a missing member's address makes a snapshot due.
+    pub(in crate::node) async fn await_evidence(&mut self) {
+        self.missing.await_evidence().await;
+    }
+
     /// The newest snapshot's index.
     fn index(&self) -> u64 {
         self.index_base + self.revision + self.doubt_revision
@@ -290,7 +296,8 @@ impl Publisher {
             core.revision() != self.revision || readiness(&state) != readiness(&self.shown);
         let condition_changed = state.rival != self.shown.rival
             || core.has_converged() != *self.converged.borrow()
-            || encryption.revision() != self.encryption_revision;
+            || encryption.revision() != self.encryption_revision
+            || self.missing.has_new_evidence();
         let samples_due =
             now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
         if !changed && !condition_changed && !samples_due {
@@ -399,7 +406,7 @@ impl Publisher {
         let mut replaced = is_tracked
             .then(|| rows::replaced(core, cursor, &self.slot.load().members, now))
             .flatten();
-        let has_new_doubts = self.losses.update(
+        let has_new_doubts = self.missing.update(
             [&self.slot.load().members, &snapshot.members],
             replaced.as_deref(),
             core,
@@ -415,7 +422,7 @@ impl Publisher {
 
         let previous = self
             .authority
-            .publish(self.losses.doubts(), || self.slot.swap(Arc::new(snapshot)));
+            .publish(self.missing.doubts(), || self.slot.swap(Arc::new(snapshot)));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
             .map(|Snapshot { members, .. }| Rows { members, cursor });

@@ -96,6 +96,14 @@ impl VirtualHost {
         Ok((socket, Listener { host, backlog }))
     }
 
+    /// Whether a node runs at `address`, even if a partition hides it.
+    pub(super) fn has_node_at(&self, address: SocketAddr) -> bool {
+        let ports = self.switch.ports();
+        ports
+            .get(&address)
+            .is_some_and(|port| !port.datagrams.is_closed())
+    }
+
     /// Connects in one round trip.
     pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Connection>> {
         let fabric = &self.switch.fabric;

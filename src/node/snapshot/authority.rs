@@ -1,6 +1,10 @@
 //! Decides which lookups a snapshot can answer.
 //!
 //! [`Snapshot`] is public and exhaustive, so the facts that it has no field for are shared beside it.
+//!
+//! Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with
+//! its previous tags and instances. A new member's metadata is overdue after two probe periods. The node then
+//! denies nothing until it arrives or the member is dead, and `rumord doctor` names the member.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

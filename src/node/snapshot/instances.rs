@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
-use super::tier::Tier;
+use super::tier::{MemberState, Tier};
 use super::{MemberView, Snapshot, position};
 use crate::member::{
     Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance, ServiceSet,
@@ -58,7 +58,7 @@ pub(crate) struct Provider<'a, F> {
     pub(crate) name: &'a NodeName,
     pub(crate) ip: IpAddr,
     pub(crate) generation: Generation,
-    pub(crate) tier: Tier,
+    pub(crate) state: MemberState<'a>,
     pub(crate) tags: &'a Tags,
     /// Returns the member's instances of a service that have no critical check.
     pub(crate) serving: F,
@@ -86,7 +86,10 @@ impl Selection {
         };
 
         let mut candidates = Vec::new();
-        for provider in providers.filter(|provider| self.has_tags(provider.tags)) {
+        for provider in providers {
+            if provider.state.best_tier().is_none() || !self.has_tags(provider.tags) {
+                continue;
+            }
             for (instance, health) in (provider.serving)(name) {
                 let found = DiscoveredInstance {
                     member: provider.name.clone(),
@@ -95,11 +98,12 @@ impl Selection {
                     instance,
                     health,
                 };
-                candidates.push(Candidate {
+                let tier = provider.state.tier(found.address());
+                candidates.extend(tier.map(|tier| Candidate {
                     found,
-                    tier: provider.tier,
+                    tier,
                     distance: origin.distance(Site::of(provider.tags)),
-                });
+                }));
             }
         }
         candidates
@@ -129,6 +133,18 @@ impl Selection {
     }
 }
 
+impl MemberView {
+    /// The member's state if this node has no doubts.
+    pub(crate) fn state(&self) -> MemberState<'_> {
+        MemberState {
+            status: self.status,
+            in_maintenance: self.maintenance_until.is_some(),
+            doubt: None,
+            is_hidden: false,
+        }
+    }
+}
+
 impl Snapshot {
     /// The instances that should receive traffic, for the service that `selection` must name; see
     /// [`Availability`](crate::member::Availability).
@@ -136,7 +152,7 @@ impl Snapshot {
     /// snapshot's index changes.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        let candidates = self.candidates(selection, |_| false, &|_, metadata, name| {
+        let candidates = self.candidates(selection, MemberView::state, &|_, metadata, name| {
             serving(&metadata.service_set(), name)
         });
         selection.choose(candidates)
@@ -148,16 +164,16 @@ impl Snapshot {
         selection: &Selection,
         cache: &ServiceCache,
     ) -> Vec<DiscoveredInstance> {
-        selection.choose(self.cached_candidates(selection, |_| false, cache))
+        selection.choose(self.cached_candidates(selection, MemberView::state, cache))
     }
 
-    pub(super) fn cached_candidates(
-        &self,
+    pub(super) fn cached_candidates<'a>(
+        &'a self,
         selection: &Selection,
-        is_in_doubt: impl Fn(&MemberView) -> bool,
+        state: impl Fn(&'a MemberView) -> MemberState<'a>,
         cache: &ServiceCache,
     ) -> Vec<Candidate> {
-        self.candidates(selection, is_in_doubt, &|member, metadata, name| {
+        self.candidates(selection, state, &|member, metadata, name| {
             let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
             cache
                 .read(member, metadata, None)
@@ -167,10 +183,10 @@ impl Snapshot {
         })
     }
 
-    fn candidates(
-        &self,
+    fn candidates<'a>(
+        &'a self,
         selection: &Selection,
-        is_in_doubt: impl Fn(&MemberView) -> bool,
+        state: impl Fn(&'a MemberView) -> MemberState<'a>,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
     ) -> Vec<Candidate> {
         let origin = position(&self.members, &self.local).map(|at| self.members[at].site());
@@ -180,11 +196,7 @@ impl Snapshot {
                 name: &member.name,
                 ip: member.address?.ip(),
                 generation: member.generation,
-                tier: Tier::of(
-                    member.status,
-                    member.maintenance_until.is_some(),
-                    is_in_doubt(member),
-                )?,
+                state: state(member),
                 tags: &metadata.tags,
                 serving: move |name: &str| serving(&member.name, metadata, name),
             })

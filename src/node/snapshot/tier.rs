@@ -1,33 +1,64 @@
 //! The rule by which every lookup chooses among healthy instances.
 //!
 //! A lookup offers the confirmed instances. If it has none, it offers the suspect ones, and if it has
-//! none of those either, those in [doubt](super::doubts).
+//! none of those either, those in [doubt](super::doubts) that can be reached.
 
+use std::net::SocketAddr;
+
+use super::doubts::Doubt;
 use crate::member::{Availability, Health, Status};
 
-/// The confidence that a member's instances are running, best first.
+/// The confidence that an instance is running, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Tier {
     Confirmed,
-    /// Their member is this leaving agent, or leaves with it. They precede the suspect ones, because the
+    /// Its member is this leaving agent, or leaves with it. This precedes a suspicion, because the
     /// agent's clients keep its last answer while it is away.
     #[cfg(any(feature = "status", feature = "follower"))]
     Withdrawn,
     Suspect,
+    /// Its member is in doubt, and its address accepts connections or cannot be tried.
     InDoubt,
+    /// This node is isolated, and has no evidence that the instance runs. Only a client that cannot take
+    /// an error gets it.
+    Hidden,
 }
 
-impl Tier {
-    /// The tier of a member, or `None` if its instances are never offered.
-    pub(crate) fn of(status: Status, in_maintenance: bool, in_doubt: bool) -> Option<Self> {
-        match Availability::of(status, in_maintenance, Health::Passing) {
-            _ if in_doubt && !in_maintenance => Some(Tier::InDoubt),
-            Availability::Available => Some(Tier::Confirmed),
-            Availability::Fallback => Some(Tier::Suspect),
-            Availability::Unavailable => None,
+/// The facts about a member that decide the tiers of its instances.
+#[derive(Clone, Copy)]
+pub(crate) struct MemberState<'a> {
+    pub(crate) status: Status,
+    pub(crate) in_maintenance: bool,
+    pub(crate) doubt: Option<&'a Doubt>,
+    /// Whether this node's isolation hides the member.
+    pub(crate) is_hidden: bool,
+}
+
+impl MemberState<'_> {
+    /// The tier of the member's healthy instance at `address`, or `None` if it is never offered.
+    pub(crate) fn tier(self, address: Option<SocketAddr>) -> Option<Tier> {
+        if self.in_maintenance {
+            return None;
+        }
+        match self.doubt {
+            Some(doubt) if !doubt.rules_out(address) => Some(Tier::InDoubt),
+            _ if self.is_hidden => Some(Tier::Hidden),
+            Some(_) => None,
+            None => match Availability::of(self.status, false, Health::Passing) {
+                Availability::Available => Some(Tier::Confirmed),
+                Availability::Fallback => Some(Tier::Suspect),
+                Availability::Unavailable => None,
+            },
         }
     }
 
+    /// The best tier that any of the member's instances can have.
+    pub(crate) fn best_tier(self) -> Option<Tier> {
+        self.tier(None)
+    }
+}
+
+impl Tier {
     /// Keeps only the `candidates` of the best tier.
     pub(crate) fn select<T>(candidates: &mut Vec<T>, tier: impl Fn(&T) -> Option<Self>) {
         let best = candidates.iter().filter_map(&tier).min();

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::authority::Authority;
-use super::doubts::{Doubts, is_isolated};
+use super::doubts::{Doubts, is_hidden_by_isolation, is_isolated};
 use super::instances::{Candidate, DiscoveredInstance};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
-use super::tier::Tier;
+use super::tier::{MemberState, Tier};
 use super::{MemberView, Snapshot};
 use crate::member::{NodeName, Status};
 
@@ -51,7 +51,7 @@ impl Tracker {
             .candidates
             .iter()
             .filter(|candidate| self.selection.accepts(&candidate.found.instance));
-        selected.map(|candidate| candidate.tier).min() == Some(Tier::InDoubt)
+        selected.map(|candidate| candidate.tier).min() >= Some(Tier::InDoubt)
     }
 
     /// Returns the instances that should receive traffic after `observation`, sorted by member.
@@ -66,11 +66,16 @@ impl Tracker {
             Coverage::Only(known) => !known.contains(member) && !listed.contains(member),
         };
 
+        self.candidates.retain(|old| is_missing(&old.found.member));
+
         // A source with doubts has judged the missing members, and none of them may displace those in doubt.
-        let has_doubts = observed.iter().any(|new| new.tier == Tier::InDoubt);
-        self.candidates.retain(|old| {
-            is_missing(&old.found.member) && (!has_doubts || old.tier == Tier::InDoubt)
-        });
+        if observed.iter().any(|new| new.tier >= Tier::InDoubt) {
+            self.candidates.retain(|old| old.tier >= Tier::InDoubt);
+            for old in &mut self.candidates {
+                old.tier = Tier::Hidden;
+            }
+        }
+
         self.candidates.extend(observed);
         self.candidates
             .sort_by(|one, other| one.found.member.cmp(&other.found.member));
@@ -80,21 +85,22 @@ impl Tracker {
 }
 
 impl Snapshot {
-    pub(in crate::node) fn observe(
-        &self,
+    pub(in crate::node) fn observe<'a>(
+        &'a self,
         selection: &Selection,
-        doubts: &Doubts,
+        doubts: &'a Doubts,
         authority: &Authority,
         cache: &ServiceCache,
     ) -> Observation {
         // Where an isolated agent would return an error, a client that starts now still needs a first list.
         let is_isolated = self.node.isolated && is_isolated(&self.members);
-        let is_in_doubt = |member: &MemberView| match doubts.is_empty() && is_isolated {
-            true => member.isolated_verdict || (member.status.is_active() && !member.local),
-            false => doubts.contains(&member.name),
+        let state = |member: &'a MemberView| MemberState {
+            doubt: doubts.get(&member.name),
+            is_hidden: is_isolated && is_hidden_by_isolation(member),
+            ..member.state()
         };
         Observation {
-            candidates: self.cached_candidates(selection, is_in_doubt, cache),
+            candidates: self.cached_candidates(selection, state, cache),
             coverage: match authority.may_deny(self) {
                 true => Coverage::All,
                 false => Coverage::Only(

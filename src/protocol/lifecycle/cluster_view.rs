@@ -1,4 +1,19 @@
 //! Decides what this node may claim about its cluster. `docs/reference/isolation.md` has the same table.
+//!
+//! In these cases, a node trusts its own view, even if its former peers run again out of its reach:
+//!
+//! - It knows why each peer is gone. The peer left, died with witnesses, exited, did not return from an
+//!   announced restart, or was ephemeral and has been forgotten. If the node then restarts and its join
+//!   addresses do not answer, it is alone again.
+//! - It has restarted and reached any member, and its missing peers are ephemeral members whose retention has
+//!   passed since that start.
+//! - It had only one peer, and has lost it.
+//! - It has been in contact with a new member for 30 s. The two then count as one side of a partition.
+//!
+//! A node without peers or join addresses searches when a former cluster probes it. If the probes continue but
+//! no join follows, as when TCP is blocked, it is alone until at most a minute after the last one. Its view can
+//! be whole between the first two probes. It disregards probes for a forgotten member of its name, unless their
+//! sender is still trying a join address or runs 0.7.0 or earlier.
 
 use super::Lifecycle;
 use crate::protocol::context::{Context, Life};

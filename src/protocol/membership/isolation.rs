@@ -4,6 +4,10 @@
 //! itself. After half of the dead retention they become ordinary ones, so that it cannot bring back
 //! members that the cluster has forgotten. Only a member that is known to have stopped is declared
 //! dead without witnesses.
+//!
+//! An exit is known if the watch connection has closed and the member's host refuses new ones. A refusal
+//! alone could come from a firewall. The node first waits for witnesses, so such a verdict comes up to half the
+//! pause tolerance and one probe period later than usual.
 
 use super::Membership;
 use super::deferred::Absence;

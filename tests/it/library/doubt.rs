@@ -121,32 +121,108 @@ async fn a_member_that_stays_away_is_given_up_soon_after_the_others_have_returne
     await_ports(&db, &[9]).await;
 
     site.lose_backends().await;
-    site.network.crash(&site.nodes[4]).await;
     site.network.heal();
+    site.network.partition(&site.hosts[..4], &site.hosts[4..]);
     wait_for(&site.nodes[0], Status::Alive, 4).await;
-    assert_stays(&db, &[9], Duration::from_secs(9)).await;
+    assert_stays(&db, &[9], Duration::from_secs(7)).await;
 
-    sleep(Duration::from_secs(4)).await;
+    sleep(Duration::from_secs(5)).await;
     assert_eq!(db.pick(), None);
     assert_eq!(ports(&site.service), [3, 4]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn hosts_that_fail_one_by_one_are_not_in_doubt_even_for_a_new_member() {
+async fn hosts_that_fail_one_by_one_are_not_offered() {
     let site = Site::start(1, 7, TIMEOUT).await;
     for node in &site.nodes[2..] {
         site.network.crash(node).await;
         sleep(Duration::from_secs(12)).await;
     }
-    assert_eq!(site.service.pick(), None);
+    assert_stays(&site.service, &[], MINUTE).await;
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_new_member_holds_no_earlier_death_in_doubt() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    site.lose_backends().await;
+
+    site.network.partition(&["new"], &site.hosts[2..]);
     let new = site.network.node("new").join(["n1"]).spawn().await.unwrap();
     assert_stays(&new.follow_service(&web()), &[], MINUTE).await;
 }
 
-/// Several survivors of a larger cluster also accept each other's verdicts, which need not name an exit.
 #[tokio::test(start_paused = true)]
-async fn members_that_are_seen_to_exit_are_not_in_doubt() {
+async fn hosts_that_are_cut_off_one_by_one_add_up_only_within_a_minute() {
+    for (interval, offered) in [(MINUTE / 6, &[3, 4, 5][..]), (2 * MINUTE, &[])] {
+        let site = Site::start(1, 5, TIMEOUT).await;
+        for host in &site.hosts[2..] {
+            site.network.partition(&[host], &site.hosts);
+            sleep(interval).await;
+        }
+        assert_stays(&site.service, offered, MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_that_lose_power_together_are_not_offered_after_their_verdicts() {
+    for (size, survivors) in [(5, 2), (12, 2)] {
+        let site = Site::start(1, size, TIMEOUT).await;
+        for node in &site.nodes[survivors..] {
+            site.network.crash(node).await;
+        }
+        wait_for(&site.nodes[0], Status::Dead, site.nodes.len() - survivors).await;
+        sleep(Duration::from_millis(100)).await;
+        assert_stays(&site.service, &[], MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_fails_behind_a_cut_is_given_up_after_a_minute() {
+    for (outage, offered) in [(MINUTE / 2, &[3, 4, 5][..]), (MINUTE * 3 / 2, &[3, 4])] {
+        let site = Site::start(1, 5, TIMEOUT).await;
+        site.lose_backends().await;
+        site.network.crash(&site.nodes[4]).await;
+        await_ports(&site.service, &[3, 4]).await;
+
+        sleep(outage).await;
+        let _successor = site.network.node("n5").name("other").spawn().await.unwrap();
+        sleep(MINUTE / 6).await;
+        assert_stays(&site.service, offered, MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_instance_that_cannot_be_tried_is_offered_without_evidence() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    let named = ServiceInstance::new("web", 3).with_address("web.example");
+    site.nodes[2].register_instance(named).await.unwrap();
+    let portless = ServiceInstance::new("web", 0);
+    site.nodes[3].register_instance(portless).await.unwrap();
+    await_ports(&site.service, &[0, 3, 5]).await;
+
+    for node in &site.nodes[2..] {
+        site.network.crash(node).await;
+    }
+    wait_for(&site.nodes[0], Status::Dead, 3).await;
+    await_ports(&site.service, &[0, 3]).await;
+    assert_stays(&site.service, &[0, 3], 2 * MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_keeps_unreachable_instances_only_if_it_has_no_others() {
+    for (survivors, offered) in [(3, &[3][..]), (2, &[3, 4, 5])] {
+        let site = Site::start(1, 5, TIMEOUT).await;
+        site.network.partition(&site.hosts[..1], &site.hosts[1..]);
+        for node in &site.nodes[survivors..] {
+            site.network.crash(node).await;
+        }
+        wait_for(&site.nodes[0], Status::Dead, 4).await;
+        assert_stays(&site.service, offered, 2 * MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_exit_are_not_offered() {
     for (seed, size, survivors) in [(1, 5, 2), (2, 5, 1), (4, 12, 1), (1, 12, 2), (2, 12, 2)] {
         let site = Site::start(seed, size, TIMEOUT).await;
         for node in &site.nodes[survivors..] {
@@ -158,7 +234,7 @@ async fn members_that_are_seen_to_exit_are_not_in_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_do_not_return_from_a_restart_are_not_in_doubt() {
+async fn members_that_do_not_return_from_a_restart_are_not_offered() {
     let site = Site::start(1, 5, TIMEOUT).await;
     for node in &site.nodes[2..] {
         node.announce_restart().await.unwrap();
@@ -179,26 +255,17 @@ async fn the_stall_of_a_survivor_does_not_revive_a_dead_minority() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_return_that_leaves_a_minority_missing_ends_the_doubt_but_a_removal_does_not() {
-    for returns in [true, false] {
-        let site = Site::start(1, 5, TIMEOUT).await;
+async fn the_doubt_ends_when_a_return_leaves_a_minority_missing() {
+    for (size, offered) in [(5, &[][..]), (7, &[4, 5, 6, 7])] {
+        let site = Site::start(1, size, TIMEOUT).await;
         site.nodes[2].deregister_instance("web").await.unwrap();
-        await_ports(&site.service, &[4, 5]).await;
+        await_ports(&site.service, &Vec::from_iter(4..=size)).await;
         site.lose_backends().await;
 
-        if returns {
-            site.network.heal();
-            site.network.partition(&site.hosts[..3], &site.hosts[3..]);
-        } else {
-            site.nodes[0]
-                .peer("n3")
-                .unwrap()
-                .force_forget()
-                .await
-                .unwrap();
-        }
+        site.network.heal();
+        site.network.partition(&site.hosts[..3], &site.hosts[3..]);
         sleep(MINUTE).await;
-        assert_eq!(site.service.pick().is_none(), returns);
+        assert_eq!(ports(&site.service), offered);
     }
 }
 
@@ -220,29 +287,13 @@ async fn a_member_in_maintenance_counts_only_while_it_responds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_hosts_end_the_doubt_once_they_replace_all_lost_ones() {
-    let site = Site::start(1, 5, TIMEOUT).await;
-    for node in &site.nodes[2..] {
-        site.network.crash(node).await;
-    }
-    sleep(MINUTE).await;
-
-    let mut replacements = Vec::new();
-    for (host, offered) in [("a", 3), ("b", 3), ("c", 0)] {
-        replacements.push(site.network.node(host).join(["n1"]).spawn().await.unwrap());
-        sleep(MINUTE / 4).await;
-        assert_eq!(ports(&site.service).len(), offered, "after {host}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_member_whose_address_is_reused_leaves_doubt() {
     let site = Site::start(1, 7, TIMEOUT).await;
-    for node in &site.nodes[2..] {
-        site.network.crash(node).await;
-    }
-    sleep(MINUTE).await;
+    site.lose_backends().await;
+    site.network.crash(&site.nodes[2]).await;
 
+    site.network.heal();
+    site.network.partition(&site.hosts[..3], &site.hosts[3..]);
     let _successor = site
         .network
         .node("n3")
@@ -252,10 +303,11 @@ async fn a_member_whose_address_is_reused_leaves_doubt() {
         .await
         .unwrap();
     await_ports(&site.service, &[4, 5, 6, 7]).await;
+    assert_stays(&site.service, &[4, 5, 6, 7], MINUTE).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_failure_long_after_a_mass_loss_is_not_in_doubt() {
+async fn a_host_that_fails_during_a_doubt_is_not_offered() {
     let site = Site::start(1, 7, TIMEOUT).await;
     site.network.partition(&site.hosts[..3], &site.hosts[3..]);
     sleep(MINUTE).await;
@@ -271,6 +323,8 @@ async fn a_member_that_restarts_behind_the_cut_is_in_doubt_like_the_others() {
         site.nodes[5].announce_restart().await.unwrap();
         site.network
             .partition(&site.hosts[..side], &site.hosts[side..]);
+        let successor = site.network.node("n6").service("web", 6).join(["n5"]);
+        let _successor = successor.spawn().await.unwrap();
         sleep(MINUTE / 4).await;
         assert_stays(&site.service, &[3, 4, 5, 6], MINUTE).await;
     }

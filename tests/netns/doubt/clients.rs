@@ -14,14 +14,15 @@ use domain::base::{Message, MessageBuilder, Name};
 use domain::rdata::A;
 use rumord::follower::{AgentClient, Follower};
 use rumord::node::{Endpoint, Endpoints};
-use rumord::{FollowedService, Selection};
+use rumord::{FollowedService, Node, Selection};
 use serde_json::{Value, json};
+use support::netns::v4;
 use support::tools::require;
-use support::{BOUND, Dir, Process, binary, http};
+use support::{Answer, BOUND, Dir, Process, binary, http};
 use tower::discover::{Change, Discover};
 
-use super::SERVICES;
-use super::site::{DNS, HTTP, Site};
+use super::site::{HTTP, SHARED_ROUTE, Site};
+use super::{Expected, SERVICES};
 
 const PROXY: &str = "127.0.0.1:8000";
 
@@ -31,20 +32,87 @@ type Lookup = Box<dyn FnMut() -> Hosts>;
 
 pub struct Client {
     name: &'static str,
-    /// The position in [`SERVICES`].
-    pub service: usize,
+    /// One of the [`SERVICES`], or the [`SHARED_ROUTE`].
+    service: &'static str,
+    when_hidden: WhenHidden,
     /// Whether it follows one agent, and keeps that agent's last answer.
     pub outlasts_agent: bool,
     pub latest: Hosts,
     lookup: Lookup,
 }
 
+/// A client's result if its member is isolated, and reaches no instance.
+#[derive(Clone, Copy)]
+enum WhenHidden {
+    /// The lookup fails, or the proxy's request does.
+    Fails,
+    KeepsAll,
+    /// The client keeps the last list before the lookups failed.
+    KeepsSome,
+}
+
+/// The backends of one client.
+#[derive(Default)]
+pub struct Wanted {
+    pub hosts: BTreeSet<usize>,
+    pub is_hidden: bool,
+}
+
 impl Client {
+    fn new(name: &'static str, service: &'static str, lookup: Lookup) -> Self {
+        Client {
+            name,
+            service,
+            when_hidden: WhenHidden::Fails,
+            outlasts_agent: false,
+            latest: None,
+            lookup,
+        }
+    }
+
+    fn when_hidden(self, when_hidden: WhenHidden) -> Self {
+        Client {
+            when_hidden,
+            ..self
+        }
+    }
+
+    fn outlasting_agent(self) -> Self {
+        Client {
+            outlasts_agent: true,
+            ..self
+        }
+    }
+
     pub fn ask(&mut self) {
         let hosts = (self.lookup)();
         if hosts != self.latest {
             self.latest = hosts;
             println!("{self}");
+        }
+    }
+
+    pub fn wanted(&self, expected: [Expected; 2]) -> Wanted {
+        let mut wanted = Wanted::default();
+        for (service, expected) in SERVICES.into_iter().zip(expected) {
+            if [service, SHARED_ROUTE].contains(&self.service) {
+                let (Expected::Offered(hosts) | Expected::Hidden(hosts)) = expected;
+                wanted.hosts.extend(hosts);
+                wanted.is_hidden |= matches!(expected, Expected::Hidden(_));
+            }
+        }
+        wanted
+    }
+
+    pub fn has(&self, expected: [Expected; 2]) -> bool {
+        let wanted = self.wanted(expected);
+        let latest = self.latest.as_ref();
+        match self.when_hidden {
+            WhenHidden::Fails if wanted.is_hidden => latest.is_none(),
+            WhenHidden::KeepsSome if wanted.is_hidden => {
+                latest.is_some_and(|hosts| hosts.is_subset(&wanted.hosts))
+            }
+            _ => latest == Some(&wanted.hosts),
         }
     }
 }
@@ -54,7 +122,7 @@ impl fmt::Display for Client {
         write!(
             f,
             "{} has {:?} for {}",
-            self.name, self.latest, SERVICES[self.service]
+            self.name, self.latest, self.service
         )
     }
 }
@@ -62,80 +130,60 @@ impl fmt::Display for Client {
 /// Starts the clients of the first member. Call this on its host.
 pub fn start(site: &Site) -> Vec<Client> {
     let _runtime = site.runtime.enter();
-    let mut proxy = None;
-    let mut clients = Vec::new();
+    if let Some(node) = &site.node {
+        return SERVICES
+            .into_iter()
+            .flat_map(|service| of_node(node, service))
+            .collect();
+    }
 
-    for (position, service) in SERVICES.into_iter().enumerate() {
-        let selection = Selection::all().with_service(service);
-        let mut add = |name, outlasts_agent, lookup| {
-            clients.push(Client {
-                name,
-                service: position,
-                outlasts_agent,
-                latest: None,
-                lookup,
-            });
-        };
-
-        if let Some(node) = &site.node {
-            add(
-                "Node::follow_service",
-                false,
-                followed(node.follow_service(&selection)),
-            );
-            add(
-                "Node::endpoints",
-                false,
-                balanced(node.endpoints(selection, host_of), ()),
-            );
-            continue;
-        }
-
-        add("DNS", false, Box::new(|| resolve(service)));
-        add(
-            "health/service",
-            false,
-            Box::new(|| ask_consul(service, "")),
-        );
-        add(
-            "health/service?passing",
-            false,
-            Box::new(|| ask_consul(service, "?passing")),
-        );
-        add(
-            "services?passing",
-            false,
-            Box::new(|| ask_natively(service, "passing")),
-        );
-        add(
-            "services?nearby",
-            false,
-            Box::new(|| ask_natively(service, "nearby")),
-        );
-        add("service watch", true, watched(service));
-        add(
-            "Traefik",
-            true,
-            proxied(Rc::clone(proxy.get_or_insert_with(start_traefik)), service),
-        );
-
-        let agent = AgentClient::new(HTTP).unwrap();
-        let follower = Follower::start([HTTP]).unwrap();
-        add(
-            "AgentClient",
-            true,
-            followed(agent.follow_service(&selection)),
-        );
-        add(
-            "Follower::endpoints",
-            false,
-            balanced(follower.endpoints(selection, host_of), follower),
-        );
+    let mut clients = Vec::from_iter(SERVICES.into_iter().flat_map(of_agent));
+    let proxy = start_traefik();
+    for route in SERVICES.into_iter().chain([SHARED_ROUTE]) {
+        let lookup = proxied(Rc::clone(&proxy), route);
+        clients.push(Client::new("Traefik", route, lookup).outlasting_agent());
     }
     clients
 }
 
-fn number(ip: &str) -> Option<usize> {
+fn of_node(node: &Node, service: &'static str) -> [Client; 2] {
+    let selection = Selection::all().with_service(service);
+    let list = followed(node.follow_service(&selection));
+    let endpoints = balanced(node.endpoints(selection, host_of), ());
+    [
+        ("Node::follow_service", list),
+        ("Node::endpoints", endpoints),
+    ]
+    .map(|(name, lookup)| Client::new(name, service, lookup).when_hidden(WhenHidden::KeepsAll))
+}
+
+fn of_agent(service: &'static str) -> [Client; 8] {
+    let client = |name, lookup| Client::new(name, service, lookup);
+    let consul = |query| -> Lookup { Box::new(move || ask_consul(service, query)) };
+    let native = |flag| -> Lookup { Box::new(move || ask_natively(service, flag)) };
+
+    let selection = Selection::all().with_service(service);
+    let list = followed(AgentClient::new(HTTP).unwrap().follow_service(&selection));
+    let follower = Follower::start([HTTP]).unwrap();
+    let endpoints = balanced(follower.endpoints(selection, host_of), follower);
+
+    [
+        client("DNS", Box::new(|| resolve(service))),
+        client("health/service", consul("")).when_hidden(WhenHidden::KeepsAll),
+        client("health/service?passing", consul("?passing")),
+        client("services?passing", native("passing")),
+        client("services?nearby", native("nearby")),
+        client("service watch", watched(service))
+            .when_hidden(WhenHidden::KeepsSome)
+            .outlasting_agent(),
+        client("AgentClient", list)
+            .when_hidden(WhenHidden::KeepsAll)
+            .outlasting_agent(),
+        client("Follower::endpoints", endpoints).when_hidden(WhenHidden::KeepsAll),
+    ]
+}
+
+pub fn number(ip: &str) -> Option<usize> {
     Some(ip.parse::<Ipv4Addr>().ok()?.octets()[3].into())
 }
 
@@ -172,14 +220,14 @@ fn balanced(
     })
 }
 
-fn resolve(service: &str) -> Hosts {
+pub fn resolve(service: &str) -> Hosts {
     let mut query = MessageBuilder::new_vec().question();
     let name = Name::vec_from_str(&format!("{service}.service.rumord")).unwrap();
     query.push((name, Rtype::A)).unwrap();
 
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let socket = UdpSocket::bind((v4(1), 0)).unwrap();
     socket.set_read_timeout(Some(BOUND)).unwrap();
-    socket.send_to(query.as_slice(), DNS).unwrap();
+    socket.send_to(query.as_slice(), (v4(1), 53)).unwrap();
 
     let mut bytes = [0; 512];
     let length = socket.recv(&mut bytes).unwrap();
@@ -246,6 +294,7 @@ fn start_traefik() -> Rc<(Process, Dir)> {
     });
     let settings = json!({
         "global": {"checkNewVersion": false, "sendAnonymousUsage": false},
+        "serversTransport": {"forwardingTimeouts": {"dialTimeout": "1s", "responseHeaderTimeout": "2s"}},
         "entryPoints": {"web": {"address": PROXY}},
         "providers": {"providersThrottleDuration": "100ms", "consulCatalog": catalog},
     });
@@ -264,8 +313,9 @@ fn proxied(proxy: Rc<(Process, Dir)>, service: &'static str) -> Lookup {
     let client = http::Client::new(PROXY);
     Box::new(move || {
         let _proxy = &proxy;
+        let is_no_failure = |answer: &Answer| matches!(answer.status, 200 | 404);
         let answers: Vec<_> = (0..9)
-            .map(|_| client.get(&format!("/{service}")))
+            .map(|_| client.get(&format!("/{service}")).filter(is_no_failure))
             .collect::<Option<_>>()?;
         match answers.iter().all(|answer| answer.status == 404) {
             true => Some(BTreeSet::new()),

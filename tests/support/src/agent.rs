@@ -1,7 +1,7 @@
 //! Agent processes for tests and benchmarks: started on free loopback ports, ended when dropped.
 
 use std::net::{SocketAddr, UdpSocket};
-use std::process::{self, ExitStatus, Output, Stdio};
+use std::process::{self, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -65,29 +65,37 @@ impl Starting {
 
     /// Starts an agent by appending `agent` and its flags to the command line `program`. In a debug build,
     /// it gets long probe timeouts unless `arguments` choose others.
+    ///
+    /// A debug agent also needs `--doubt-timeout` to try the instances of missing members, because most tests
+    /// register ports that they do not hold.
     pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
         let sets_timing = |argument: &&str| TIMING.iter().any(|flag| argument.starts_with(flag));
         let mut arguments = arguments.to_vec();
         if cfg!(debug_assertions) && !arguments.iter().any(sets_timing) {
             arguments.extend(PATIENT);
         }
-        Self::launch(program, name, &arguments, &["--http", "--bind"])
+
+        let mut command = wrapped(program);
+        if cfg!(debug_assertions) {
+            // Older releases ignore the variable, but would refuse the flag.
+            command.env("RUMORD_DOUBT_TIMEOUT", "0s");
+        }
+        Self::launch(command, name, &arguments, &["--http", "--bind"])
     }
 
     /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
     pub fn spawn_with_default_bind(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
-        Self::launch(
-            &[wrapper, &[binary::path()]].concat(),
-            name,
-            arguments,
-            &["--http"],
-        )
+        let command = wrapped(&[wrapper, &[binary::path()]].concat());
+        Self::launch(command, name, arguments, &["--http"])
     }
 
     /// Each of `address_flags` that is missing from `arguments` gets a unique loopback address.
-    fn launch(program: &[&str], name: &str, arguments: &[&str], address_flags: &[&str]) -> Self {
-        let mut command = binary::isolated(program[0]);
-        command.args(&program[1..]);
+    fn launch(
+        mut command: Command,
+        name: &str,
+        arguments: &[&str],
+        address_flags: &[&str],
+    ) -> Self {
         command.args(["agent", "--name", name]);
         // A settings file may set the log level.
         if !arguments.contains(&"--log-level") && !arguments.contains(&"--config") {
@@ -131,6 +139,13 @@ impl Starting {
             files: None,
         }
     }
+}
+
+/// The command for the command line `program`.
+fn wrapped(program: &[&str]) -> Command {
+    let mut command = binary::isolated(program[0]);
+    command.args(&program[1..]);
+    command
 }
 
 impl Agent {
@@ -242,6 +257,11 @@ impl Agent {
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
         self.process.signal(signal);
+    }
+
+    /// Whether the process has not exited.
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.process.try_wait(), Ok(None))
     }
 
     /// Kills the agent with SIGKILL.

@@ -144,6 +144,7 @@ pub(super) fn details(instance: &Instance) -> String {
     let [_, id, member, address, health, reason] = instance.cells();
     let traffic = match instance.routable {
         true => "receives traffic",
+        false if instance.is_last_resort() => "receives traffic only as a last resort",
         false => "receives no traffic",
     };
     let mut text = format!("{id} on {member} at {address} is {health} and {traffic}\n");

@@ -10,7 +10,7 @@ use crate::member::{
     ChangedKey, Distance, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex,
     Status, Tags,
 };
-use crate::node::{MemberView, ServiceCache, Tier};
+use crate::node::{Doubt, MemberView, ServiceCache, Tier};
 
 /// Everything that the catalog shows of a member, apart from samples.
 pub(in crate::daemon::catalog) struct Row {
@@ -27,11 +27,13 @@ pub(in crate::daemon::catalog) struct Row {
 }
 
 /// A member's status for discovery.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(in crate::daemon::catalog) struct Standing {
     pub(in crate::daemon::catalog) status: Status,
     pub(super) isolated_verdict: bool,
+    /// The tier of its healthy instances, unless the `doubt` rules them out.
     pub(in crate::daemon::catalog) tier: Option<Tier>,
+    pub(in crate::daemon::catalog) doubt: Option<Doubt>,
 }
 
 /// Another row of the same member, and the keys in which it differs.
@@ -98,10 +100,10 @@ impl Row {
     }
 
     /// Whether the row is up to date with `member`, which has the same name.
-    pub(super) fn describes(&self, member: &MemberView, standing: Standing) -> bool {
+    pub(super) fn describes(&self, member: &MemberView, standing: &Standing) -> bool {
         self.services.is_from(member.metadata.as_ref())
             && self.identity == Identity::of(member)
-            && self.standing == standing
+            && self.standing == *standing
             && self.maintenance.is_some() == member.maintenance_until.is_some()
     }
 

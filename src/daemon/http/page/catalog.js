@@ -21,9 +21,16 @@ function service(key, instances) {
   const healthy = count((instance) => instance.routable);
   const passing = count((instance) => instance.health === "passing");
   const drained = count((instance) => instance.drained);
+  const lastResort = healthy === 0 ? count(isLastResort) : 0;
   const whole = passing === instances.length ? "passing" : "degraded";
   const state = healthy === 0 ? "down" : whole;
-  return { key, name: instances[0].service, instances, healthy, passing, drained, state };
+  const name = instances[0].service;
+  return { key, name, instances, healthy, lastResort, passing, drained, state };
+}
+
+/** Whether an instance counts as failed, but lookups offer it for lack of others. */
+export function isLastResort({ routable, doubt }) {
+  return !routable && doubt === "unreachable";
 }
 
 /** The health of an instance as people read it. */

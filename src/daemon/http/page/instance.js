@@ -1,6 +1,6 @@
 // The row of a service instance, which opens to show its checks and meta.
 
-import { endpoint, stateOf } from "./catalog.js";
+import { endpoint, isLastResort, stateOf } from "./catalog.js";
 import { el } from "./dom.js";
 import { counted, visible } from "./format.js";
 import { badge, chips, memberLink } from "./list.js";
@@ -21,6 +21,8 @@ export function instanceRow(instance, site, isOpen, toggle) {
   const { service, id, member, health, reason, tags, routable, checks } = instance;
   const traffic = routable ? "receives traffic" : "no traffic";
   const cause = visible(brief(reason, id));
+  // The reason of a last resort says that it is offered.
+  const effect = isLastResort(instance) ? "" : ` (${traffic})`;
   // A click on the row opens it too, unless it follows a link or selects text.
   const onclick = ({ target }) => {
     if (target.closest("button") || (!target.closest("a, .opened") && getSelection().isCollapsed)) {
@@ -37,7 +39,7 @@ export function instanceRow(instance, site, isOpen, toggle) {
     el("button", { type: "button", class: "quiet", "aria-expanded": String(isOpen) },
       checks.length ? counted(checks.length, "check") : "no checks"),
     health === "passing" ? null
-      : el("p", { class: "reason" }, cause ? `${cause} (${traffic})` : traffic),
+      : el("p", { class: "reason" }, cause ? cause + effect : traffic),
     isOpen ? el("div", { class: "opened", "data-key": "opened" },
       checks.map(checkPart), metaPart(instance)) : null);
 }

@@ -99,12 +99,15 @@ function healthyOf(healthy, total) {
 
 /** A link to a service, with its counts. */
 export function serviceRow(service, query = "", selected = false) {
-  const { key, name, healthy, instances, state } = service;
+  const { key, name, healthy, lastResort, instances, state } = service;
+  const counts = lastResort > 0
+    ? `${number(lastResort)} of ${number(instances.length)} as a last resort`
+    : healthyOf(healthy, instances.length);
   const target = link("services", name, query);
   return el("li", { "data-key": key, "data-state": state },
     el("a", { class: "service", href: target, "aria-current": selected && "true" },
       el("b", {}, visible(name)), badge(LOOKS[state], state),
-      shares(service), el("span", { class: "quiet" }, healthyOf(healthy, instances.length))));
+      shares(service), el("span", { class: "quiet" }, counts)));
 }
 
 /** A bar of the passing, otherwise healthy, drained and failing instances. */

@@ -92,7 +92,7 @@ pub(crate) fn list_doc() -> Operation {
     .flag(
         "passing",
         "Only instances that should receive traffic, as in DNS. That includes those with a \
-         warning, and those that are suspect or in doubt if no others match.",
+         warning, and those that are suspect, or in doubt but reachable, if no others match.",
     )
     .flag("failing", "Only instances that are not passing.")
     .flag(
@@ -389,7 +389,7 @@ impl<'a> api::ServiceInstance<'a> {
             routable,
             doubt: match instance.tier() {
                 Some(Tier::Withdrawn) => Some(Self::LEAVING.into()),
-                Some(Tier::InDoubt) => Some("unreachable".into()),
+                Some(Tier::InDoubt) => Some(Self::UNREACHABLE.into()),
                 _ => None,
             },
             drained: rank == Rank::Drained,

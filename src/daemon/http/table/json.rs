@@ -14,7 +14,12 @@ impl<'a> api::Table<'a> {
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
             incomplete: !snapshot.is_complete(),
-            in_doubt: doubts.iter().map(ToString::to_string).collect(),
+            in_doubt: doubts.keys().map(ToString::to_string).collect(),
+            unreachable_addresses: doubts
+                .iter()
+                .filter(|(_, doubt)| !doubt.unreachable.is_empty())
+                .map(|(member, doubt)| (member.to_string(), doubt.unreachable.clone()))
+                .collect(),
             members: Vec::new(),
         }
     }

@@ -434,8 +434,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "doubt_timeout",
         value_name: "DURATION",
         heading: METADATA,
-        help: "Time for which an agent that has lost most of its cluster still offers the lost \
-               members' instances, if a service has no others. `0s` turns this off",
+        help: "Time for which an agent that misses most of its cluster connects to the lost members' \
+               instances, and offers those that accept if a service has no others. `0s` turns this off",
         kind: Kind::Text,
         example: "1h",
         default: |settings| Some(write_duration(&settings.doubt_timeout)),

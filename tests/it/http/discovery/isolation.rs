@@ -1,15 +1,18 @@
-//! Discovery on an agent that has lost all its peers.
+//! Discovery on an agent that has lost most or all of its peers.
+
+use std::net::SocketAddr;
 
 use rustix::process::Signal;
+use socket2::{Domain, Socket, Type};
 use support::tools::{clean, require, run};
-use support::{Cluster, all_alive, count};
+use support::{Agent, Cluster, all_alive, count, poll};
 
 use super::{offer, offering};
 
 #[test]
 #[ignore = "needs dig"]
 fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
-    let mut agents = offering(3, &["--doubt-timeout=0s"]);
+    let mut agents = offering(3, &[]);
     let agent = agents.remove(0);
     // Only the peers keep the tag `green`.
     let untagged = agent.put("/v1/self/services/web", r#"{"port": 80}"#);
@@ -43,21 +46,20 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
 #[test]
 fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
     let cluster = Cluster::new(&["--profile=local"]);
-    let agent = cluster.launch(0, &["--tag=zone=a"]);
-    let far = cluster.launch(
-        1,
-        &["--join", &agent.gossip, "--tag=zone=b", "--service=web=80"],
-    );
-    let flags = [
-        "--join",
-        &agent.gossip,
-        "--tag=zone=a",
-        "--service=web=80",
-        "--service=db=81",
+    let agent = cluster.launch(0, &["--tag=zone=a", "--doubt-timeout=1h"]);
+    let far = cluster.launch(1, &["--join", &agent.gossip, "--tag=zone=b"]);
+    let near =
+        [2, 3, 4].map(|index| cluster.launch(index, &["--join", &agent.gossip, "--tag=zone=a"]));
+    let _backends = [
+        Backend::add(&far, "web"),
+        Backend::add(&near[0], "web"),
+        Backend::add(&near[1], "web"),
+        Backend::add(&near[2], "web"),
     ];
-    let near = [2, 3, 4].map(|index| cluster.launch(index, &flags));
+    let _databases = near.each_ref().map(|peer| Backend::add(peer, "db"));
     all_alive(near.iter().chain([&agent, &far]));
     clean(&agent.command_line("wait --service web --healthy 4"));
+    clean(&agent.command_line("wait --service db --healthy 3"));
 
     near.iter().for_each(|peer| peer.signal(Signal::STOP));
     let table = agent.wait_for("the deaths", |table| count(table, "dead") == 3);
@@ -105,4 +107,129 @@ fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
             .status
             .success()
     );
+
+    let explanation =
+        "offered as a last resort, because most members are unreachable but its address";
+    for line in ["service list db", "service summary db", "doctor"] {
+        let output = String::from_utf8(agent.command_line(line).stdout).unwrap();
+        let words = Vec::from_iter(output.split_whitespace()).join(" ");
+        assert!(words.contains(explanation), "{line}: {output}");
+    }
+}
+
+#[test]
+fn an_open_port_vouches_only_for_its_member_and_ip_address() {
+    let cluster = Cluster::new(&["--profile=local"]);
+    let agent = cluster.launch(0, &["--doubt-timeout=1h"]);
+    let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
+
+    // The lowest port is tried first.
+    let mut closed = [(); 4].map(|()| Backend::closed());
+    closed.sort_by_key(Backend::port);
+    let [udp, tcp, stopped, stopped_too] = closed;
+    udp.register(&peers[1], "syslog");
+    tcp.register(&peers[1], "web");
+    tcp.0.listen(8).unwrap();
+    stopped.register(&peers[2], "web");
+    stopped_too.register(&peers[3], "db");
+    for line in ["syslog", "web --healthy 2", "db"] {
+        clean(&agent.command_line(&format!("wait --service {line}")));
+    }
+    all_alive(peers.iter().chain([&agent]));
+
+    peers[1..].iter().for_each(|peer| peer.signal(Signal::STOP));
+    agent.wait_for("the doubt", |table| {
+        count(table, "dead") == 3 && table["in_doubt"] == serde_json::json!(["n3"])
+    });
+
+    let offered = agent.json("/v1/services?passing");
+    let offered = offered["instances"].as_array().unwrap().iter();
+    let ports = Vec::from_iter(offered.map(|instance| instance["port"].clone()));
+    assert_eq!(ports, [udp.port(), tcp.port()]);
+}
+
+#[test]
+fn only_the_loss_of_a_majority_opens_connections_unless_they_are_turned_off() {
+    for timeout in ["1h", "0s"] {
+        let cluster = Cluster::new(&["--profile=local"]);
+        let agent = cluster.launch(0, &["--doubt-timeout", timeout]);
+        let flags = ["--join", &agent.gossip];
+        let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &flags));
+        let backends = peers.each_ref().map(|peer| Backend::add(peer, "web"));
+        all_alive(peers.iter().chain([&agent]));
+        clean(&agent.command_line("wait --service web --healthy 4"));
+
+        peers[0].signal(Signal::STOP);
+        agent.wait_for("one death", |table| count(table, "dead") == 1);
+        assert!(!backends.iter().any(Backend::accept));
+
+        peers[1..3]
+            .iter()
+            .for_each(|peer| peer.signal(Signal::STOP));
+        agent.wait_for("three deaths", |table| count(table, "dead") == 3);
+        for backend in &backends[..3] {
+            match timeout {
+                "0s" => assert!(!backend.accept()),
+                _ => poll("a connection", || backend.accept().then_some(())),
+            }
+        }
+    }
+}
+
+#[test]
+fn restarts_and_leaves_of_most_members_open_no_connection() {
+    let cluster = Cluster::new(&[]).persistent();
+    let agent = cluster.launch(0, &["--doubt-timeout=1h"]);
+    let mut peers = [1, 2].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
+    let backends = peers.each_ref().map(|peer| Backend::add(peer, "web"));
+    clean(&agent.command_line("wait --service web --healthy 2"));
+
+    for signal in [Signal::USR2, Signal::TERM] {
+        peers.iter().for_each(|peer| peer.signal(signal));
+        for (peer, index) in peers.iter_mut().zip(1..) {
+            peer.wait_for_end();
+            *peer = cluster.launch(index, &["--bind", &peer.gossip, "--join", &agent.gossip]);
+        }
+        all_alive(peers.iter().chain([&agent]));
+        assert!(!backends.iter().any(Backend::accept), "{signal:?}");
+    }
+}
+
+/// A loopback port that the test holds.
+struct Backend(Socket);
+
+impl Backend {
+    /// A port that refuses connections.
+    fn closed() -> Self {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket
+            .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
+            .unwrap();
+        socket.set_nonblocking(true).unwrap();
+        Backend(socket)
+    }
+
+    /// Registers a port that accepts connections.
+    fn add(agent: &Agent, service: &str) -> Self {
+        let backend = Backend::closed();
+        backend.0.listen(128).unwrap();
+        backend.register(agent, service);
+        backend
+    }
+
+    fn port(&self) -> u16 {
+        self.0.local_addr().unwrap().as_socket().unwrap().port()
+    }
+
+    fn register(&self, agent: &Agent, service: &str) {
+        let port = self.port();
+        clean(&agent.command_line(&format!(
+            "service add {service} --address 127.0.0.1 --port {port}"
+        )));
+    }
+
+    /// Takes a connection, if one has arrived.
+    fn accept(&self) -> bool {
+        self.0.accept().is_ok()
+    }
 }

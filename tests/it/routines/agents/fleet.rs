@@ -367,6 +367,9 @@ impl Fleet {
 impl Drop for Fleet {
     fn drop(&mut self) {
         let report = self.observer.report();
+        self.hosts.values_mut().for_each(Host::stop_sampling);
+        self.hosts.values_mut().for_each(Host::freeze);
+
         println!("{report}");
         if let Some(dir) = measurements() {
             let result = if thread::panicking() {

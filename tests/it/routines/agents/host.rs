@@ -142,6 +142,8 @@ impl Host {
         let (gossip, http) = (self.gossip_address(), format!("{}:{HTTP_PORT}", self.ip));
         let settings = self.settings_path();
         let mut flags = vec!["--config", &settings, "--bind", &gossip, "--http", &http];
+        // This is the default. A routine never loses most of its hosts, so it opens no connection.
+        flags.push("--doubt-timeout=1h");
         flags.extend(self.flags.iter().map(String::as_str));
         self.agent = Some(Starting::spawn_program(&[&self.program], &self.name, &flags).ready());
         self.enter(Phase::Running);
@@ -163,6 +165,19 @@ impl Host {
         self.sampler = None;
         self.enter(Phase::Crashed);
         self.agent().signal(signal);
+    }
+
+    pub fn stop_sampling(&mut self) {
+        self.sampler = None;
+    }
+
+    /// Keeps the agent from noticing that the others end, and trying their ports.
+    pub fn freeze(&mut self) {
+        if let Some(agent) = &mut self.agent
+            && agent.is_running()
+        {
+            agent.signal(Signal::STOP);
+        }
     }
 
     pub fn enter(&self, phase: Phase) {

@@ -61,6 +61,8 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
         return Ok(chosen.into_iter().map(|one| (one, false)).collect());
     }
 
+    // This includes the instances that an isolation hides. An error would freeze all of Traefik's routes, and
+    // critical entries would remove this one for longer than a network outage lasts.
     let best = matching.clone().filter_map(|one| one.tier()).min();
     let best_passing = matching
         .filter(is_passing)
@@ -74,7 +76,7 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
         } else {
             best
         };
-        let is_bypassed = rival.is_some() && one.host.tier() > rival;
+        let is_bypassed = rival.is_some() && one.host.tier > rival;
 
         let is_listed = match is_bypassed {
             // A bypassed instance has other checks for the filter to match.
@@ -90,8 +92,8 @@ fn service_doc() -> Operation {
     instances_doc("consulHealthService", "list instances with their health")
         .flag(
             "passing",
-            "Only instances whose checks all pass. Those that are suspect or in doubt are included \
-             if there are no others.",
+            "Only instances whose checks all pass. Those that are suspect, or in doubt but reachable, \
+             are included if there are no others.",
         )
         .json_list::<HealthEntry<'_>>(200, "The instances.")
         .error(503, ISOLATED)

@@ -2,6 +2,7 @@
 //!
 //! A filter builds every candidate and reads a few fields, so building one allocates nothing.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, btree_map};
 use std::net::IpAddr;
 
@@ -222,7 +223,7 @@ pub(super) struct CheckJson<'a> {
     #[schema(value_type = schema::ConsulCheckStatus)]
     pub(super) status: Health,
     notes: &'a str,
-    output: &'a str,
+    output: Cow<'a, str>,
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
@@ -402,16 +403,23 @@ impl<'a> CheckJson<'a> {
         let (status, output) = match host.status {
             Status::Alive => (Health::Passing, "alive"),
             Status::Suspect => (Health::Warning, "suspected of being dead"),
-            // Traefik reads the services again only if a check has changed.
-            Status::Dead if host.tier().is_some() => {
-                (Health::Critical, "unreachable, like most of the cluster")
-            }
             Status::Dead if host.member.isolated_verdict => {
                 (Health::Critical, "unreachable from this isolated node")
             }
             Status::Dead => (Health::Critical, "dead"),
             Status::Left => (Health::Critical, "has left"),
         };
+
+        // Traefik reads the services again only if a check has changed, so the output must show the whole doubt.
+        let mut output = Cow::from(output);
+        if let Some(doubt) = host.doubt() {
+            let text = output.to_mut();
+            *text += "; missing, like most of the cluster";
+            for ip in &doubt.unreachable {
+                *text += &format!("; {ip} accepts no connection");
+            }
+        }
+
         let membership = CheckJson {
             output,
             ..Self::new(host.member, "serfHealth", "Serf Health Status", status)
@@ -435,7 +443,7 @@ impl<'a> CheckJson<'a> {
         let listed = checks.iter().any(|check| check.id == NODE_MAINTENANCE_ID);
         (member.maintenance_until.is_some() && !listed).then(|| CheckJson {
             notes: lease.map_or("", |lease| &lease.reason),
-            output: "in maintenance",
+            output: "in maintenance".into(),
             r#type: MAINTENANCE,
             ..Self::new(
                 member,
@@ -449,7 +457,7 @@ impl<'a> CheckJson<'a> {
     fn suspicion(instance: Instance<'a>) -> Self {
         let (host, service) = (instance.host, instance.service());
         let check = CheckJson {
-            output: "suspected of being dead; other instances are available",
+            output: "suspected of being dead; other instances are available".into(),
             ..Self::new(host.member, "_suspicion", "Suspicion", Health::Critical)
         };
         check
@@ -498,7 +506,7 @@ impl<'a> CheckJson<'a> {
         let check = check.into();
         CheckJson {
             notes: check.notes,
-            output: check.output,
+            output: check.output.into(),
             r#type: match check.kind {
                 "command" => "script",
                 kind => kind,
@@ -514,7 +522,7 @@ impl<'a> CheckJson<'a> {
             name,
             status,
             notes: "",
-            output: "",
+            output: "".into(),
             service_id: "",
             service_name: "",
             service_tags: TagList::Local(&[]),

@@ -1,0 +1,318 @@
+//! Follows the members that this node misses, and decides which are in [doubt](crate::node::snapshot::doubts).
+//!
+//! 1. A member is *missing* while it is silent or suspect, and for a minute after its death.
+//! 2. While the missing members outnumber the others, the node checks their instances' addresses.
+//! 3. A death in that state begins the doubt. A silence does not, because a short stall of one survivor would
+//!    revive the members that have died before it.
+//! 4. The doubt covers all missing members, so that the last to get a verdict does not get all the traffic.
+//!    The dead ones stay missing for `doubt_timeout`.
+//! 5. The doubt ends 10 s after the missing members stop outnumbering the others.
+//!
+//! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
+//! has lost its gossip address to a member that responds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::member::{Generation, Health, NodeName, ServiceIndex, Status};
+use crate::node::net::address_checks::{AddressCheck, AddressChecks, Target};
+use crate::node::options::NodeConfig;
+use crate::node::snapshot::doubts::{Doubt, Doubts, is_hidden_by_isolation, is_isolated};
+use crate::node::snapshot::service_cache::ServiceCache;
+use crate::node::snapshot::{MemberView, position};
+use crate::protocol::Node;
+use crate::time::Instant;
+
+/// The time for which a dead member is missing, unless there is a doubt.
+const RECENT: Duration = Duration::from_secs(60);
+/// The time that the remaining members get, once enough others have returned.
+const HEALING: Duration = Duration::from_secs(10);
+/// The time between reviews while nothing changes.
+const REVIEW_PERIOD: Duration = Duration::from_secs(1);
+
+pub(super) struct Missing {
+    timeout: Duration,
+    members: BTreeMap<NodeName, Absence>,
+    /// During a doubt, the last time at which most members were missing.
+    doubt_renewed_at: Option<Instant>,
+    doubts: Doubts,
+    checks: AddressChecks,
+    services: ServiceCache,
+    review_at: Instant,
+    /// Whether a check has a result that no review has read.
+    has_new_evidence: bool,
+}
+
+/// One missing member.
+#[derive(Default)]
+struct Absence {
+    died_at: Option<Instant>,
+    /// Present while the node checks addresses.
+    evidence: Option<Evidence>,
+}
+
+/// The checks of one member's addresses.
+struct Evidence {
+    /// The generation and version of the metadata that the addresses come from.
+    source: (Generation, u32),
+    checks: BTreeMap<IpAddr, AddressCheck>,
+    /// Whether an instance has a host name or no port.
+    has_unchecked: bool,
+}
+
+/// The members, counted by whether they respond.
+#[derive(Default)]
+struct Census {
+    missing: usize,
+    /// This node and the members that respond.
+    others: usize,
+    has_new_death: bool,
+}
+
+impl Missing {
+    pub(super) fn new(options: &NodeConfig, services: ServiceCache) -> Self {
+        Missing {
+            timeout: options.doubt_timeout,
+            members: BTreeMap::new(),
+            doubt_renewed_at: None,
+            doubts: Doubts::default(),
+            checks: AddressChecks::new(options.host.clone(), options.node_id.0),
+            services,
+            review_at: Instant::default(),
+            has_new_evidence: false,
+        }
+    }
+
+    pub(super) fn doubts(&self) -> &Doubts {
+        &self.doubts
+    }
+
+    pub(super) fn has_new_evidence(&self) -> bool {
+        self.has_new_evidence
+    }
+
+    /// Waits until an address begins or ceases to accept connections.
+    pub(super) async fn await_evidence(&mut self) {
+        self.checks.changed().await;
+        self.has_new_evidence = true;
+    }
+
+    /// Catches up with the `new` rows, which differ from the `old` ones at the `replaced` positions or
+    /// else anywhere. Returns whether the doubts have changed.
+    pub(super) fn update(
+        &mut self,
+        [old, new]: [&[MemberView]; 2],
+        replaced: Option<&[usize]>,
+        core: &Node,
+        now: Instant,
+    ) -> bool {
+        let verdict = |row: &MemberView| (row.status, row.isolated_verdict);
+        let is_unchanged = |&at: &usize| verdict(&old[at]) == verdict(&new[at]);
+        let is_due = self.has_new_evidence
+            || now >= self.review_at
+            || !replaced.is_some_and(|positions| positions.iter().all(is_unchanged));
+        if !is_due || self.timeout.is_zero() {
+            return false;
+        }
+        self.review_at = now + REVIEW_PERIOD;
+        self.has_new_evidence = false;
+
+        let census = self.follow([old, new], core, now);
+        let misses_most = census.missing > census.others || is_isolated(new);
+        self.doubt_renewed_at = match self.doubt_renewed_at {
+            None => (misses_most && census.has_new_death).then_some(now),
+            Some(_) if misses_most => Some(now),
+            Some(renewed_at) => (now.since(renewed_at) < HEALING).then_some(renewed_at),
+        };
+
+        if misses_most {
+            self.start_checks(new);
+        } else if self.doubt_renewed_at.is_none() {
+            for absence in self.members.values_mut() {
+                absence.evidence = None;
+            }
+        }
+        self.publish(new)
+    }
+
+    /// Renews the list of missing members.
+    fn follow(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) -> Census {
+        let was_isolated = is_isolated(old);
+        let is_isolated = is_isolated(new);
+        let retention = match self.doubt_renewed_at {
+            Some(_) => self.timeout,
+            None => self.timeout.min(RECENT),
+        };
+
+        let mut earlier = std::mem::take(&mut self.members);
+        let mut census = Census::default();
+        let mut responding = Vec::new();
+        for row in new {
+            let is_active = row.status.is_active();
+            if row.local || (is_active && !is_isolated && !is_unresponsive(row, core)) {
+                responding.extend(row.address);
+                census.others += 1;
+                continue;
+            }
+            if row.status == Status::Left || row.maintenance_until.is_some() {
+                continue;
+            }
+
+            let mut absence = earlier.remove(&row.name).unwrap_or_default();
+            if is_active {
+                absence.died_at = None;
+                // The connections may have failed only because this node's own network was down.
+                absence.evidence.take_if(|_| was_isolated && !is_isolated);
+            } else if was_active(old, &row.name) {
+                absence.died_at = Some(now);
+                census.has_new_death = true;
+            }
+
+            if is_active || absence.died_at.is_some_and(|at| now.since(at) < retention) {
+                self.members.insert(row.name.clone(), absence);
+            }
+        }
+
+        if !self.members.is_empty() {
+            self.drop_replaced(new, &BTreeSet::from_iter(responding));
+        }
+
+        // An announced restart explains a silence, so it cannot begin a doubt. It may hide behind a cut, though.
+        let is_restarting = |row: &MemberView| {
+            row.status.is_active() && core.has_announced_restart(row.name.hash())
+        };
+        census.missing = self
+            .rows(new)
+            .filter(|(row, _)| !is_restarting(row))
+            .count();
+        census
+    }
+
+    /// Drops the members whose gossip address is `taken`. The new host's ports say nothing about them.
+    fn drop_replaced(&mut self, rows: &[MemberView], taken: &BTreeSet<SocketAddr>) {
+        self.members.retain(|name, _| {
+            let address = row_of(rows, name).and_then(|row| row.address);
+            !address.is_some_and(|address| taken.contains(&address))
+        });
+    }
+
+    fn start_checks(&mut self, rows: &[MemberView]) {
+        let members = self.members.len();
+        for (name, absence) in &mut self.members {
+            let Some(row) = row_of(rows, name) else {
+                continue;
+            };
+            let Some((metadata, address)) = row.metadata.as_ref().zip(row.address) else {
+                continue;
+            };
+            let source = (metadata.generation, metadata.version);
+            if absence.evidence.as_ref().map(|known| known.source) == Some(source) {
+                continue;
+            }
+
+            // An instance that was offered until now must not vanish while its first attempt is pending.
+            let presumed = is_hidden_by_isolation(row);
+            let (targets, has_unchecked) =
+                targets(&self.services.read(name, metadata, None), address);
+            let start = |target: Target| (target.ip, self.checks.start(target, presumed, members));
+            absence.evidence = Some(Evidence {
+                source,
+                checks: targets.into_iter().map(start).collect(),
+                has_unchecked,
+            });
+        }
+    }
+
+    /// Renews the shared doubts, and returns whether they have changed.
+    fn publish(&mut self, rows: &[MemberView]) -> bool {
+        let mut doubts = BTreeMap::new();
+        if self.doubt_renewed_at.is_some() {
+            let is_isolated = is_isolated(rows);
+            doubts.extend(self.rows(rows).filter_map(|(row, absence)| {
+                let doubt = absence.evidence.as_ref()?.doubt(row, is_isolated)?;
+                Some((row.name.clone(), doubt))
+            }));
+        }
+        if doubts == *self.doubts {
+            return false;
+        }
+
+        let earlier = std::mem::replace(&mut self.doubts, Arc::new(doubts));
+        if earlier.is_empty() {
+            tracing::info!(
+                "most members are unreachable; a service without other instances gets those of theirs that \
+                 accept connections"
+            );
+        } else if self.doubts.is_empty() {
+            tracing::info!("no longer offering the instances of unreachable members");
+        }
+        true
+    }
+
+    /// The missing members with their `rows`.
+    fn rows<'a>(
+        &'a self,
+        rows: &'a [MemberView],
+    ) -> impl Iterator<Item = (&'a MemberView, &'a Absence)> {
+        let members = self.members.iter();
+        members.filter_map(|(name, absence)| Some((row_of(rows, name)?, absence)))
+    }
+}
+
+impl Evidence {
+    /// The doubt about the member, or `None` if the failed connections have confirmed its death.
+    fn doubt(&self, row: &MemberView, is_isolated: bool) -> Option<Doubt> {
+        let failed = self.checks.iter().filter(|(_, check)| !check.accepts());
+        let doubt = Doubt {
+            unreachable: failed.map(|(&ip, _)| ip).collect(),
+            is_hidden: is_isolated && is_hidden_by_isolation(row),
+        };
+
+        let have_all_failed = !self.checks.is_empty()
+            && doubt.unreachable.len() == self.checks.len()
+            && !self.has_unchecked;
+        let is_dead = row.status == Status::Dead && !doubt.is_hidden;
+        (!(is_dead && have_all_failed)).then_some(doubt)
+    }
+}
+
+/// Groups the healthy instances of the `member` at this address by IP address. Also returns whether any
+/// instance cannot be tried.
+fn targets(services: &ServiceIndex, member: SocketAddr) -> (Vec<Target>, bool) {
+    let mut ports = BTreeMap::<IpAddr, BTreeSet<u16>>::new();
+    let mut has_unchecked = false;
+    for instance in services.instances() {
+        match instance.socket_address(member.ip()) {
+            _ if instance.health() == Health::Critical => {}
+            Some(address) => {
+                let ip = address.ip().to_canonical();
+                ports.entry(ip).or_default().insert(address.port());
+            }
+            None => has_unchecked = true,
+        }
+    }
+
+    let targets = ports.into_iter().map(|(ip, ports)| Target {
+        member,
+        ip,
+        ports: ports.into_iter().collect(),
+    });
+    (targets.collect(), has_unchecked)
+}
+
+/// Whether the member is suspect, restarts or misses its probes. On the small side of a large partition,
+/// the missed probes come long before the verdict.
+fn is_unresponsive(row: &MemberView, core: &Node) -> bool {
+    let member = row.name.hash();
+    row.status == Status::Suspect || core.is_silent(member) || core.has_announced_restart(member)
+}
+
+fn was_active(old: &[MemberView], name: &NodeName) -> bool {
+    row_of(old, name).is_some_and(|row| row.status.is_active())
+}
+
+fn row_of<'a>(rows: &'a [MemberView], name: &NodeName) -> Option<&'a MemberView> {
+    position(rows, name).ok().map(|at| &rows[at])
+}
