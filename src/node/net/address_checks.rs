@@ -13,20 +13,22 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::memory::VirtualHost;
 
-/// Maximum attempts in progress.
+/// Maximum connections in progress.
 const OPEN_MAX: usize = 64;
 /// The mean time between the first attempts on two members. If all nodes begin together, each address gets
 /// connections at this rate too.
 const SPACING: Duration = Duration::from_millis(5);
-/// The time for one attempt. It covers one lost SYN, and ends before the member's verdict.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum ports that refuse within one attempt.
-const REFUSALS_MAX: usize = 8;
+/// The time for one connection. It covers one lost SYN, and ends before the member's verdict.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum ports in one attempt.
+const PORTS_MAX: usize = 16;
+/// The time after which an attempt also tries the next port. A firewall may drop TCP to a UDP service's port.
+const PORT_DELAY: Duration = Duration::from_millis(100);
 /// The pause after a failed attempt. It doubles with each success.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
@@ -104,7 +106,7 @@ impl AddressChecks {
 }
 
 impl Shared {
-    async fn repeat(&self, mut target: Target, result: &AtomicBool) {
+    async fn repeat(self: Arc<Self>, mut target: Target, result: &AtomicBool) {
         let mut pause = PAUSE_MIN;
         let mut failing_since = None;
         loop {
@@ -126,30 +128,47 @@ impl Shared {
         }
     }
 
-    /// Connects to the port that last accepted. A port that fails goes to the end of the list.
-    async fn attempt(&self, target: &mut Target) -> bool {
-        let _permit = self.open.acquire().await;
+    /// Tries the ports in order until one accepts, which then comes first. Otherwise the next attempt goes on
+    /// with the remaining ports.
+    async fn attempt(self: &Arc<Self>, target: &mut Target) -> bool {
         if let Some(host) = &self.host {
             // The in-memory network does not carry the program's own traffic, so no partition stops it.
             return host.has_node_at(target.member);
         }
 
-        let connect = async {
-            for _ in 0..target.ports.len().min(REFUSALS_MAX) {
-                let port = target.ports[0];
-                target.ports.rotate_left(1);
-                if TcpStream::connect((target.ip, port)).await.is_ok() {
-                    target.ports.rotate_right(1);
-                    return true;
-                }
+        let mut connections = JoinSet::new();
+        for (position, &port) in target.ports.iter().take(PORTS_MAX).enumerate() {
+            let shared = Arc::clone(self);
+            let address = SocketAddr::new(target.ip, port);
+            connections.spawn(async move {
+                sleep(PORT_DELAY * position as u32).await;
+                shared.connect(address).await.then_some(position)
+            });
+        }
+
+        let tried = connections.len();
+        while let Some(outcome) = connections.join_next().await {
+            if let Ok(Some(position)) = outcome {
+                target.ports.rotate_left(position);
+                return true;
             }
-            false
-        };
-        timeout(ATTEMPT_TIMEOUT, connect).await.unwrap_or(false)
+        }
+        target.ports.rotate_left(tried);
+        false
+    }
+
+    async fn connect(&self, address: SocketAddr) -> bool {
+        let _permit = self.open.acquire().await;
+        let outcome = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+        matches!(outcome, Ok(Ok(_)))
     }
 }
 
 impl AddressCheck {
+    pub(in crate::node) fn has_given_up(&self) -> bool {
+        self.task.is_finished()
+    }
+
     /// Whether the latest attempt has succeeded.
     pub(in crate::node) fn accepts(&self) -> bool {
         self.accepts.load(Ordering::Relaxed)

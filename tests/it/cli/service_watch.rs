@@ -1,12 +1,13 @@
 //! `rumord service watch`.
 
+use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, Dir, Lines, Process, binary};
+use support::{Agent, Cluster, Dir, Lines, Process, all_alive, binary};
 
 /// A watch of `web`, whose command runs in a directory of its own.
 struct Watch {
@@ -130,16 +131,25 @@ fn a_restarted_agent_that_lacks_the_table_causes_no_run() {
 #[test]
 #[ignore = "slow"]
 fn slow_an_isolated_agent_yields_no_empty_list() {
-    let [n1, peers @ ..]: [Agent; 3] = Cluster::new(&["--doubt-timeout=2s"]).start();
-    run(&peers[0], "service add web --port 1");
+    let cluster = Cluster::new(&[]);
+    let n1 = cluster.launch(0, &["--doubt-timeout=2s"]);
+    let peers = [1, 2].map(|index| cluster.launch(index, &["--join", &n1.gossip]));
+    all_alive(peers.iter().chain([&n1]));
+
+    let backend = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = backend.local_addr().unwrap().port();
+    run(
+        &peers[0],
+        &format!("service add web --address 127.0.0.1 --port {port}"),
+    );
     run(&n1, "wait --service web");
     let mut watch = Watch::start(&n1, &[]);
-    assert_eq!(watch.ports(), [1]);
+    assert_eq!(watch.ports(), [port]);
     peers.iter().for_each(|it| it.signal(Signal::STOP));
     watch.expect_message("lost contact");
     run(&n1, "service add web --port 2 --tag own");
     let mut ports = std::iter::repeat_with(|| watch.ports());
-    assert_eq!(ports.find(|it| *it != [1]).unwrap(), [2]);
+    assert_eq!(ports.find(|it| *it != [port]).unwrap(), [2]);
 
     let mut own = Watch::start(&n1, &["--instance-tag=own"]);
     assert_eq!(own.list()["complete"], false);

@@ -307,6 +307,32 @@ async fn a_member_whose_address_is_reused_leaves_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reachable_host_that_fails_long_after_a_mass_failure_is_not_offered() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    for node in &site.nodes[3..] {
+        site.network.crash(node).await;
+    }
+    sleep(MINUTE * 3 / 2).await;
+
+    site.network.partition(&site.hosts[..2], &["n3"]);
+    wait_for(&site.nodes[0], Status::Dead, 5).await;
+    await_ports(&site.service, &[]).await;
+    assert_stays(&site.service, &[], MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_without_instances_stay_missing_with_one_that_is_reachable() {
+    let site = Site::start(1, 7, TIMEOUT).await;
+    for node in &site.nodes[3..] {
+        node.deregister_instance("web").await.unwrap();
+    }
+    await_ports(&site.service, &[3]).await;
+
+    site.lose_backends().await;
+    assert_stays(&site.service, &[3], 3 * MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_that_fails_during_a_doubt_is_not_offered() {
     let site = Site::start(1, 7, TIMEOUT).await;
     site.network.partition(&site.hosts[..3], &site.hosts[3..]);

@@ -5,7 +5,8 @@
 //! 3. A death in that state begins the doubt. A silence does not, because a short stall of one survivor would
 //!    revive the members that have died before it.
 //! 4. The doubt covers all missing members, so that the last to get a verdict does not get all the traffic.
-//!    The dead ones stay missing for `doubt_timeout`.
+//!    The dead ones stay missing for `doubt_timeout`, as long as any of them may be running. Otherwise a real
+//!    mass failure would put every later failure in doubt, and a hung host accepts connections.
 //! 5. The doubt ends 10 s after the missing members stop outnumbering the others.
 //!
 //! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
@@ -142,8 +143,10 @@ impl Missing {
         let was_isolated = is_isolated(old);
         let is_isolated = is_isolated(new);
         let retention = match self.doubt_renewed_at {
-            Some(_) => self.timeout,
-            None => self.timeout.min(RECENT),
+            Some(_) if is_isolated || self.members.values().any(Absence::may_outlive_verdict) => {
+                self.timeout
+            }
+            _ => self.timeout.min(RECENT),
         };
 
         let mut earlier = std::mem::take(&mut self.members);
@@ -258,6 +261,16 @@ impl Missing {
     ) -> impl Iterator<Item = (&'a MemberView, &'a Absence)> {
         let members = self.members.iter();
         members.filter_map(|(name, absence)| Some((row_of(rows, name)?, absence)))
+    }
+}
+
+impl Absence {
+    /// Whether the member is dead, but has an instance that the checks have not given up.
+    fn may_outlive_verdict(&self) -> bool {
+        let is_open = |evidence: &Evidence| {
+            evidence.has_unchecked || !evidence.checks.values().all(AddressCheck::has_given_up)
+        };
+        self.died_at.is_some() && self.evidence.as_ref().is_some_and(is_open)
     }
 }
 

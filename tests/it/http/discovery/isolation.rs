@@ -1,6 +1,6 @@
 //! Discovery on an agent that has lost most or all of its peers.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 
 use rustix::process::Signal;
 use socket2::{Domain, Socket, Type};
@@ -123,16 +123,20 @@ fn an_open_port_vouches_only_for_its_member_and_ip_address() {
     let agent = cluster.launch(0, &["--doubt-timeout=1h"]);
     let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
 
-    // The lowest port is tried first.
-    let mut closed = [(); 4].map(|()| Backend::closed());
-    closed.sort_by_key(Backend::port);
-    let [udp, tcp, stopped, stopped_too] = closed;
-    udp.register(&peers[1], "syslog");
-    tcp.register(&peers[1], "web");
+    // The lowest port is tried first. The UDP ports refuse, or drop connections as a firewall would.
+    let mut ports = [(); 15].map(|()| Backend::closed());
+    ports.sort_by_key(Backend::port);
+    let [udp @ .., tcp, stopped, stopped_too] = &ports;
+    let _backlogs = Vec::from_iter(udp[1..].iter().map(Backend::fill_backlog));
     tcp.0.listen(8).unwrap();
+
+    for (backend, number) in udp.iter().zip(10..) {
+        backend.register(&peers[1], &format!("udp-{number}"));
+    }
+    tcp.register(&peers[1], "web");
     stopped.register(&peers[2], "web");
     stopped_too.register(&peers[3], "db");
-    for line in ["syslog", "web --healthy 2", "db"] {
+    for line in ["web --healthy 2", "db"] {
         clean(&agent.command_line(&format!("wait --service {line}")));
     }
     all_alive(peers.iter().chain([&agent]));
@@ -144,8 +148,11 @@ fn an_open_port_vouches_only_for_its_member_and_ip_address() {
 
     let offered = agent.json("/v1/services?passing");
     let offered = offered["instances"].as_array().unwrap().iter();
-    let ports = Vec::from_iter(offered.map(|instance| instance["port"].clone()));
-    assert_eq!(ports, [udp.port(), tcp.port()]);
+    let offered = Vec::from_iter(offered.map(|instance| instance["port"].clone()));
+    assert_eq!(
+        offered,
+        Vec::from_iter(udp.iter().chain([tcp]).map(Backend::port))
+    );
 }
 
 #[test]
@@ -215,6 +222,12 @@ impl Backend {
         backend.0.listen(128).unwrap();
         backend.register(agent, service);
         backend
+    }
+
+    /// Makes Linux drop further connections, while the result is kept.
+    fn fill_backlog(&self) -> TcpStream {
+        self.0.listen(0).unwrap();
+        TcpStream::connect(("127.0.0.1", self.port())).unwrap()
     }
 
     fn port(&self) -> u16 {
