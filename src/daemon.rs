@@ -46,6 +46,8 @@ pub(crate) mod locks;
 pub(crate) mod moment;
 #[cfg(feature = "store")]
 mod mutex;
+#[cfg(feature = "store")]
+mod page_cache;
 #[cfg(feature = "status")]
 pub(crate) mod problems;
 #[cfg(feature = "daemon")]

@@ -36,6 +36,7 @@ mod last_run_row;
 mod lock;
 #[cfg(feature = "status")]
 mod notes;
+mod opening;
 #[cfg(feature = "daemon")]
 mod ordered_rows;
 #[cfg(feature = "status")]
@@ -82,7 +83,6 @@ pub(in crate::daemon) use {standalone::FailureReport, watchdog::WRITE_TIMEOUT};
 
 use batch::{Incoming, Job, Task, Waiting};
 use error::WriteError;
-use generation::next_generation;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
 use lock::lock;
@@ -132,7 +132,8 @@ impl SqliteStore {
     /// Creates and locks `dir`, then commits a new generation that is greater than the previous one
     /// and at least `now_unix_seconds`. `random` supplies the node id for a new database.
     ///
-    /// A damaged database is moved aside and replaced by an empty one, and an error is logged.
+    /// A damaged database is moved aside and replaced by an empty one, and an error is logged. On a full
+    /// disk, an existing store opens as a failing one, and writes once there is room.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -144,56 +145,21 @@ impl SqliteStore {
     ) -> Result<Self, StoreError> {
         let lock = lock(dir)?;
         let path = dir.join(database::FILE);
-        let found = database::find(&path)?;
+        let opened = opening::open(dir, cluster, now_unix_seconds, random)?;
 
-        let last = found.as_ref().map(|found| found.identity.clone());
-        let generation = match &last {
-            Some(last) => next_generation(last.generation, now_unix_seconds, &path)?,
-            None => now_unix_seconds,
-        };
-        let identity = Identity {
-            cluster: cluster.into(),
-            node_id: last.as_ref().map_or_else(random, |last| last.node_id),
-            generation,
-        };
-
-        let failed = |error: WriteError| StoreError::File {
-            path: path.clone(),
-            reason: error.to_string(),
-        };
-        let (mut connection, mut restored, stored_at) = match found {
-            Some(found) => {
-                let stored = &found.identity.cluster;
-                let mut restored = found.restored;
-                check_cluster(stored, cluster, &path, || {
-                    !restored.members.is_empty() || !restored.user_events.is_empty()
-                })?;
-                if stored != cluster {
-                    restored = Restored {
-                        next_event_id: restored.next_event_id,
-                        ..Restored::default()
-                    };
-                }
-                (found.connection, restored, found.stored_at)
-            }
-            None => {
-                let connection = database::create(&path, &identity).map_err(failed)?;
-                (connection, Restored::default(), Vec::new())
-            }
-        };
-
-        rows::begin_run(&mut connection, &identity).map_err(|error| failed(error.into()))?;
-        let has_crashed = last.is_some() && restored.next_event_id.is_none();
-        let shutdown_mark = (!has_crashed).then(|| restored.next_event_id.unwrap_or(NO_EVENT_ID));
-        restored.next_event_id.take_if(|id| *id == NO_EVENT_ID);
-
-        let medium = Medium::File(path.clone());
-        let mut store =
-            Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)?;
-        store.shared.progress().shutdown_mark = shutdown_mark;
-        store.previous_generation = last.map(|last| Generation(last.generation));
-        store.stored_at = stored_at;
-        store.has_crashed = has_crashed;
+        let started = Self::start(
+            Medium::File(path.clone()),
+            opened.connection,
+            opened.identity,
+            opened.restored,
+            opened.disk_full,
+        );
+        let mut store = started.map_err(|error| error.at(&path))?;
+        store.shared.progress().shutdown_mark = opened.shutdown_mark;
+        store.previous_generation = opened.previous_generation;
+        store.stored_at = opened.stored_at;
+        store.has_crashed = opened.has_crashed;
+        store._lock = Some(lock);
         Ok(store)
     }
 
@@ -224,7 +190,7 @@ impl SqliteStore {
         connection: Connection,
         identity: Identity,
         restored: Restored,
-        lock: Option<File>,
+        disk_full: Option<io::Error>,
     ) -> Result<Self, WriteError> {
         let shared = Arc::new(Shared::new(clock::Clock::resume(&connection)?));
         let node_id = identity.node_id;
@@ -256,7 +222,10 @@ impl SqliteStore {
 
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
-        let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
+        let mut writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
+        if let Some(error) = disk_full {
+            writer.await_room(error);
+        }
         let thread = writer.spawn(received)?;
 
         Ok(SqliteStore {
@@ -276,7 +245,7 @@ impl SqliteStore {
             stuck: AtomicBool::new(false),
             shared,
             events: OnceLock::new(),
-            _lock: lock,
+            _lock: None,
         })
     }
 

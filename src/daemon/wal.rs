@@ -9,19 +9,22 @@
 //!
 //! A checkpoint would close the hole too, but it needs free space and has to wait for a running backup.
 
+mod frames;
+
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rustix::fs::{FlockOperation, fcntl_lock};
-use rustix::io::Errno;
 
+use self::frames::{has_frames, unreadable_end, used_bytes};
 use super::mutex::locked;
+use super::page_cache::{evict, read_from_disk, read_through};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The length at which a log is checkpointed. This is SQLite's default.
@@ -37,7 +40,7 @@ pub(super) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite
 /// Copies a long log into `database`, without waiting for readers. After an error, the caller must stop
 /// writing until it has disconnected and called [`prepare_recovery`].
 pub(super) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
-    let is_due = match has_frames(database, CHECKPOINT_FRAMES) {
+    let is_due = match log_of(database).and_then(|log| has_frames(&log, CHECKPOINT_FRAMES)) {
         Ok(is_due) => is_due,
         // An unreadable log must not grow without limit, and an early checkpoint does no harm.
         Err(error) => error.kind() != io::ErrorKind::UnexpectedEof,
@@ -61,83 +64,82 @@ pub(super) fn delay_recovery() -> MutexGuard<'static, ()> {
     locked(&RECOVERY)
 }
 
+/// The part of a log that is unreadable up to its end. Some versions of ext4 answer `EIO` for a failed append
+/// once it has left the cache, and SQLite would take the whole database for damaged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unreadable {
+    /// The last frames in use. They hold a failed append, or else commits.
+    LastFrames,
+    /// The file's last block, beyond the frames in use.
+    UnusedEnd,
+}
+
 /// Prepares for a connection after writes that may not have reached the disk. That connection repeats the
 /// checkpoints, whose pages the log still has. The store must not be connected, because it would lose its locks.
 ///
-/// Returns whether the log has lost an unreadable end.
-pub(super) fn prepare_recovery(database: &Path) -> bool {
-    if !log_of(database).is_ok_and(|log| log.exists()) {
-        return false;
-    }
+/// A log with unreadable blocks is truncated, but loses frames in use only if it `may_lose_frames`.
+pub(super) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option<Unreadable> {
+    let log = log_of(database).ok().filter(|log| log.exists())?;
     let _turn = delay_recovery();
 
-    let unreadable_end = find_unreadable_end(database).unwrap_or(None);
-    // The next connection reports whatever makes this fail.
-    let is_reset = reset_log(database, unreadable_end).is_ok();
+    // New frames will overwrite the unused ones, which `rewrite` leaves out.
+    if let (Ok(file), Ok(used)) = (File::open(&log), used_bytes(&log)) {
+        evict(&file, used, None);
+    }
+
+    // A disk that fails every read may come back with the whole log.
+    let has_bad_blocks = read_through(&log).is_err() && read_from_disk(database, 0, 1).is_ok();
+    let outcome = reset_index(database).and_then(|_locks| match has_bad_blocks {
+        true => truncate(&log, may_lose_frames),
+        false => Ok(None),
+    });
     if let Ok(file) = File::open(database) {
         evict(&file, 0, None);
     }
 
-    let is_truncated = is_reset && unreadable_end.is_some();
-    if is_truncated {
-        tracing::error!(
-            database = %database.display(),
-            "dropped the unreadable end of the write-ahead log; check the disk"
-        );
-    }
-    is_truncated
+    // The next connection reports whatever has made this fail.
+    outcome.unwrap_or(None)
 }
 
-/// The offset from which the log is unreadable up to its end. Some versions of ext4 answer `EIO` for a failed
-/// append once it has left the cache, and SQLite would take the whole database for damaged.
-fn find_unreadable_end(database: &Path) -> io::Result<Option<u64>> {
-    let path = log_of(database)?;
-    let mut log = File::open(&path)?;
-    if io::copy(&mut log, &mut io::sink()).is_ok() {
-        return Ok(None);
-    }
-
-    // A disk that fails every read may come back with the whole log.
-    let metadata = log.metadata()?;
-    let block_bytes = metadata.blksize().clamp(512, CHUNK_BYTES as u64);
-    read_from_disk(database, 0, block_bytes as usize)?;
-
-    let is_unreadable = |offset: &u64| {
-        read_from_disk(&path, *offset, block_bytes as usize)
-            .is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))
-    };
-    let offsets = (0..metadata.len().div_ceil(block_bytes)).map(|block| block * block_bytes);
-    Ok(offsets.rev().take_while(is_unreadable).last())
-}
-
-/// Invalidates the log's index, and truncates the log to any given `length`. Fails without a change while
-/// another program is writing or checkpointing.
-fn reset_log(database: &Path, length: Option<u64>) -> io::Result<()> {
+/// Invalidates the log's index, and returns locks that keep other programs from writing or checkpointing.
+/// Fails without a change while one does.
+fn reset_index(database: &Path) -> io::Result<Vec<File>> {
     // SQLite's writers lock the index exclusively, and a last connection that closes locks the database.
     let open_locked = |path: &Path| -> io::Result<File> {
         let file = File::options().read(true).write(true).open(path)?;
         fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;
         Ok(file)
     };
-    let _database_lock = open_locked(database)?;
+    let database_lock = open_locked(database)?;
     let index = match open_locked(&companion(database, "-shm")?) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        opened => Some(opened?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(vec![database_lock]),
+        opened => opened?,
     };
 
     // The index records a partial checkpoint without a sync, and lasts while another program is connected.
     // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
-    if let Some(index) = &index {
-        index.write_all_at(&[0; INDEX_HEADER_BYTES], 0)?;
-    }
-    if let Some(length) = length {
-        let log = File::options().write(true).open(log_of(database)?)?;
-        log.set_len(length)?;
-    }
-    Ok(())
+    index.write_all_at(&[0; INDEX_HEADER_BYTES], 0)?;
+    Ok(vec![database_lock, index])
 }
 
-/// Writes the log of `database` over itself, and syncs it. Nobody else may write to it meanwhile.
+/// Drops the unused frames of a damaged `log`, and any unreadable end of those in use.
+fn truncate(log: &Path, may_lose_frames: bool) -> io::Result<Option<Unreadable>> {
+    let used = used_bytes(log)?;
+    let (length, unreadable) = match unreadable_end(log, used) {
+        Some(_) if !may_lose_frames => return Ok(Some(Unreadable::LastFrames)),
+        Some(offset) => (offset, Some(Unreadable::LastFrames)),
+        None => {
+            let end = unreadable_end(log, log.metadata()?.len());
+            (used, end.map(|_| Unreadable::UnusedEnd))
+        }
+    };
+
+    File::options().write(true).open(log)?.set_len(length)?;
+    tracing::error!(log = %log.display(), length, "truncated an unreadable write-ahead log; check the disk");
+    Ok(unreadable)
+}
+
+/// Writes the frames in use over themselves, and syncs them. Nobody else may write to it meanwhile.
 pub(super) fn rewrite(database: &Path) -> io::Result<()> {
     // SQLite holds no lock on the log which closing this descriptor could release.
     let path = log_of(database)?;
@@ -146,16 +148,16 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
         opened => opened?,
     };
 
+    let used = used_bytes(&path)?;
+
     // A copy-on-write filesystem needs free space even to overwrite. Comparing with the disk is only a
     // fallback, because some filesystems silently serve direct reads from the cache.
-    let is_space_short = rustix::fs::fstatvfs(&file).is_ok_and(|stats| {
-        let needed = file.metadata().map_or(0, |metadata| 2 * metadata.len());
-        stats.f_bavail.saturating_mul(stats.f_frsize) < needed
-    });
+    let is_space_short = rustix::fs::fstatvfs(&file)
+        .is_ok_and(|stats| stats.f_bavail.saturating_mul(stats.f_frsize) < 2 * used);
 
     let mut chunk = vec![0; CHUNK_BYTES];
-    let mut offset = 0;
-    while let length @ 1.. = file.read_at(&mut chunk, offset)? {
+    for offset in (0..used).step_by(CHUNK_BYTES) {
+        let length = file.read_at(&mut chunk, offset)?;
         let cached = &chunk[..length];
         let is_on_disk = is_space_short
             && read_from_disk(&path, offset, CHUNK_BYTES).is_ok_and(|it| it == cached);
@@ -163,30 +165,11 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
             evict(&file, offset, NonZeroU64::new(CHUNK_BYTES as u64));
             file.write_all_at(cached, offset)?;
         }
-        offset += length as u64;
     }
-    if offset > 0 {
+    if used > 0 {
         file.sync_all()?;
     }
     Ok(())
-}
-
-/// Whether the log has at least `count` frames. SQLite reuses the file after a checkpoint, so only frames
-/// with the header's salt count. See <https://sqlite.org/fileformat2.html#walformat>.
-fn has_frames(database: &Path, count: u64) -> io::Result<bool> {
-    let log = File::open(log_of(database)?)?;
-    let mut header = [0; 32];
-    log.read_exact_at(&mut header, 0)?;
-
-    let mut frame_header = [0; 24];
-    let page_bytes = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
-    let frame_bytes = frame_header.len() as u64 + u64::from(page_bytes);
-    log.read_exact_at(
-        &mut frame_header,
-        header.len() as u64 + (count - 1) * frame_bytes,
-    )?;
-
-    Ok(frame_header[8..16] == header[16..24])
 }
 
 fn log_of(database: &Path) -> io::Result<PathBuf> {
@@ -198,35 +181,6 @@ fn companion(database: &Path, suffix: &str) -> io::Result<PathBuf> {
     let mut path = database.canonicalize()?.into_os_string();
     path.push(suffix);
     Ok(path.into())
-}
-
-/// Drops the clean pages of a range from the page cache. Without a `length`, the range extends to the end.
-#[cfg(target_os = "linux")]
-fn evict(file: &File, offset: u64, length: Option<NonZeroU64>) {
-    // A sandbox may forbid this call, which must not make a healthy store fail.
-    let _ = rustix::fs::fadvise(file, offset, length, rustix::fs::Advice::DontNeed);
-}
-
-#[cfg(not(target_os = "linux"))]
-fn evict(_: &File, _: u64, _: Option<NonZeroU64>) {}
-
-/// Reads at most a chunk without the page cache. The range must be aligned to the filesystem's blocks.
-#[cfg(target_os = "linux")]
-fn read_from_disk(path: &Path, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    use rustix::fs::{Mode, OFlags, open};
-
-    let file = File::from(open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?);
-    let mut buffer = vec![0; 2 * CHUNK_BYTES];
-    let start = buffer.as_ptr().align_offset(CHUNK_BYTES);
-    let aligned = &mut buffer[start..][..length];
-
-    let length = file.read_at(aligned, offset)?;
-    Ok(aligned[..length].to_vec())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn read_from_disk(_: &Path, _: u64, _: usize) -> io::Result<Vec<u8>> {
-    Err(io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]

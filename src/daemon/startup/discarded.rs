@@ -21,7 +21,7 @@ const LOSSES: [(&str, &str); 3] = [
     ),
     (
         "rumord.db-wal",
-        "its unreadable end was lost, which held a failed write or the last stored events",
+        "its unreadable end was lost, which may have held the last stored events",
     ),
     (
         "services.json",

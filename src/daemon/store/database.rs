@@ -18,7 +18,7 @@ use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
 use super::{StoreError, event_rows, stamps, winner_rows};
 use crate::daemon::files::{PRIVATE, rename_durably};
-use crate::daemon::wal;
+use crate::daemon::{page_cache, wal};
 use crate::node::Restored;
 
 /// File name in the data directory.
@@ -148,6 +148,9 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
                 files::move_stale_wal(path).map_err(|error| failed(error.to_string()))?;
             }
 
+            // The check of a database that is not in the cache would read it page by page. It reports any error.
+            let _ = page_cache::read_through(path);
+
             let opened = match committed_schema(path) {
                 Ok(schema) => {
                     check_schema(path, schema)?;
@@ -173,9 +176,42 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     Ok(None)
 }
 
+/// Reads a database that [`find`] could not open for lack of space. Returns `None` if it needs any change
+/// first, such as a migration.
+pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
+    let Ok(Header::Ours { wal: true, .. }) = header(path) else {
+        return None;
+    };
+
+    // An exclusive connection keeps the log's index in memory, instead of in a file.
+    let connection = connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_WRITE).ok()?;
+    connection
+        .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+        .ok()?;
+    connection
+        .pragma_update(None, "locking_mode", "exclusive")
+        .ok()?;
+
+    if schema_of(&connection) != Ok(SCHEMA) {
+        return None;
+    }
+    check_integrity(&connection).ok()?;
+    restore(connection).ok()
+}
+
+/// Opens the database without creating a WAL for it.
+pub(super) fn connect_as_is(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
+    let immutable = u8::from(!with_suffix(path, "-wal").exists());
+    let bytes = path.as_os_str().as_bytes();
+    let escaped = String::from_iter(bytes.iter().map(|byte| format!("%{byte:02x}")));
+
+    let uri = format!("file:{escaped}?immutable={immutable}");
+    Connection::open_with_flags(uri, flags | OpenFlags::SQLITE_OPEN_URI)
+}
+
 /// Calls [`wal::prepare_recovery`], and records any loss for the operator.
 pub(super) fn prepare_recovery(path: &Path) {
-    if wal::prepare_recovery(path) {
+    if wal::prepare_recovery(path, true).is_some() {
         // The loss has been logged.
         let _ = files::record_damaged_wal(path);
     }
@@ -198,6 +234,10 @@ fn committed_schema(path: &Path) -> rusqlite::Result<u32> {
     let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     connection.busy_timeout(BUSY_TIMEOUT)?;
+    schema_of(&connection)
+}
+
+fn schema_of(connection: &Connection) -> rusqlite::Result<u32> {
     connection.pragma_query_value(None, "user_version", |row| row.get(0))
 }
 
@@ -233,10 +273,7 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     let mut connection = connect(path)?;
     rewrite_wal(&mut connection, path)?;
 
-    let verdict: String = connection.query_row("pragma quick_check(1)", [], |row| row.get(0))?;
-    if verdict != "ok" {
-        return Err(failure(rusqlite::ffi::SQLITE_CORRUPT, verdict));
-    }
+    check_integrity(&connection)?;
     if !wal {
         // `VACUUM INTO` writes backups in rollback mode. The agent may have issued more event ids
         // after the backup was taken, so the stored next id must not be reused.
@@ -244,6 +281,18 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
         connection.pragma_update(None, "journal_mode", "wal")?;
     }
     migrate(&mut connection)?;
+    restore(connection)
+}
+
+fn check_integrity(connection: &Connection) -> rusqlite::Result<()> {
+    let verdict: String = connection.query_row("pragma quick_check(1)", [], |row| row.get(0))?;
+    if verdict != "ok" {
+        return Err(failure(rusqlite::ffi::SQLITE_CORRUPT, verdict));
+    }
+    Ok(())
+}
+
+fn restore(connection: Connection) -> rusqlite::Result<Found> {
     let (identity, next_event_id, seen) = rows::read_node(&connection)?;
     let (events, recent) = event_rows::read_log(&connection, Clock::resume(&connection)?.now())?;
     let (user_events, stored_at) = recent.into_iter().unzip();
@@ -264,7 +313,7 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
 
 /// Migrates an older database to the current schema in one transaction.
 fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
-    let found: u32 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
+    let found = schema_of(connection)?;
     let transaction = connection.transaction()?;
     if found < SCHEMA {
         transaction.execute_batch(TABLES_SINCE_2)?;

@@ -1,7 +1,7 @@
 //! Errors from opening and writing the store.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
@@ -122,6 +122,16 @@ pub(super) enum WriteError {
     NoDirectory,
     #[error("the disk has not finished a write in {WRITE_TIMEOUT:?}")]
     Overdue,
+}
+
+impl WriteError {
+    /// The error of a start with the database at `path`.
+    pub(super) fn at(&self, path: &Path) -> StoreError {
+        StoreError::File {
+            path: path.into(),
+            reason: self.to_string(),
+        }
+    }
 }
 
 /// Joins the lines of an SQLite error, which may quote a statement or damaged file contents.

@@ -1,15 +1,12 @@
 //! Predicts whether the store would open, without changing the data directory.
 
 use std::fs::{File, TryLockError};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::{Connection, OpenFlags};
 use rustix::fs::{Access, access};
 
 use super::database::{self, APPLICATION_ID, check_schema};
-use super::files::with_suffix;
 use super::generation::next_generation;
 use super::lock::LOCK_FILE;
 use super::{SqliteStore, StoreError, check_cluster, event_rows, rows};
@@ -82,9 +79,5 @@ impl SqliteStore {
 /// Only SQLite may open the file, because closing any other descriptor would release the locks of a
 /// store in this process.
 fn connect(path: &Path) -> rusqlite::Result<Connection> {
-    // A reader would otherwise create the WAL of a database that is not in use.
-    let immutable = u8::from(!with_suffix(path, "-wal").exists());
-    let path = percent_encode(path.as_os_str().as_bytes(), NON_ALPHANUMERIC);
-    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
-    Connection::open_with_flags(format!("file:{path}?immutable={immutable}"), flags)
+    database::connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_ONLY)
 }

@@ -78,6 +78,8 @@ pub(super) struct Writer {
     connection: Option<Connection>,
     /// Whether the connection has read a WAL that may not be on disk.
     has_unsynced_wal: bool,
+    /// Whether the database has yet to record the start of this run.
+    is_run_unrecorded: bool,
     open_files: OpenFiles,
     /// The directory lock, if the original lock file was deleted.
     replacement_lock: Option<File>,
@@ -127,6 +129,7 @@ impl Writer {
             lag_ms: shared.clock.now().lag_behind(seen),
             open_files: medium.open_files(),
             has_unsynced_wal: false,
+            is_run_unrecorded: false,
             replacement_lock: None,
             medium,
             connection: Some(connection),
@@ -237,9 +240,13 @@ impl Writer {
                 done,
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
+                let saved =
+                    self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?));
+                if saved.is_err() {
+                    self.mark_generation();
+                }
                 // An error means that nobody waits any more.
-                let _ = done
-                    .send(self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?)));
+                let _ = done.send(saved);
             }
             Some(Request::Read(read)) => self.read(read),
             Some(Request::FlushKeyring { saved }) => {

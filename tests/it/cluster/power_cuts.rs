@@ -1,5 +1,7 @@
 //! Agents keep what they have acknowledged when unsynced data is lost. `kill -9` alone loses none.
 
+mod full_disk;
+mod recovery;
 mod volume;
 
 use std::io::Write as _;
@@ -76,14 +78,19 @@ impl Rack {
         self.agents.iter_mut().for_each(Agent::kill);
         meanwhile(&self.volume);
         for index in 0..self.agents.len() {
-            let flags = [
-                "--bind",
-                &self.agents[index].gossip,
-                "--join",
-                &self.agents[0].gossip,
-            ];
-            self.agents[index] = self.launch(index, &flags);
+            self.relaunch(index);
         }
+    }
+
+    /// Starts an agent that has been killed, at its former address.
+    fn relaunch(&mut self, index: usize) {
+        let flags = [
+            "--bind",
+            &self.agents[index].gossip,
+            "--join",
+            &self.agents[0].gossip,
+        ];
+        self.agents[index] = self.launch(index, &flags);
     }
 
     fn signal(&self, signal: Signal) {
@@ -490,6 +497,31 @@ fn events_outlast_a_failed_fsync_during_a_backup() {
 #[ignore = "needs root, loop devices and sqlite3"]
 fn events_outlast_a_failed_fsync_and_a_restart_during_a_backup() {
     outlast_a_failed_partial_checkpoint(|rack| rack.restart(|_| {}));
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn events_outlast_a_backup_whose_checkpoint_fails_between_two_retries() {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let writes = rack.repeat(30, Rack::post_event);
+
+    // Another writer makes the agent disconnect, and keeps it from checkpointing.
+    let backup = start_sqlite(&rack, "BEGIN IMMEDIATE;");
+    let agent = &rack.agents[0];
+    poll("a pause between two retries", || {
+        agent.signal(Signal::CONT);
+        assert!(rack.post_event().is_none());
+        agent.signal(Signal::STOP);
+        let files = rack.volume.run(&format!("ls -l /proc/{}/fd", agent.pid()));
+        (!files.contains("rumord.db")).then_some(())
+    });
+
+    let exhausted = rack.volume.exhaust_storage();
+    finish_sqlite(backup);
+    drop(exhausted);
+    agent.signal(Signal::CONT);
+
+    rack.outlast_a_power_cut(writes, 400, Rack::post_event);
 }
 
 #[test]

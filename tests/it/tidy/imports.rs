@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon",
-        "build choice descriptors digest files listen moment mutex throttle wal subprocess json \
+        "build choice descriptors digest files listen moment mutex page_cache throttle wal subprocess json \
          credentials telemetry keyring checks handlers store registry catalog consul_format dns settings seeds \
          locks election problems history http startup process embedded agent",
     ),

@@ -6,7 +6,7 @@ use crate::{Agent, Dir, Starting, tools};
 ///
 /// - `SKIP_FSYNC`: `fsync` does nothing.
 /// - `FAIL_READS=TEXT`: reading a file fails if its path contains `TEXT`. With `FAIL_READS_FROM=OFFSET`, the
-///   bytes before `OFFSET` stay readable.
+///   bytes before `OFFSET` stay readable, and with `FAIL_READS_TO=OFFSET` those from there on.
 /// - `FAIL_LAST_REWRITE`: overwriting the end of a write-ahead log fails.
 /// - `STOP_AT_CHECKPOINT`: if `FILE.stop` exists, the process stops before its next write to `FILE`, and again
 ///   after the `fsync` that follows.
@@ -37,9 +37,10 @@ int fsync(int fd) {
 }
 int fdatasync(int fd) { return fsync(fd); }
 static int is_unreadable(int fd, off_t offset, size_t count) {
-    const char *name = getenv("FAIL_READS"), *from = getenv("FAIL_READS_FROM");
+    const char *name = getenv("FAIL_READS"), *from = getenv("FAIL_READS_FROM"), *to = getenv("FAIL_READS_TO");
     off_t first = from ? atol(from) : 0;
     struct stat file;
+    if (to && offset >= atol(to)) return 0;
     return name && is_named(fd, name) && offset + count > first && !fstat(fd, &file) && file.st_size > first;
 }
 ssize_t pread64(int fd, void *bytes, size_t count, off_t offset) {

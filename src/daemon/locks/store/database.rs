@@ -19,7 +19,7 @@ use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::DiskSpeed;
 use crate::daemon::mutex::locked;
-use crate::daemon::wal;
+use crate::daemon::wal::{self, Unreadable};
 
 const FILE_NAME: &str = "locks.db";
 const SCHEMA_VERSION: i64 = 1;
@@ -99,12 +99,12 @@ impl Database {
                     "moving locks.db to locks.db.damaged; this agent cannot vote until `rumord \
                      voters replace` adds it again"
                 );
-                // SQLite discards the old WAL when it finds the new file empty.
-                fs::rename(&path, path.with_extension("db.damaged"))?;
+                move_aside(&path)?;
                 connect(&path, fresh_id, &watermark)?
             }
             result => result?,
         };
+        watermark.reopen(voter, commits(&connection)?)?;
 
         let (jobs, queue) = mpsc::channel::<Job>();
         let database = Self::new(voter, move |job| drop(jobs.send(job)));
@@ -115,7 +115,10 @@ impl Database {
                 for job in queue {
                     job(&mut connection);
                     if let Ok(commits) = commits(&connection) {
-                        watermark.advance(voter, commits);
+                        match failure.get() {
+                            None => watermark.advance(voter, commits),
+                            Some(_) => watermark.seal(voter, commits),
+                        }
                     }
                     if failure.get().is_none()
                         && let Err(error) = wal::checkpoint_if_due(&connection, &path)
@@ -201,6 +204,18 @@ fn commits(db: &Connection) -> Result<u64, DatabaseError> {
     Ok(get(db, COMMITS_KEY)?.unwrap_or_default())
 }
 
+/// The database goes first, because it would look intact without its log.
+fn move_aside(path: &Path) -> io::Result<()> {
+    fs::rename(path, path.with_extension("db.damaged"))?;
+    match fs::rename(
+        path.with_extension("db-wal"),
+        path.with_extension("db.damaged-wal"),
+    ) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
 fn connect(
     path: &Path,
     fresh_id: VoterId,
@@ -211,8 +226,13 @@ fn connect(
         .create(true)
         .mode(0o600)
         .open(path)?;
-    // The watermark detects any commits that are lost with an unreadable end of the log.
-    wal::prepare_recovery(path);
+
+    // Only a sealed watermark shows whether the last frames held a failed append or a vote. The log stays as
+    // it is otherwise, so that the next start finds the damage if this one is interrupted.
+    let is_sealed = watermark.is_sealed();
+    if wal::prepare_recovery(path, is_sealed) == Some(Unreadable::LastFrames) && !is_sealed {
+        return Err(DatabaseError::Damaged);
+    }
     wal::rewrite(path)?;
 
     let mut connection = Connection::open(path)?;

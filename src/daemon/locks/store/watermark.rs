@@ -2,6 +2,9 @@
 //!
 //! `locks.commits` repeats the voter's id and its number of commits. It is written after a commit
 //! and never synced, so it can lag behind an intact database, but it is never ahead of one.
+//!
+//! A voter commits nothing after an error, so it then *seals* the count by writing it twice. A sealed count
+//! does not lag. Releases before 0.9.0 ignore the copy.
 
 use std::fs::File;
 use std::io;
@@ -24,16 +27,39 @@ impl Watermark {
     }
 
     pub(super) fn is_ahead_of(&self, voter: VoterId, commits: u64) -> bool {
-        let mut words = [[0; 8]; 2];
-        let is_complete = self.0.read_exact_at(words.as_flattened_mut(), 0).is_ok();
-        let [id, count] = words.map(u64::from_be_bytes);
-        is_complete && id == voter && count > commits
+        self.read()
+            .is_some_and(|[id, count]| id == voter && count > commits)
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.read()
+            .is_some_and(|[_, count, copy]| count != 0 && copy == count)
+    }
+
+    /// Removes any seal from the disk. This must precede the next commit.
+    pub(super) fn reopen(&self, voter: VoterId, commits: u64) -> io::Result<()> {
+        self.write([voter, commits, 0])?;
+        self.0.sync_all()
     }
 
     /// Ignores errors, which only make the mark lag.
     pub(super) fn advance(&self, voter: VoterId, commits: u64) {
-        let _ = self
-            .0
-            .write_all_at([voter, commits].map(u64::to_be_bytes).as_flattened(), 0);
+        let _ = self.write([voter, commits, 0]);
+    }
+
+    /// Ignores errors, because a missing seal is safe.
+    pub(super) fn seal(&self, voter: VoterId, commits: u64) {
+        let _ = self.write([voter, commits, commits]);
+    }
+
+    fn read<const N: usize>(&self) -> Option<[u64; N]> {
+        let mut words = [[0; 8]; N];
+        self.0.read_exact_at(words.as_flattened_mut(), 0).ok()?;
+        Some(words.map(u64::from_be_bytes))
+    }
+
+    fn write(&self, words: [u64; 3]) -> io::Result<()> {
+        self.0
+            .write_all_at(words.map(u64::to_be_bytes).as_flattened(), 0)
     }
 }

@@ -1,8 +1,8 @@
 //! Recovery from write errors and from damaged or deleted files, and the final flush.
 
-use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -11,7 +11,7 @@ use super::super::batch::KeyCount;
 use super::super::error::WriteError;
 use super::super::files::{self, FileState, OpenFiles};
 use super::super::retention::Pruner;
-use super::super::{database, lock, rows};
+use super::super::{database, generation, lock, rows};
 use super::{Medium, Writer, Written};
 use crate::daemon::wal;
 use crate::time::doubled;
@@ -21,6 +21,21 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 impl Writer {
+    /// Begins as after a failed write, because the connection can only read.
+    pub(in crate::daemon::store) fn await_room(&mut self, disk_full: io::Error) {
+        let reason = disk_full.to_string();
+        self.is_run_unrecorded = true;
+        self.failed(&disk_full.into(), &reason);
+    }
+
+    /// Keeps the next start from reusing a generation that the database has not taken.
+    pub(super) fn mark_generation(&self) {
+        if let Some(dir) = self.medium.dir() {
+            // The caller reports the database's failure.
+            let _ = generation::mark(dir, self.identity.generation);
+        }
+    }
+
     /// Runs `work` on an open database and records its success or failure.
     pub(super) fn attempt<T>(
         &mut self,
@@ -61,7 +76,16 @@ impl Writer {
             database::rewrite_wal(connection, path)?;
             self.has_unsynced_wal = false;
         }
-        Ok(wal::checkpoint_if_due(connection, path)?)
+        wal::checkpoint_if_due(connection, path)?;
+
+        if self.is_run_unrecorded {
+            rows::begin_run(connection, &self.identity)?;
+            self.is_run_unrecorded = false;
+            if let Some(dir) = self.medium.dir() {
+                generation::remove_marks(dir, self.identity.generation);
+            }
+        }
+        Ok(())
     }
 
     fn ensure_open(&mut self) -> Result<(), WriteError> {
@@ -72,7 +96,11 @@ impl Writer {
             (Some(_), FileState::Intact) => {}
             (Some(_), FileState::Deleted) => self.restore_deleted(&path.clone())?,
             (Some(_), FileState::Replaced) => return Err(WriteError::Replaced),
-            (None, _) if path.exists() => self.set_connection(database::connect(path)?),
+            (None, _) if path.exists() => {
+                // A backup may have closed meanwhile, with a checkpoint that failed.
+                database::prepare_recovery(path);
+                self.set_connection(database::connect(path)?);
+            }
             (None, _) => self.start_afresh(&path.clone())?,
         }
         Ok(())
@@ -212,6 +240,13 @@ impl Writer {
 }
 
 impl Medium {
+    fn dir(&self) -> Option<&Path> {
+        match self {
+            Medium::File(path) => path.parent(),
+            Medium::Memory => None,
+        }
+    }
+
     pub(super) fn open_files(&self) -> OpenFiles {
         match self {
             Medium::File(path) => OpenFiles::at(path),

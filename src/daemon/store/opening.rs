@@ -1,0 +1,158 @@
+//! Opens the database of a data directory, and records the generation of a new run.
+//!
+//! On a full disk, the run begins with a [mark](super::generation) instead of a commit. The writer makes that
+//! commit once there is room.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use rusqlite::Connection;
+
+use super::database::{self, Found};
+use super::error::WriteError;
+use super::generation::{self, next_generation};
+use super::rows::{self, Identity};
+use super::{NO_EVENT_ID, StoreError, check_cluster, clock};
+use crate::member::Generation;
+use crate::node::Restored;
+
+/// The free space without which a failed start is attributed to a full disk.
+const ROOM_BYTES: usize = 1 << 20;
+
+/// A run whose generation is durable.
+pub(super) struct Opened {
+    pub(super) connection: Connection,
+    pub(super) identity: Identity,
+    pub(super) restored: Restored,
+    /// The time at which each restored user event was stored.
+    pub(super) stored_at: Vec<clock::Reading>,
+    pub(super) previous_generation: Option<Generation>,
+    /// Whether the last run that could write ended without a shutdown.
+    pub(super) has_crashed: bool,
+    /// The mark of a clean shutdown, to be put back if no node runs on the store.
+    pub(super) shutdown_mark: Option<u64>,
+    /// The error of a full disk. The connection can then only read.
+    pub(super) disk_full: Option<io::Error>,
+}
+
+/// `dir` must be locked. `random` supplies the node id for a new database.
+pub(super) fn open(
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    random: impl FnOnce() -> u64,
+) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let error = match open_for_writing(dir, cluster, now, random) {
+        Err(error @ StoreError::File { .. }) => error,
+        outcome => return outcome,
+    };
+
+    let Some(disk_full) = lack_of_room(dir) else {
+        return Err(error);
+    };
+    let Some(found) = database::find_without_writing(&path) else {
+        return Err(error);
+    };
+    let mut opened = resume(found, dir, cluster, now)?;
+    generation::mark(dir, opened.identity.generation).map_err(|_| error)?;
+
+    // An older release knows no marks, and would continue from the stored id once more.
+    opened.restored.next_event_id = None;
+    opened.shutdown_mark = None;
+    opened.disk_full = Some(disk_full);
+    Ok(opened)
+}
+
+fn open_for_writing(
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    random: impl FnOnce() -> u64,
+) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let failed = |error: WriteError| error.at(&path);
+
+    let mut opened = match database::find(&path)? {
+        Some(found) => resume(found, dir, cluster, now)?,
+        None => {
+            let identity = Identity {
+                cluster: cluster.into(),
+                node_id: random(),
+                generation: now,
+            };
+            Opened {
+                connection: database::create(&path, &identity).map_err(failed)?,
+                identity,
+                restored: Restored::default(),
+                stored_at: Vec::new(),
+                previous_generation: None,
+                has_crashed: false,
+                shutdown_mark: Some(NO_EVENT_ID),
+                disk_full: None,
+            }
+        }
+    };
+
+    rows::begin_run(&mut opened.connection, &opened.identity)
+        .map_err(|error| failed(error.into()))?;
+    generation::remove_marks(dir, u64::MAX);
+    Ok(opened)
+}
+
+/// Plans the run that follows the one in the database, and any that have only left a mark.
+fn resume(found: Found, dir: &Path, cluster: &str, now: u64) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let stored = found.identity;
+    let marked =
+        generation::highest_mark(dir).map_err(|error| WriteError::from(error).at(&path))?;
+    let previous = stored.generation.max(marked);
+    let generation = next_generation(previous, now, &path)?;
+
+    let mut restored = found.restored;
+    let shutdown_mark = restored.next_event_id;
+    check_cluster(&stored.cluster, cluster, &path, || {
+        !restored.members.is_empty() || !restored.user_events.is_empty()
+    })?;
+    if stored.cluster != cluster {
+        restored = Restored::default();
+    }
+
+    // A marked run has issued higher ids than the stored one.
+    let is_latest = marked <= stored.generation;
+    let next_event_id = shutdown_mark.map(|id| if is_latest { id } else { NO_EVENT_ID });
+    restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);
+
+    Ok(Opened {
+        connection: found.connection,
+        identity: Identity {
+            cluster: cluster.into(),
+            node_id: stored.node_id,
+            generation,
+        },
+        restored,
+        stored_at: found.stored_at,
+        previous_generation: Some(Generation(previous)),
+        has_crashed: shutdown_mark.is_none(),
+        shutdown_mark: next_event_id,
+        disk_full: None,
+    })
+}
+
+/// Tries a write, because SQLite's errors do not always name a full disk, and the free space does not show a quota.
+fn lack_of_room(dir: &Path) -> Option<io::Error> {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+
+    let path = dir.join("room.new");
+    let outcome = File::create(&path).and_then(|mut file| {
+        file.write_all(&vec![1; ROOM_BYTES])?;
+        file.sync_all()
+    });
+    // The file may not have been created.
+    let _ = fs::remove_file(path);
+
+    outcome
+        .err()
+        .filter(|error| matches!(error.kind(), StorageFull | QuotaExceeded))
+}

@@ -1,0 +1,156 @@
+//! An agent restarts while another program has filled its disk.
+
+use rustix::process::Signal;
+use serde_json::Value;
+use support::event_log::{events, user_events};
+use support::problems::{await_absence, await_problem};
+use support::tools::clean;
+use support::{Agent, Starting, binary, member, own_address, poll};
+
+use super::volume::{Filesystem, Volume};
+
+fn launch(volume: &Volume, program: &str, flags: &[&str]) -> Agent {
+    let [enter, namespace] = volume.wrapper();
+    let data = volume.path("n1");
+    let flags = [flags, &["--data-dir", &data, "--service=web=80"]].concat();
+    Starting::spawn_program(&[&enter, &namespace, program], "n1", &flags).ready()
+}
+
+/// Takes all free blocks, including those that a stopping agent has released.
+fn fill(volume: &Volume) {
+    volume.run(
+        "touch disk/filler; sync -f disk
+        for size in 1048576 4096; do
+            while fallocate -o $(stat -c %s disk/filler) -l $size disk/filler 2>/dev/null; do :; done
+        done
+        sync -f disk
+        ! head -c 64k /dev/zero 2>/dev/null >>disk/filler",
+    );
+}
+
+fn post(agent: &Agent, name: &str) -> u16 {
+    let body = format!(r#"{{"name": "{name}"}}"#);
+    agent.post("/v1/events", &body).unwrap().status
+}
+
+fn generation(agent: &Agent) -> u64 {
+    agent.json("/v1/self")["generation"].as_u64().unwrap()
+}
+
+fn last_id(agent: &Agent) -> u64 {
+    events(agent, 0).last().unwrap()["id"].as_u64().unwrap()
+}
+
+/// Restarts the agent after each of the `signals`, while the disk is full.
+fn restart_on_a_full_disk(filesystem: Filesystem, signals: &[Signal]) {
+    let volume = Volume::new(filesystem);
+    let peer = Agent::start("n2", &[]);
+    let mut agent = launch(&volume, binary::path(), &["--join", &peer.gossip]);
+    let gossip = agent.gossip.clone();
+    let flags = ["--join", &peer.gossip, "--bind", &gossip];
+    let node_id = agent.json("/v1/self")["node_id"].take();
+    clean(&agent.command_line("service add db --port 5432 --persist"));
+    assert_eq!(post(&agent, "before"), 201);
+
+    // The generations must grow without the help of the clock.
+    agent.kill();
+    volume.run("sqlite3 disk/n1/rumord.db 'UPDATE node SET generation = generation + 600'");
+    agent = launch(&volume, binary::path(), &flags);
+
+    let restart = |agent: &mut Agent, signal: Signal, meanwhile: fn(&Volume)| {
+        let earlier_generation = generation(agent);
+        let earlier_id = last_id(agent);
+        agent.signal(signal);
+        agent.wait_for_end();
+        meanwhile(&volume);
+
+        *agent = launch(&volume, binary::path(), &flags);
+        let generation = generation(agent);
+        assert!(generation > earlier_generation);
+        assert_eq!(agent.json("/v1/self")["node_id"], node_id);
+        peer.wait_for("the services of the new process", |table| {
+            let row = member(table, "n1");
+            row["generation"] == generation && row["services"][1].is_object()
+        });
+        poll("a new id", || (last_id(agent) > earlier_id).then_some(()));
+    };
+
+    for &signal in signals {
+        restart(&mut agent, signal, fill);
+        await_problem(&agent, "store-failing", "");
+        assert_eq!(post(&agent, "refused"), 503);
+        clean(&peer.command_line("wait --service db"));
+    }
+
+    restart(&mut agent, Signal::TERM, |volume| {
+        drop(volume.run("rm disk/filler"))
+    });
+    restart(&mut agent, Signal::TERM, fill);
+    await_problem(&agent, "store-failing", "");
+
+    volume.run("rm disk/filler");
+    await_absence(std::slice::from_ref(&agent), "store-failing");
+    assert_eq!(post(&agent, "after"), 201);
+    restart(&mut agent, Signal::KILL, Volume::cut_power);
+
+    let names = Vec::from_iter(
+        user_events(&agent)
+            .iter()
+            .map(|event| event["name"].clone()),
+    );
+    assert_eq!(names, ["before", "after"].map(Value::from));
+    assert!(!volume.run("ls disk/n1").contains("generation-"));
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn an_agent_restarts_on_a_full_ext4() {
+    restart_on_a_full_disk(
+        Filesystem::Ext4,
+        &[Signal::TERM, Signal::USR2, Signal::KILL],
+    );
+}
+
+#[test]
+#[ignore = "needs root, loop devices, sqlite3 and mkfs.xfs"]
+fn an_agent_restarts_on_a_full_xfs_after_a_crash() {
+    restart_on_a_full_disk(Filesystem::Xfs, &[Signal::KILL, Signal::TERM]);
+}
+
+#[test]
+#[ignore = "needs root, loop devices and released binaries"]
+fn the_latest_release_is_upgraded_on_a_full_disk_and_rolled_back() {
+    let volume = Volume::new(Filesystem::Ext4);
+    let released = support::Release::LATEST.program();
+    let mut agent = launch(&volume, &released, &[]);
+    assert_eq!(post(&agent, "before"), 201);
+    clean(&agent.command_line("leave"));
+    agent.wait_for_end();
+
+    fill(&volume);
+    agent = launch(&volume, binary::path(), &[]);
+    await_problem(&agent, "store-failing", "");
+    agent.kill();
+
+    volume.run("rm disk/filler");
+    agent = launch(&volume, &released, &[]);
+    assert_eq!(user_events(&agent)[0]["name"], "before");
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_first_start_on_a_full_disk_fails() {
+    let volume = Volume::new(Filesystem::Ext4);
+    volume.run("mkdir disk/n1");
+    fill(&volume);
+
+    let errors = volume.run(&format!(
+        "timeout 30 {} agent --name n1 --data-dir disk/n1 --bind {} --http off 2>&1 || echo status $?",
+        binary::path(),
+        own_address(),
+    ));
+    assert!(
+        errors.contains("free space") && errors.contains("status 1"),
+        "{errors}"
+    );
+}
