@@ -22,7 +22,7 @@ use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use self::frames::{has_frames, unreadable_end, used_bytes};
+use self::frames::{first_unreadable, has_frames, last_frames};
 use super::mutex::locked;
 use super::page_cache::{evict, read_from_disk, read_through};
 
@@ -64,7 +64,7 @@ pub(super) fn delay_recovery() -> MutexGuard<'static, ()> {
     locked(&RECOVERY)
 }
 
-/// The part of a log that is unreadable up to its end. Some versions of ext4 answer `EIO` for a failed append
+/// The unreadable part of a log. Some versions of ext4 answer `EIO` for a failed append
 /// once it has left the cache, and SQLite would take the whole database for damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unreadable {
@@ -83,8 +83,8 @@ pub(super) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option
     let _turn = delay_recovery();
 
     // New frames will overwrite the unused ones, which `rewrite` leaves out.
-    if let (Ok(file), Ok(used)) = (File::open(&log), used_bytes(&log)) {
-        evict(&file, used, None);
+    if let (Ok(file), Ok(last)) = (File::open(&log), last_frames(&log)) {
+        evict(&file, last.end, None);
     }
 
     // A disk that fails every read may come back with the whole log.
@@ -124,18 +124,21 @@ fn reset_index(database: &Path) -> io::Result<Vec<File>> {
 
 /// Drops the unused frames of a damaged `log`, and any unreadable end of those in use.
 fn truncate(log: &Path, may_lose_frames: bool) -> io::Result<Option<Unreadable>> {
-    let used = used_bytes(log)?;
-    let (length, unreadable) = match unreadable_end(log, used) {
+    let length = log.metadata()?.len();
+    let last = last_frames(log)?;
+    let (kept, unreadable) = match first_unreadable(log, last.clone()) {
         Some(_) if !may_lose_frames => return Ok(Some(Unreadable::LastFrames)),
         Some(offset) => (offset, Some(Unreadable::LastFrames)),
         None => {
-            let end = unreadable_end(log, log.metadata()?.len());
-            (used, end.map(|_| Unreadable::UnusedEnd))
+            let end = first_unreadable(log, length.saturating_sub(1)..length);
+            (last.end, end.map(|_| Unreadable::UnusedEnd))
         }
     };
 
-    File::options().write(true).open(log)?.set_len(length)?;
-    tracing::error!(log = %log.display(), length, "truncated an unreadable write-ahead log; check the disk");
+    if kept < length {
+        File::options().write(true).open(log)?.set_len(kept)?;
+        tracing::error!(log = %log.display(), kept, "truncated an unreadable write-ahead log; check the disk");
+    }
     Ok(unreadable)
 }
 
@@ -148,7 +151,8 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
         opened => opened?,
     };
 
-    let used = used_bytes(&path)?;
+    let length = file.metadata()?.len();
+    let used = last_frames(&path)?.end;
 
     // A copy-on-write filesystem needs free space even to overwrite. Comparing with the disk is only a
     // fallback, because some filesystems silently serve direct reads from the cache.
@@ -157,8 +161,8 @@ pub(super) fn rewrite(database: &Path) -> io::Result<()> {
 
     let mut chunk = vec![0; CHUNK_BYTES];
     for offset in (0..used).step_by(CHUNK_BYTES) {
-        let length = file.read_at(&mut chunk, offset)?;
-        let cached = &chunk[..length];
+        let cached = &mut chunk[..(length - offset).min(CHUNK_BYTES as u64) as usize];
+        file.read_exact_at(cached, offset)?;
         let is_on_disk = is_space_short
             && read_from_disk(&path, offset, CHUNK_BYTES).is_ok_and(|it| it == cached);
         if !is_on_disk {

@@ -50,7 +50,7 @@ impl Service {
             return service;
         };
 
-        let mut attempt = start_voter(dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
+        let mut attempt = start_voter(node, dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
         let dir = dir.to_owned();
         let node = node.clone();
         let metrics = Arc::clone(metrics);
@@ -70,7 +70,7 @@ impl Service {
                 metrics.recording(|| gauges.record());
                 tokio::time::sleep(pause).await;
                 pause = RETRY_PAUSE_MAX.min(pause * 2);
-                attempt = start_voter(&dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
+                attempt = start_voter(&node, &dir, Arc::clone(&tcp), Arc::clone(&pin)).await;
             };
 
             tokio::join!(
@@ -109,7 +109,17 @@ fn profile_of(node: &Node) -> Profile {
     }
 }
 
-async fn start_voter(dir: &Path, tcp: Arc<Tcp>, pin: Arc<GroupPin>) -> Result<Voter, LockError> {
+async fn start_voter(
+    node: &Node,
+    dir: &Path,
+    tcp: Arc<Tcp>,
+    pin: Arc<GroupPin>,
+) -> Result<Voter, LockError> {
+    // On a full disk, the voter would fail its first write and then need a restart.
+    if let Some(failure) = node.snapshot().node.store.failure.clone() {
+        return Err(LockError::Storage(failure));
+    }
+
     let random = getrandom::u64().map_err(|error| LockError::Storage(error.to_string()))?;
     let dir = dir.to_owned();
     let database = tokio::task::spawn_blocking(move || Database::open(&dir, random))

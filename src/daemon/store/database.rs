@@ -183,20 +183,20 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
         return None;
     };
 
-    // An exclusive connection keeps the log's index in memory, instead of in a file.
-    let connection = connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_WRITE).ok()?;
-    connection
-        .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
-        .ok()?;
-    connection
-        .pragma_update(None, "locking_mode", "exclusive")
-        .ok()?;
+    // A backup may be connected, and then the log has an index. Otherwise, an exclusive connection needs none.
+    ["normal", "exclusive"].into_iter().find_map(|mode| {
+        let connection = connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_WRITE).ok()?;
+        connection
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+            .ok()?;
+        connection.pragma_update(None, "locking_mode", mode).ok()?;
 
-    if schema_of(&connection) != Ok(SCHEMA) {
-        return None;
-    }
-    check_integrity(&connection).ok()?;
-    restore(connection).ok()
+        schema_of(&connection)
+            .ok()
+            .filter(|&schema| schema == SCHEMA)?;
+        check_integrity(&connection).ok()?;
+        restore(connection).ok()
+    })
 }
 
 /// Opens the database without creating a WAL for it.

@@ -1,7 +1,7 @@
 //! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
 //!
 //! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
-//! directory. A mark is a hard link to the lock file, so it needs neither a free block nor a free inode.
+//! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
 
 use std::fs::{self, File};
 use std::io;

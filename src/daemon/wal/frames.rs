@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
@@ -34,33 +35,38 @@ pub(super) fn has_frames(log: &Path, count: u64) -> io::Result<bool> {
     Ok(header.owns(&read(&file, log, header.offset(count - 1))?))
 }
 
-/// The length up to the first frame that is known to be unused.
-pub(super) fn used_bytes(log: &Path) -> io::Result<u64> {
+/// The last frame that is known to be in use, up to the first that is known to be unused. Any frames between
+/// those have unreadable headers.
+pub(super) fn last_frames(log: &Path) -> io::Result<Range<u64>> {
     let file = File::open(log)?;
     let length = file.metadata()?.len();
     let Ok(header) = read(&file, log, 0).map(Header) else {
-        return Ok(length);
+        return Ok(length.saturating_sub(1)..length);
     };
 
-    let is_unused =
-        |&offset: &u64| read(&file, log, offset).is_ok_and(|frame| !header.owns(&frame));
+    let mut start = header.offset(0);
     let offsets = (0..).map(|frame| header.offset(frame));
-    let first_unused = offsets
-        .take_while(|&offset| offset < length)
-        .find(is_unused);
-    Ok(first_unused.unwrap_or(length))
+    for offset in offsets.take_while(|&offset| offset < length) {
+        match read(&file, log, offset) {
+            Ok(frame) if header.owns(&frame) => start = offset,
+            Ok(_) => return Ok(start..offset),
+            Err(_) => {}
+        }
+    }
+    Ok(start..length)
 }
 
-/// The offset from which all blocks are unreadable up to `end`.
-pub(super) fn unreadable_end(log: &Path, end: u64) -> Option<u64> {
+/// The start of the first run of unreadable blocks that reaches into `range`.
+pub(super) fn first_unreadable(log: &Path, range: Range<u64>) -> Option<u64> {
     let block_bytes = log.metadata().ok()?.blksize().clamp(512, 4096);
-    let is_unreadable = |&offset: &u64| {
-        let outcome = read_from_disk(log, offset, block_bytes as usize);
+    let is_unreadable = |&block: &u64| {
+        let outcome = read_from_disk(log, block * block_bytes, block_bytes as usize);
         outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))
     };
 
-    let offsets = (0..end.div_ceil(block_bytes)).map(|block| block * block_bytes);
-    offsets.rev().take_while(is_unreadable).last()
+    let found = (range.start / block_bytes..range.end.div_ceil(block_bytes)).find(is_unreadable)?;
+    let first = (0..found).rev().take_while(is_unreadable).last();
+    Some(first.unwrap_or(found) * block_bytes)
 }
 
 /// Reads from the cache, which has any failed writes. One bad block can make the cache refuse its neighbours too.

@@ -8,6 +8,7 @@ use support::tools::clean;
 use support::{Agent, Starting, binary, member, own_address, poll};
 
 use super::volume::{Filesystem, Volume};
+use super::{Rack, finish_sqlite, start_sqlite};
 
 fn launch(volume: &Volume, program: &str, flags: &[&str]) -> Agent {
     let [enter, namespace] = volume.wrapper();
@@ -135,6 +136,28 @@ fn the_latest_release_is_upgraded_on_a_full_disk_and_rolled_back() {
     volume.run("rm disk/filler");
     agent = launch(&volume, &released, &[]);
     assert_eq!(user_events(&agent)[0]["name"], "before");
+}
+
+#[test]
+#[ignore = "needs root, loop devices and sqlite3"]
+fn a_voter_starts_on_a_full_disk_during_a_backup_and_votes_once_there_is_room() {
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let mut writes = rack.repeat(2, Rack::acquire);
+    writes.extend(rack.repeat(2, Rack::post_event));
+    let backup = start_sqlite(&rack, "BEGIN;");
+
+    rack.agents[0].signal(Signal::TERM);
+    rack.agents[0].wait_for_end();
+    rack.agents[1..].iter_mut().for_each(Agent::kill);
+    fill(&rack.volume);
+    rack.relaunch(0);
+    await_problem(&rack.agents[0], "store-failing", "");
+
+    finish_sqlite(backup);
+    rack.volume.run("rm disk/filler");
+    rack.relaunch(1);
+    writes.extend(rack.repeat(1, Rack::acquire));
+    rack.assert_kept(&writes);
 }
 
 #[test]

@@ -26,9 +26,11 @@ fn length(volume: &Volume, file: &str) -> u64 {
     printed.trim().parse().unwrap()
 }
 
-/// Gives a log the unused frames that SQLite leaves when it reuses the file.
-fn add_unused_frames(volume: &Volume, log: &str) {
+/// Gives a log the unused frames that SQLite leaves when it reuses the file. Returns their position.
+fn add_unused_frames(volume: &Volume, log: &str) -> u64 {
+    let used = length(volume, log);
     volume.run(&format!("head -c 2M /dev/urandom >>disk/{log}"));
+    used
 }
 
 /// Lets n1 and n2 grant a lock while n3 is down, and cuts the power. Then only n1 and n3 return. `damage`
@@ -53,8 +55,17 @@ fn return_without_the_other_grantor(damage: fn(&Volume) -> u64) -> (Rack, Write)
 #[test]
 #[ignore = "needs root and loop devices"]
 fn a_voter_whose_last_commit_is_unreadable_does_not_vote_until_it_is_replaced() {
-    let (mut rack, lock) =
-        return_without_the_other_grantor(|volume| length(volume, "n1/locks.db-wal") - 1);
+    assert_no_vote_until_replaced(|volume| length(volume, "n1/locks.db-wal") - 1);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_voter_notices_an_unreadable_last_commit_before_unused_frames() {
+    assert_no_vote_until_replaced(|volume| add_unused_frames(volume, "n1/locks.db-wal") - 1);
+}
+
+fn assert_no_vote_until_replaced(damage: fn(&Volume) -> u64) {
+    let (mut rack, lock) = return_without_the_other_grantor(damage);
     let Write::Lock(path, _) = &lock else {
         panic!("{lock:?}");
     };
@@ -152,6 +163,24 @@ fn an_unreadable_frame_of_a_reused_log_loses_nothing() {
 
     rack.environment.clear();
     rack.outlast_a_power_cut(writes, 5, Rack::post_event);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn an_unreadable_last_commit_before_unused_frames_costs_only_itself() {
+    let dir = disk::faulty();
+    let mut rack = Rack::new(Filesystem::Ext4, Vec::new());
+    let ids = rack.node_ids();
+    let writes = rack.repeat(5, Rack::post_event);
+    rack.repeat(1, Rack::post_event);
+    rack.agents[0].kill();
+
+    let log = "n1/rumord.db-wal";
+    rack.environment = bad_block(&dir, log, add_unused_frames(&rack.volume, log) - 1);
+    rack.relaunch(0);
+    assert_eq!(rack.node_ids(), ids);
+    assert!(has_problem(&rack.agents[0], "data-discarded"));
+    rack.assert_kept(&writes);
 }
 
 #[test]
