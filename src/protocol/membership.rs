@@ -33,7 +33,7 @@
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
 //! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
-//! comes from [`tcp_witnesses`]. A node reports recurring [`gaps`] in its link as stalls, and stops refuting
+//! comes from [`tcp_witnesses`]. A node reports recurring [`gaps`] in its link, and stops refuting
 //! while it is [`unprobed`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a

@@ -1,7 +1,8 @@
 //! The longest recent stall of this node, and those that its peers have reported.
 //!
 //! Each member measures its own stalls from the lateness of its timers. An observer could not tell a stall
-//! from a short cut or a burst of packet loss.
+//! from a short cut or a burst of packet loss. Those earn no allowance, because they also interrupt the
+//! member's services.
 
 use std::time::Duration;
 
@@ -39,8 +40,6 @@ pub(super) struct OwnStalls {
     longest: Stall,
     /// The end of the latest stall that was too long to count by itself.
     long_at: Option<Instant>,
-    /// The length of a recurring network gap, and the time until which it counts as a stall.
-    gap: Option<(Duration, Instant)>,
 }
 
 impl Context {
@@ -94,18 +93,9 @@ impl Context {
         }
     }
 
-    /// Reports a network gap of this `length` as a stall, `until` the link counts as repaired.
-    pub fn record_gap(&mut self, length: Duration, until: Instant) {
-        self.own_stalls.gap = Some((length, until));
-    }
-
-    /// The longest recent stall or gap of this node, if it is worth reporting.
+    /// The longest recent stall of this node, if it is worth reporting.
     pub fn own_stall(&self) -> Option<Duration> {
-        let stall = self.own_stalls.longest.faded(self.now);
-        let longest = match self.own_stalls.gap {
-            Some((gap, until)) if self.now <= until => stall.max(gap),
-            _ => stall,
-        };
+        let longest = self.own_stalls.longest.faded(self.now);
         Some(longest).filter(|&length| length > self.assumed_stall())
     }
 

@@ -1,4 +1,4 @@
-//! Measures the gaps in this node's own link, and reports recurring ones as stalls.
+//! Measures the gaps in this node's own link. The result is for operators and changes no status.
 //!
 //! A gap begins with a missed probe about which no relay replies, and ends with the next reply from any
 //! member. A bad link to another site causes none, because the node's neighbours keep answering. The few
@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use super::suspicion::Suspicion;
 use crate::protocol::context::Context;
-use crate::situation;
 use crate::time::Instant;
 
 /// The silent relays that show a gap, unless the cluster has fewer.
 const SILENT_RELAYS: usize = 12;
-/// The number of suspicions from which the longest gap is reported.
+/// The number of suspicions from which gaps are reported.
 const SUSPICIONS_MIN: u32 = 3;
 /// The time for which a gap counts, and the longest interval within a series of suspicions.
 const MEMORY: Duration = Duration::from_secs(180);
@@ -23,8 +22,8 @@ const MEMORY: Duration = Duration::from_secs(180);
 pub(super) struct Gaps {
     /// The start of the current gap.
     began: Option<Instant>,
-    longest: Duration,
-    longest_at: Instant,
+    /// The end of the latest gap.
+    ended: Option<Instant>,
     /// The suspicions in the current series, and the time of the latest.
     suspicions: u32,
     suspected_at: Instant,
@@ -41,7 +40,7 @@ impl Gaps {
     }
 
     /// Records a reply from any member.
-    pub fn on_contact(&mut self, cx: &mut Context) {
+    pub fn on_contact(&mut self, cx: &Context) {
         let Some(began) = self.began.take() else {
             return;
         };
@@ -50,15 +49,12 @@ impl Gaps {
         if !cx.is_gap_relevant(length) {
             return;
         }
-        if length > self.longest || cx.now.since(self.longest_at) > MEMORY {
-            self.longest = length;
-            self.longest_at = cx.now;
-        }
+        self.ended = Some(cx.now);
         self.report(cx);
     }
 
     /// Records that this node has refuted a verdict.
-    pub fn on_refutation(&mut self, cx: &mut Context) {
+    pub fn on_refutation(&mut self, cx: &Context) {
         let interval = cx.now.since(self.suspected_at);
         if interval > MEMORY {
             self.suspicions = 0;
@@ -72,20 +68,18 @@ impl Gaps {
         }
     }
 
-    /// Whether the link keeps dropping out, even if the allowance now prevents suspicions.
+    /// Whether the link keeps dropping out.
     pub fn are_recurring(&self, now: Instant) -> bool {
         self.reported_at.is_some_and(|at| now.since(at) <= MEMORY)
     }
 
-    fn report(&mut self, cx: &mut Context) {
+    fn report(&mut self, cx: &Context) {
         let is_recent = |at| cx.now.since(at) <= MEMORY;
-        let has_gap = !self.longest.is_zero() && is_recent(self.longest_at);
+        let has_gap = self.ended.is_some_and(is_recent);
         let is_often_suspected = self.suspicions >= SUSPICIONS_MIN && is_recent(self.suspected_at);
 
         if has_gap && (is_often_suspected || self.are_recurring(cx.now)) {
-            situation::note("gaps-lengthen-the-stall");
             self.reported_at = Some(cx.now);
-            cx.record_gap(self.longest, cx.now + MEMORY);
         }
     }
 }
