@@ -22,15 +22,18 @@ pub enum Attribute {
     Voter,
     /// The seconds after its death or leave at which an ephemeral member is forgotten.
     Ephemeral,
+    /// Present while no probe reaches the member's address, so that it stays dead for its peers.
+    Unreachable,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 5] = [
+    const ALL: [Attribute; 6] = [
         Attribute::FullName,
         Attribute::Services,
         Attribute::Health,
         Attribute::Voter,
         Attribute::Ephemeral,
+        Attribute::Unreachable,
     ];
 
     /// The tag key that carries the attribute.
@@ -42,6 +45,7 @@ impl Attribute {
             Attribute::Health => "_rumord.health",
             Attribute::Voter => "_rumord.voter",
             Attribute::Ephemeral => "_rumord.ephemeral",
+            Attribute::Unreachable => "_rumord.unreachable",
         }
     }
 
@@ -49,6 +53,12 @@ impl Attribute {
     #[must_use]
     pub fn is_reserved(key: &str) -> bool {
         key.starts_with('_') && Self::ALL.iter().any(|attribute| attribute.key() == key)
+    }
+
+    /// Whether `key` is exempt from the limits on tags. Agents of 0.8.0 count later attributes as tags, and
+    /// would reject a member that exceeds a limit with them.
+    pub(super) fn is_exempt_from_tag_limits(key: &str) -> bool {
+        Self::is_reserved(key) && key != Attribute::Unreachable.key()
     }
 }
 

@@ -223,7 +223,7 @@ impl Metadata {
         let mut bytes = 0;
         let mut attributes = 0;
         for (key, value) in &self.tags {
-            if Attribute::is_reserved(key) {
+            if Attribute::is_exempt_from_tag_limits(key) {
                 attributes += value.len();
             } else {
                 tags += 1;

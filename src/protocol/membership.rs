@@ -73,6 +73,7 @@ mod unprobed;
 mod updates;
 
 use super::context::Context;
+use super::gossip::Piggyback;
 use super::probe::Prober;
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
@@ -199,6 +200,11 @@ impl Membership {
     /// Records that this node has published an at-least-once event.
     pub fn note_event(&mut self, cx: &Context, needs_fetch: bool) {
         self.unprobed.on_event(cx.now, needs_fetch);
+    }
+
+    /// Publishes what this node has found out about its own connectivity. Runs once per period.
+    pub fn review_connectivity(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        self.unprobed.publish(cx, &mut piggyback.gossip);
     }
 
     /// Whether this node has stopped refuting verdicts, because no probe reaches it.

@@ -203,6 +203,12 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     assert!(problem["detail"].to_string().contains(&wrong), "{problem}");
     let is_listed = |agent: &Agent| has_problem(agent, "address-unreachable");
     assert!(!lab.hosts[0].ask(is_listed));
+    let await_rings = |size: u64| {
+        let ring_size = |agent: &Agent| agent.json("/v1/ring/key")["members"].clone();
+        let sizes = || lab.on_all(|host| host.ask(ring_size));
+        poll("equal rings", || (sizes() == [size; 3]).then_some(()));
+    };
+    await_rings(2);
     let mut recording = Recording::start();
     let scrapes = || lab.on_all(|host| host.ask(|agent| scrape([agent]).remove(0)));
 
@@ -211,6 +217,7 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     poll("the repair", || {
         (!lab.hosts[2].ask(is_listed)).then_some(())
     });
+    await_rings(3);
 
     recording.verify();
 }

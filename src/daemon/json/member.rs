@@ -36,8 +36,10 @@ impl<'a> api::Member<'a> {
             services: metadata
                 .map(|metadata| metadata.services.iter().map(api::Service::new).collect())
                 .unwrap_or_default(),
-            attributes: [Attribute::Health, Attribute::Voter]
+            attributes: [Attribute::Health, Attribute::Voter, Attribute::Unreachable]
                 .into_iter()
+                // Only the node's own ring depends on this.
+                .filter(|&attribute| attribute != Attribute::Unreachable || member.local)
                 .filter_map(|attribute| {
                     Some((
                         attribute.key().into(),

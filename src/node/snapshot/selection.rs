@@ -241,6 +241,14 @@ impl MemberView {
     pub fn is_present(&self) -> bool {
         self.status.is_active() || self.isolated_verdict
     }
+
+    /// Whether the member belongs on rings. An unreachable node is dead for all but itself.
+    pub(crate) fn owns_keys(&self) -> bool {
+        self.metadata.as_deref().is_some_and(|metadata| {
+            let is_unreachable = self.local && metadata.attribute(Attribute::Unreachable).is_some();
+            self.is_present() && !is_unreachable
+        })
+    }
 }
 
 impl Snapshot {
@@ -258,7 +266,8 @@ impl Snapshot {
     ///
     /// Suspects and members in maintenance keep their keys: suspicions are local, brief and mostly
     /// false, and a planned absence should move no data. An isolated node keeps all members in its
-    /// ring, so that it does not claim every key. The tag `zone` spreads replicas and `weight` sets
+    /// ring, so that it does not claim every key. A node that stays dead for its peers, because they
+    /// cannot reach its address, claims none. The tag `zone` spreads replicas and `weight` sets
     /// a member's share; see [`ring`](crate::member::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
@@ -281,7 +290,7 @@ impl Snapshot {
         selection: &Selection,
     ) -> Option<RingMember> {
         let metadata = member.metadata.as_deref()?;
-        (self.knows_owners() && member.is_present() && selection.matches(member))
+        (self.knows_owners() && member.owns_keys() && selection.matches(member))
             .then(|| selection.place(&member.name, &metadata.tags, &metadata.services))
     }
 }

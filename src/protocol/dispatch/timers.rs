@@ -165,6 +165,7 @@ impl Subsystems {
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);
             membership.step_quarantine(cx, piggyback, prober);
+            membership.review_connectivity(cx, piggyback);
             prober.check_tcp(cx, piggyback);
             prober.check_paths(cx, piggyback);
         }

@@ -3,10 +3,16 @@
 //! Behind NAT, a node can send and get replies although its advertised address leads nowhere. It learns of
 //! each verdict from those replies, and by refuting them it would stay in discovery and on the ring.
 //! A withheld refutation need not be stored, because the next ping carries the verdict again.
+//!
+//! The node still lists itself as alive, because its own clients reach its services. It sets
+//! [`Attribute::Unreachable`] instead, which takes it off its own ring.
 
 use std::net::SocketAddr;
 
+use crate::member::Attribute;
 use crate::protocol::context::Context;
+use crate::protocol::gossip::Disseminator;
+use crate::protocol::metadata;
 use crate::time::Instant;
 
 /// The refutations that a node sends from one address without receiving a ping.
@@ -21,6 +27,8 @@ pub(super) struct Unprobed {
     address: Option<SocketAddr>,
     /// Whether peers must fetch an event from this node. They would declare it lost after the node's death.
     awaits_fetch: bool,
+    /// Whether the latest verdict has gone without a refutation.
+    has_withheld: bool,
 }
 
 impl Unprobed {
@@ -43,6 +51,21 @@ impl Unprobed {
             self.refutations = 0;
         }
         self.refutations += 1;
+        self.has_withheld = false;
+    }
+
+    pub fn on_withheld_refutation(&mut self) {
+        self.has_withheld = true;
+    }
+
+    /// Brings the attribute up to date. A node without peers owns all keys.
+    pub fn publish(&mut self, cx: &mut Context, gossip: &mut Disseminator) {
+        self.has_withheld &= self.is_withholding(cx);
+
+        let is_unreachable = self.has_withheld && !cx.table.active().is_empty();
+        let value = is_unreachable.then_some("");
+        // This fails only if the tags have left no room.
+        let _ = metadata::update_attribute(cx, gossip, Attribute::Unreachable, value);
     }
 
     pub fn is_withholding(&self, cx: &Context) -> bool {

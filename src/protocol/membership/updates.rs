@@ -229,6 +229,8 @@ impl Membership {
 
         if self.unprobed.is_withholding(cx) {
             situation::note("refutation-is-withheld");
+            self.unprobed.on_withheld_refutation();
+            self.unprobed.publish(cx, gossip);
             return;
         }
 
@@ -243,6 +245,7 @@ impl Membership {
         };
         self.record_own_refutation(cx, claim, refuted);
         set_own_standing(cx, gossip, refuted, Form::Status);
+        self.unprobed.publish(cx, gossip);
     }
 
     /// Propagates a changed record to suspicions, the probe schedule, gossip and events.

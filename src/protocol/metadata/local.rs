@@ -235,20 +235,33 @@ pub fn set_attribute(
     attribute: Attribute,
     value: &str,
 ) {
-    let outcome = match cx.own_metadata() {
-        Some(current) if current.attribute(attribute) != Some(value) => {
-            let mut metadata = (**current).clone();
-            metadata.tags.insert(attribute.key().into(), value.into());
-            cx.with_compression(cx.local.hash, |compression| {
-                metadata.refit_services(compression)
-            });
-            let lease_left = cx.lease_left(cx.local.hash);
-            replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
-                .map(|_| MetadataOutcome::Changed)
-        }
-        _ => Ok(MetadataOutcome::Unchanged),
-    };
+    let outcome = update_attribute(cx, gossip, attribute, Some(value));
     cx.emit(Event::MetadataSet(outcome));
+}
+
+/// Sets or removes an attribute, and gossips it if that is a change.
+pub fn update_attribute(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    attribute: Attribute,
+    value: Option<&str>,
+) -> Result<MetadataOutcome, MetadataError> {
+    let mut metadata = match cx.own_metadata() {
+        Some(current) if current.attribute(attribute) != value => (**current).clone(),
+        _ => return Ok(MetadataOutcome::Unchanged),
+    };
+
+    match value {
+        Some(value) => metadata.tags.insert(attribute.key().into(), value.into()),
+        None => metadata.tags.remove(attribute.key()),
+    };
+    cx.with_compression(cx.local.hash, |compression| {
+        metadata.refit_services(compression)
+    });
+
+    let lease_left = cx.lease_left(cx.local.hash);
+    replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)?;
+    Ok(MetadataOutcome::Changed)
 }
 
 /// Publishes `metadata` as the next version of the local metadata and returns that version.

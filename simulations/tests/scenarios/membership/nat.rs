@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rumord::member::{Delivery, Status};
+use rumord::member::{Attribute, Delivery, Status};
 use rumord::protocol::{Command, EventKind, MetadataChange};
 use rumord_sim::{Options, ProcessId, Start, World};
 
@@ -45,6 +45,26 @@ fn an_unreachable_member_stays_dead_and_still_follows_the_cluster() {
         let spread = world.run_until(seconds(3.0), |world| world.everyone_reads(nodes[0]));
         assert!(spread.is_some() && world.everyone_sees(container, Status::Dead));
     }
+}
+
+#[test]
+fn it_is_marked_as_unreachable_until_it_returns_or_is_alone() {
+    let is_marked = |world: &World, id| {
+        let metadata = world.process(id).node.own_metadata().unwrap();
+        metadata.attribute(Attribute::Unreachable).is_some()
+    };
+
+    let (mut world, nodes, container) = with_container(4);
+    assert!(is_marked(&world, container));
+    assert!(nodes.iter().all(|&id| !is_marked(&world, id)));
+    world.add_address(container, private(2));
+    assert!(world.run_until(seconds(2.0), World::all_alive).is_some());
+    assert!(!is_marked(&world, container));
+
+    let (mut world, nodes, container) = with_container(1);
+    world.fail_host(nodes[0]);
+    world.run_for(seconds(30.0));
+    assert!(!is_marked(&world, container));
 }
 
 #[test]

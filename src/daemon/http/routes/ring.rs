@@ -178,7 +178,7 @@ async fn match_patterns(
 fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> Ring {
     let eligible = filter
         .select(view)
-        .filter(|(member, ..)| member.is_present() && member.metadata.is_some())
+        .filter(|(member, ..)| member.owns_keys())
         .filter(|(member, ..)| matched.is_none_or(|names| names.contains(&member.name.hash())));
     Ring::new(eligible.map(|(member, tags, instance)| {
         Selection::place_instance(
