@@ -66,6 +66,7 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     startup.keyring = Some(ring());
     startup.serves_queries = true;
     startup.detects_exits = true;
+    startup.marks_faulty_link = true;
     let node = Node::start(identity, Config::lan(), startup, START, &mut Effects::new());
     node.expect("the identity is valid")
 }

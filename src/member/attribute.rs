@@ -24,16 +24,20 @@ pub enum Attribute {
     Ephemeral,
     /// Present while no probe reaches the member's address, so that it stays dead for its peers.
     Unreachable,
+    /// The fault that the member has found in its own network link: `loss` or `outages`. Lookups prefer the
+    /// instances of other members.
+    LinkFault,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 6] = [
+    const ALL: [Attribute; 7] = [
         Attribute::FullName,
         Attribute::Services,
         Attribute::Health,
         Attribute::Voter,
         Attribute::Ephemeral,
         Attribute::Unreachable,
+        Attribute::LinkFault,
     ];
 
     /// The tag key that carries the attribute.
@@ -46,6 +50,7 @@ impl Attribute {
             Attribute::Voter => "_rumord.voter",
             Attribute::Ephemeral => "_rumord.ephemeral",
             Attribute::Unreachable => "_rumord.unreachable",
+            Attribute::LinkFault => "_rumord.link",
         }
     }
 
@@ -58,7 +63,8 @@ impl Attribute {
     /// Whether `key` is exempt from the limits on tags. Agents of 0.8.0 count later attributes as tags, and
     /// would reject a member that exceeds a limit with them.
     pub(super) fn is_exempt_from_tag_limits(key: &str) -> bool {
-        Self::is_reserved(key) && key != Attribute::Unreachable.key()
+        let later = [Attribute::Unreachable.key(), Attribute::LinkFault.key()];
+        Self::is_reserved(key) && !later.contains(&key)
     }
 }
 
@@ -74,6 +80,11 @@ impl Metadata {
     pub fn ephemeral_retention(&self) -> Option<Duration> {
         let seconds = self.attribute(Attribute::Ephemeral)?.parse().ok()?;
         Some(Duration::from_secs(seconds))
+    }
+
+    /// Whether the member has marked its link as [faulty](Attribute::LinkFault).
+    pub(crate) fn has_faulty_link(&self) -> bool {
+        self.attribute(Attribute::LinkFault).is_some()
     }
 
     /// Replaces all tags except attributes. Returns whether anything changed.

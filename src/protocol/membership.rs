@@ -33,8 +33,8 @@
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
 //! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
-//! comes from [`tcp_witnesses`]. A node reports recurring [`gaps`] in its link, and stops refuting
-//! while it is [`unprobed`].
+//! comes from [`tcp_witnesses`]. A node judges its own [`link`](mod@link), and stops refuting while it is
+//! [`unprobed`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted. Members
@@ -50,10 +50,9 @@ mod eviction;
 mod exits;
 mod explain;
 mod flaps;
-mod gaps;
-mod host_loss;
 mod isolation;
 mod ledger;
+mod link;
 mod loss_test;
 mod origins;
 mod panel;
@@ -73,7 +72,7 @@ mod unprobed;
 mod updates;
 
 use super::context::Context;
-use super::gossip::Piggyback;
+use super::gossip::{Disseminator, Piggyback};
 use super::probe::Prober;
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
@@ -81,9 +80,8 @@ use crate::time::Instant;
 use deferred::DeferredVerdicts;
 use exits::Exits;
 use flaps::FlapHistory;
-use gaps::Gaps;
-use host_loss::HostLoss;
 use ledger::Ledgers;
+use link::Link;
 use loss_test::{ClosedSuspicion, LossTest};
 use quarantine::Quarantine;
 use suspicion::Suspicion;
@@ -97,7 +95,7 @@ pub use updates::{Source, set_own_standing};
 #[cfg(test)]
 pub use {
     deferred::KEPT_MAX, detector::MAINTENANCE_SUSPICIONS_MAX, detector::SUSPICIONS_MAX,
-    host_loss::SAMPLES_MAX, ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX,
+    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX, link::MISSES_MAX,
 };
 
 /// Decides the status of members from probe results and gossip.
@@ -123,8 +121,7 @@ pub struct Membership {
     /// When conflicting metadata was last sent to its owner.
     conflict_sent_at: Instant,
     ledgers: Ledgers,
-    host_loss: HostLoss,
-    gaps: Gaps,
+    link: Link,
     unprobed: Unprobed,
 }
 
@@ -146,8 +143,7 @@ impl Membership {
             tombstone_sent_at: Instant::ORIGIN,
             conflict_sent_at: Instant::ORIGIN,
             ledgers: Ledgers::default(),
-            host_loss: HostLoss::default(),
-            gaps: Gaps::default(),
+            link: Link::default(),
             unprobed: Unprobed::default(),
         }
     }
@@ -159,7 +155,7 @@ impl Membership {
         self.suspicions.clear();
         self.loss_tests.clear();
         self.recently_closed.clear();
-        self.host_loss = HostLoss::default();
+        self.link.reset();
         self.deferred = DeferredVerdicts::new(cx.local.hash);
     }
 
@@ -180,16 +176,24 @@ impl Membership {
     }
 
     /// The share of recent probes that were lost, if this node's own host is the likely cause.
-    pub fn host_loss(&self, cx: &Context) -> Option<f64> {
-        self.host_loss.share(cx, self.gaps.are_recurring(cx.now))
+    pub fn host_loss(&self) -> Option<f64> {
+        self.link.loss()
     }
 
-    /// Records that UDP has shown `member` to be running, directly or through a relay.
-    pub fn note_udp_from(&mut self, cx: &Context, prober: &Prober, member: NameHash) {
-        // A firewall may block only one direction or one path, and its misses are no packet loss.
-        if !prober.is_udp_blocked(member) {
-            self.host_loss.on_heard(cx, member);
-        }
+    /// Makes this node publish a fault of its link.
+    pub fn enable_link_marks(&mut self) {
+        self.link.is_marking = true;
+    }
+
+    /// Runs the round of the link test that was due at `deadline`.
+    pub fn on_link_test_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        deadline: Instant,
+    ) {
+        self.link.on_timer(cx, piggyback, prober, deadline);
     }
 
     /// Records that a ping has reached this node's advertised address.
@@ -202,9 +206,17 @@ impl Membership {
         self.unprobed.on_event(cx.now, needs_fetch);
     }
 
-    /// Publishes what this node has found out about its own connectivity. Runs once per period.
-    pub fn review_connectivity(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
-        self.unprobed.publish(cx, &mut piggyback.gossip);
+    /// Reviews and publishes this node's own connectivity. Runs once per period.
+    pub fn review_connectivity(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &Prober,
+    ) {
+        self.unprobed.publish(cx, gossip);
+
+        let may_test = !self.isolated && !self.is_evicted(cx);
+        self.link.on_period(cx, gossip, prober, may_test);
     }
 
     /// Whether this node has stopped refuting verdicts, because no probe reaches it.

@@ -32,6 +32,8 @@ pub struct Startup {
     pub serves_queries: bool,
     /// Whether members may be [scaled down](super::Command::ExpectScaleDowns).
     pub expects_scale_downs: bool,
+    /// Whether the node [marks](crate::member::Attribute::LinkFault) itself if its link is faulty.
+    pub marks_faulty_link: bool,
 }
 
 impl Startup {
@@ -49,6 +51,7 @@ impl Startup {
             detects_exits: false,
             serves_queries: false,
             expects_scale_downs: false,
+            marks_faulty_link: false,
         }
     }
 }

@@ -3,10 +3,12 @@
 //! Among overlapping faults, nearly every outcome has some excuse. Here the only one is the trial itself,
 //! so the checks can be as strict as the manual's promises.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use rumord::member::Attribute;
 use rumord::protocol::EventKind;
 
 use super::application::CATALOG_INVARIANT;
@@ -16,7 +18,7 @@ use super::liveness::{self, Convergence};
 use super::operations::Edit;
 use super::run::Run;
 use super::script::{Damage, LinkFault, Script, Trial};
-use crate::engine::process::ProcessId;
+use crate::engine::process::{Process, ProcessId};
 use crate::rng::{Consumer, fork};
 
 /// The share of runs with each of the two commands.
@@ -53,28 +55,23 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that no site buries its own members, and that the sites meet again without their seeds.
+    /// Checks that no site buries or marks its own members, and that the sites meet again without their seeds.
     fn try_bad_links(&mut self, fault: LinkFault, demand: &Convergence) -> Result<(), Failure> {
         let seeds = Vec::from_iter(self.world.up().map(|it| (it.id, it.joins.clone())));
         seeds
             .iter()
             .for_each(|(id, _)| self.world.set_seeds(*id, &[]));
         let began = self.world.now();
+        let marked_before = self.marked_members();
         self.impair_links(fault);
         self.run_agenda(began + fault.length)?;
+        let newly_marked = &self.marked_members() - &marked_before;
         self.agree(demand, self.world.now())?;
         self.advance(self.world.now() + liveness::steady_for(&self.script.config))?;
         seeds
             .iter()
             .for_each(|(id, list)| self.world.set_seeds(*id, list));
 
-        let is_partial = match fault.damage {
-            Damage::Lose(share) => share < 1.0 || fault.other.is_some(),
-            Damage::Delay(_) => false,
-        };
-        if is_partial && !self.script.has_zone_tags {
-            return Ok(());
-        }
         let site = |name: &str| slot_of(name).map(|it| self.script.site_of(it));
         let site_of = |id: ProcessId| site(self.world.process(id).name.as_str());
         // A site of one looks like a bad host.
@@ -84,6 +81,17 @@ impl Run<'_> {
                 .iter()
                 .any(|&it| it != id && site_of(it) == site_of(id))
         };
+        if let Some(id) = newly_marked.into_iter().find(|&id| has_neighbour(id)) {
+            return Err(self.failed("a-sound-link-is-not-marked", format!("{id} is marked")));
+        }
+
+        let is_partial = match fault.damage {
+            Damage::Lose(share) => share < 1.0 || fault.other.is_some(),
+            Damage::Delay(_) => false,
+        };
+        if is_partial && !self.script.has_zone_tags {
+            return Ok(());
+        }
         for &id in demand.core.iter().filter(|&&it| has_neighbour(it)) {
             let mut deaths = self.world.news_of(id, EventKind::MemberDead, began);
             if let Some(death) = deaths.find(|it| site_of(it.observer) == site_of(id)) {
@@ -92,6 +100,16 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The running members that have marked their own link as faulty.
+    fn marked_members(&self) -> BTreeSet<ProcessId> {
+        let is_marked = |process: &&Process| {
+            let metadata = process.node.own_metadata();
+            metadata.is_some_and(|own| own.attribute(Attribute::LinkFault).is_some())
+        };
+        let marked = self.world.up().filter(is_marked);
+        marked.map(|process| process.id).collect()
     }
 
     fn try_forgetting(&mut self, slot: Slot, other: Slot) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ mod crashes;
 mod eviction;
 mod evidence;
 mod exits;
-mod gaps;
+mod link;
 mod nat;
 mod networks;
 mod partition_recovery;

@@ -2,7 +2,6 @@
 
 mod clocks;
 mod distance;
-mod host_loss;
 mod hosts;
 mod links;
 mod loss;

@@ -218,6 +218,7 @@ fn core(
         detects_exits: options.exit_detection,
         serves_queries: true,
         expects_scale_downs: options.expects_scale_downs,
+        marks_faulty_link: true,
     };
     let config = options.config.clone();
     let mut effects = Effects::new();

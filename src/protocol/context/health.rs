@@ -103,6 +103,12 @@ impl Health {
         if now < self.late_until { 0.5 } else { 0.0 }
     }
 
+    /// Whether a timer was late a moment ago, or the usual delay has raised the threshold far.
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        self.score > 0 || self.usual > self.late_threshold
+    }
+
     /// The local health score, from 0 (healthy) to 8 (timers are always late).
     #[must_use]
     pub fn score(&self) -> u32 {

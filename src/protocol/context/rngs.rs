@@ -26,6 +26,8 @@ pub struct Rngs {
     pub exchange: Xoshiro256PlusPlus,
     /// Messages that carry the keyring checksum.
     pub keys: Xoshiro256PlusPlus,
+    /// The witnesses of a link test.
+    pub link: Xoshiro256PlusPlus,
 }
 
 impl Rngs {
@@ -48,6 +50,7 @@ impl Rngs {
             exchange: fork(6),
             remembered: fork(7),
             keys: fork(8),
+            link: fork(19),
         }
     }
 

@@ -62,11 +62,6 @@ impl Context {
         Duration::from_secs_f64(limit.min(config.pause_tolerance.as_secs_f64() / 2.0))
     }
 
-    /// Whether a network gap of this `length` is worth reporting.
-    pub fn is_gap_relevant(&self, length: Duration) -> bool {
-        length > self.assumed_stall() && length <= self.short_stall_max()
-    }
-
     /// Measures a stall that has just ended. Runs before every command, so that the acks of queued pings
     /// already report it.
     pub fn measure_stall(&mut self) {

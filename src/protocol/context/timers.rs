@@ -19,6 +19,8 @@ pub enum Timer {
     Allowance(NameHash),
     /// The next round of a packet-loss test.
     LossTest(NameHash),
+    /// The next round of the test of this node's link.
+    LinkTest,
     /// A suspicion raised by another member is overdue.
     ForeignSuspicion(NameHash),
     /// The next connection attempt of a watch, or the timeout of its handshake.

@@ -29,6 +29,9 @@ impl Subsystems {
         if startup.expects_scale_downs {
             self.lifecycle.expect_scale_downs();
         }
+        if startup.marks_faulty_link {
+            self.membership.enable_link_marks();
+        }
 
         self.lifecycle.set_join_list(cx, startup.join);
         self.restore_cluster(cx, &startup.saved);

@@ -74,6 +74,7 @@ impl Subsystems {
             Timer::LossTest(member) => {
                 membership.on_loss_test_timer(cx, piggyback, prober, member, punctuality)
             }
+            Timer::LinkTest => membership.on_link_test_timer(cx, piggyback, prober, deadline),
             Timer::ForeignSuspicion(member) => {
                 membership.on_foreign_suspicion(cx, piggyback, prober, member)
             }
@@ -165,7 +166,7 @@ impl Subsystems {
             sync.on_period(cx, piggyback, prober);
             prober.probe_dead(cx, piggyback);
             membership.step_quarantine(cx, piggyback, prober);
-            membership.review_connectivity(cx, piggyback);
+            membership.review_connectivity(cx, &mut piggyback.gossip, prober);
             prober.check_tcp(cx, piggyback);
             prober.check_paths(cx, piggyback);
         }

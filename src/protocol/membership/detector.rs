@@ -127,7 +127,7 @@ impl Membership {
         if let Some(suspicion) = self.suspicions.get_mut(&probe.target.member) {
             suspicion.note_silent_relay();
             if suspicion.began > self.contact_at {
-                self.gaps.on_silent_relay(cx, suspicion);
+                self.link.on_silent_relay(cx, suspicion);
             }
         }
     }
@@ -305,7 +305,7 @@ impl Membership {
         }
 
         self.contact_at = cx.now;
-        self.gaps.on_contact(cx);
+        self.link.on_contact(cx);
         self.end_isolation(cx);
         self.validate_misses(cx, piggyback, prober, member);
     }

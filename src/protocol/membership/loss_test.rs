@@ -20,7 +20,7 @@ pub const ROUND: Duration = Duration::from_millis(200);
 const RELAYS_OF_SILENT: usize = 2;
 /// The delay before a result counts, which allows for late acks. A result also needs a timely ack
 /// within this time both before and after it.
-const MATURITY: Duration = Duration::from_millis(1500);
+pub const MATURITY: Duration = Duration::from_millis(1500);
 /// The timeout of an inconclusive test.
 const LENGTH_MAX: Duration = Duration::from_secs(30);
 /// The miss rate from which a relay's nacks are ignored.
@@ -282,7 +282,7 @@ impl ClosedSuspicion {
 
 /// -log10 of the probability of at most `answers` successes in `results` trials with success rate
 /// `share`.
-fn binomial_phi(results: usize, answers: usize, share: f64) -> f64 {
+pub fn binomial_phi(results: usize, answers: usize, share: f64) -> f64 {
     let share = share.clamp(1e-6, 1.0 - 1e-6);
     let (n, k) = (results as f64, answers as f64);
     if k >= n * share {

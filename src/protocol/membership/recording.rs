@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::explain::phi_by_source;
-use super::host_loss::HostLoss;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
 use super::{Membership, origins};
 use crate::member::{NameHash, Standing, Status};
@@ -17,7 +16,7 @@ impl Membership {
     /// Counts a finished probe and records it.
     pub fn count_probe(&mut self, cx: &mut Context, probe: &Probe, outcome: ProbeOutcome) {
         cx.stats.probes.add((probe_kind(probe.purpose), outcome), 1);
-        self.host_loss.record(probe, outcome);
+        self.link.on_probe(cx, probe, outcome);
         self.record_probe(cx, probe, outcome);
     }
 
@@ -27,7 +26,7 @@ impl Membership {
             // These probe an address or a name and say nothing about the member's status.
             Purpose::Remembered { .. } | Purpose::Admission(_) => return,
             // These come in bursts that would displace real evidence.
-            Purpose::Diagnosis(_) | Purpose::CallBack { .. } => return,
+            Purpose::Diagnosis(_) | Purpose::CallBack { .. } | Purpose::LinkTest(_) => return,
             Purpose::Relayed { relay, .. } => (ProbeWay::Relayed, relay),
             Purpose::Relay { asker, .. } => (ProbeWay::AskedFor, asker),
             Purpose::Stream(_) | Purpose::TcpRelay { .. } => (ProbeWay::Stream, cx.local.hash),
@@ -264,6 +263,5 @@ impl Membership {
     /// Discards all recorded evidence.
     pub fn clear_ledger(&mut self) {
         self.ledgers = Ledgers::default();
-        self.host_loss = HostLoss::default();
     }
 }

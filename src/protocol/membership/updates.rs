@@ -235,7 +235,7 @@ impl Membership {
         }
 
         self.unprobed.on_refutation(cx);
-        self.gaps.on_refutation(cx);
+        self.link.on_refutation(cx);
         cx.stats.refutations += 1;
         let refuted = Standing {
             incarnation: claim.incarnation.past(),

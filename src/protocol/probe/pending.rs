@@ -10,6 +10,7 @@ use crate::time::Instant;
 use crate::wire::{ProbeSeq, Sender, Target};
 
 use crate::protocol::outbox::{ExchangeId, Inquiry, StreamId};
+use crate::protocol::stats::Transport;
 
 /// The maximum number of pending probes. Beyond it the oldest is dropped.
 pub const PROBES_MAX: usize = 4096;
@@ -58,6 +59,8 @@ pub enum Purpose {
     Check,
     /// A direct ping of a loss test.
     LossTest,
+    /// A ping of the test of this node's own link.
+    LinkTest(Transport),
     /// Part of the recovery test after this node's eviction.
     Recovery,
     /// A test of a UDP path, with a full-size datagram if `large`.
@@ -88,6 +91,7 @@ impl Purpose {
             | Purpose::Early
             | Purpose::Check
             | Purpose::LossTest
+            | Purpose::LinkTest(_)
             | Purpose::Path { .. } => Priority::Auxiliary,
             Purpose::Scheduled
             | Purpose::Suspicion

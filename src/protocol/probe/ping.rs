@@ -52,7 +52,7 @@ impl Prober {
         self.ping_within(cx, piggyback, member, purpose, priority, timeout);
     }
 
-    /// Like [`Self::ping_at_priority`], with an explicit timeout.
+    /// Like [`Self::ping_at_priority`], with an explicit timeout. Returns whether the ping was sent.
     pub(super) fn ping_within(
         &mut self,
         cx: &mut Context,
@@ -61,12 +61,12 @@ impl Prober {
         purpose: Purpose,
         priority: Priority,
         timeout: Duration,
-    ) {
+    ) -> bool {
         let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
-            return;
+            return false;
         };
         let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
-            return;
+            return false;
         };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
 
@@ -83,6 +83,30 @@ impl Prober {
             _ => {}
         }
         self.send_ping(cx, to, ping, purpose);
+        true
+    }
+
+    /// Pings `member` for the test of this node's link. Returns whether the ping was sent.
+    pub fn ping_for_link_test(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        transport: Transport,
+    ) -> bool {
+        let purpose = Purpose::LinkTest(transport);
+        let priority = purpose.priority();
+        match transport {
+            Transport::Datagram => {
+                let timeout = ack_timeout(cx, member);
+                self.ping_within(cx, piggyback, member, purpose, priority, timeout)
+            }
+            Transport::Stream if cx.exchange_count() >= STREAMS_MAX => false,
+            Transport::Stream => {
+                let exchange = (cx.new_exchange_id(), Exchange::Ping);
+                self.open_tcp_ping(cx, piggyback, member, purpose, priority, exchange)
+            }
+        }
     }
 
     /// Sends a ping that carries exactly `gossip`.
@@ -178,7 +202,7 @@ impl Prober {
         );
     }
 
-    /// Opens a stream and sends a ping on it.
+    /// Opens a stream and sends a ping on it. Returns whether it did.
     pub(super) fn open_tcp_ping(
         &mut self,
         cx: &mut Context,
@@ -187,12 +211,12 @@ impl Prober {
         purpose: Purpose,
         priority: Priority,
         (exchange, carried): (ExchangeId, Exchange),
-    ) {
+    ) -> bool {
         let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
-            return;
+            return false;
         };
         let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
-            return;
+            return false;
         };
         cx.timers
             .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
@@ -207,6 +231,7 @@ impl Prober {
             &[Message::Ping(ping)],
             STREAM_PING_TIMEOUT,
         );
+        true
     }
 
     /// Closes an acknowledged probe and updates the round-trip, loss and path estimates.
@@ -355,6 +380,7 @@ pub fn probe_kind(purpose: Purpose) -> ProbeKind {
     match purpose {
         Purpose::Relayed { .. } => ProbeKind::Relayed,
         Purpose::Stream(_)
+        | Purpose::LinkTest(Transport::Stream)
         | Purpose::Diagnosis(Inquiry::Stream | Inquiry::FullStream)
         | Purpose::TcpRelay { .. }
         | Purpose::CallBack { .. } => ProbeKind::Stream,

@@ -169,6 +169,7 @@ impl World {
         startup.keyring = Some(ring);
         startup.stores_events = true;
         startup.detects_exits = self.exits.enabled;
+        startup.marks_faulty_link = true;
 
         let effects = &mut Effects::new();
         let started = Node::start(

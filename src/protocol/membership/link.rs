@@ -1,0 +1,257 @@
+//! Finds out whether this node's own link is faulty, and marks the node if so.
+//!
+//! A link is faulty if it fails a [`link_test`], which lost probes to two peers start, or if it has repeated
+//! [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members, but
+//! no status changes.
+//!
+//! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
+//! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
+
+mod link_test;
+mod mark;
+mod misses;
+mod outages;
+mod rounds;
+
+use std::time::Duration;
+
+use rand::seq::SliceRandom;
+
+use super::loss_test::ROUND;
+use super::suspicion::Suspicion;
+use crate::member::{Attribute, NameHash, Site};
+use crate::protocol::config::Spreading;
+use crate::protocol::context::{Context, Timer};
+use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::metadata;
+use crate::protocol::probe::{Probe, Prober};
+use crate::protocol::stats::ProbeOutcome;
+use crate::situation;
+use crate::time::{Instant, doubled};
+use link_test::{Finding, LinkTest};
+use mark::{Fault, Mark};
+use misses::Misses;
+use outages::Outages;
+
+#[cfg(test)]
+pub use misses::MISSES_MAX;
+
+/// The maximum number of peers in a test.
+const PEERS_MAX: usize = 24;
+/// The miss rate from which a test is worthwhile. Slight loss on an ordinary network starts few.
+const MISS_RATE_MIN: f64 = 0.07;
+/// The rest after a test, per probe that it has sent. It doubles with each test that proves no fault.
+const REST_PER_PROBE: Duration = Duration::from_millis(200);
+const REST_MIN: Duration = Duration::from_secs(15);
+const REST_MAX: Duration = Duration::from_secs(240);
+
+/// What this node knows about its own link.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Link {
+    /// Whether a fault is published as a mark.
+    pub is_marking: bool,
+    misses: Misses,
+    outages: Outages,
+    test: Option<LinkTest>,
+    /// Earlier losses start no test, because they have led to one or were due to congestion.
+    explained_until: Instant,
+    rests_until: Instant,
+    /// The tests in a row that have proved no fault.
+    negative_tests: u32,
+    /// The share of lost probes, while this host is their likely cause.
+    loss: Option<f64>,
+    mark: Mark,
+}
+
+impl Link {
+    /// Drops all measurements. A mark runs its course.
+    pub fn reset(&mut self) {
+        self.misses = Misses::default();
+        self.outages = Outages::default();
+        self.test = None;
+    }
+
+    pub fn loss(&self) -> Option<f64> {
+        self.loss
+    }
+
+    pub fn on_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
+        self.misses.record(probe, outcome);
+        if let Some(test) = &mut self.test {
+            test.record(probe, outcome, cx.now);
+        }
+    }
+
+    /// Records a silent relay in a `suspicion` since whose start no member has replied.
+    pub fn on_silent_relay(&mut self, cx: &Context, suspicion: &Suspicion) {
+        self.outages.on_silent_relay(cx, suspicion);
+    }
+
+    /// Records a reply from any member.
+    pub fn on_contact(&mut self, cx: &Context) {
+        self.outages.on_contact(cx);
+    }
+
+    /// Records that this node has refuted a verdict.
+    pub fn on_refutation(&mut self, cx: &Context) {
+        self.outages.on_refutation(cx.now);
+    }
+
+    /// Evaluates the misses and outages, and starts a test if one is due and the node `may_test`.
+    pub fn on_period(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &Prober,
+        may_test: bool,
+    ) {
+        self.misses.review(cx, prober);
+        if self.outages.has_recurred(cx) && !nearest_peers(cx, prober).is_empty() {
+            situation::note("link-keeps-dropping-out");
+            self.loss = Some(cx.loss.share());
+            self.mark.set(Fault::Outages, cx.now);
+        }
+
+        if self.mark.fault(cx.now).is_none() && !self.misses.has_losses() {
+            self.loss = None;
+        }
+
+        // Congestion explains the losses, and would return if all members ran a test as soon as it ends.
+        if cx.backoff.factor() > 1 {
+            self.explained_until = cx.now + REST_MIN;
+        }
+        if may_test && self.is_test_due(cx) {
+            self.start_test(cx, prober);
+        }
+        self.publish(cx, gossip);
+    }
+
+    fn is_test_due(&self, cx: &Context) -> bool {
+        self.test.is_none()
+            && cx.now >= self.rests_until
+            && cx.config.spreading != Spreading::Infection
+            && !cx.health.is_overloaded()
+            && cx.loss.share() >= MISS_RATE_MIN
+            && !self.mark.is_fresh(cx.now)
+            && self.misses.lossy_peers(self.explained_until).len() >= 2
+    }
+
+    fn start_test(&mut self, cx: &mut Context, prober: &Prober) {
+        let lossy = self.misses.lossy_peers(self.explained_until);
+        self.explained_until = cx.now;
+        if cx.now.since(self.rests_until) > REST_MAX {
+            self.negative_tests = 0;
+        }
+
+        // Neighbours come first, because a lossy link between sites then ends the test soonest.
+        let mut peers = nearest_peers(cx, prober);
+        peers.shuffle(&mut cx.rngs.link);
+        let own_site = cx.site_of(cx.local.hash);
+        peers.sort_by_key(|&peer| {
+            let distance = own_site.distance(cx.site_of(peer));
+            (is_unfit_witness(cx, peer), distance, !lossy.contains(&peer))
+        });
+
+        if let Some((&witnesses, others)) = peers.split_first_chunk() {
+            situation::note("link-is-tested");
+            self.test = Some(LinkTest::new(witnesses, others.to_vec()));
+            cx.timers.set(Timer::LinkTest, cx.now, ROUND);
+        }
+    }
+
+    /// Runs the round of the test that was due at `deadline`.
+    pub fn on_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        deadline: Instant,
+    ) {
+        let Some(test) = &mut self.test else {
+            return;
+        };
+        test.note_lateness(cx.now.since(deadline), cx.now);
+
+        // Congestion loses packets too, and the test would add to it.
+        let finding = match cx.backoff.factor() {
+            1 => test.judge(cx.now),
+            _ => Finding::Unproven,
+        };
+        let rest = REST_MIN.max(REST_PER_PROBE * test.probes_sent());
+        match finding {
+            Finding::Open(probes) => {
+                test.run_round(cx, piggyback, prober, probes);
+                return cx.timers.set(Timer::LinkTest, cx.now, ROUND);
+            }
+            Finding::Faulty { share } => {
+                situation::note("link-is-lossy");
+                self.loss = Some(share);
+                self.negative_tests = 0;
+                self.mark.set(Fault::Loss, cx.now);
+                self.publish(cx, &mut piggyback.gossip);
+            }
+            Finding::Lossy { share } => {
+                self.loss = Some(share);
+                self.rest(cx.now, rest);
+            }
+            Finding::Unproven => {
+                if self.mark.fault(cx.now).is_none() {
+                    self.loss = None;
+                }
+                self.rest(cx.now, rest);
+            }
+        }
+        self.test = None;
+    }
+
+    fn rest(&mut self, now: Instant, shortest: Duration) {
+        self.rests_until = now + doubled(shortest, self.negative_tests, REST_MAX);
+        self.negative_tests = self.negative_tests.saturating_add(1);
+    }
+
+    fn publish(&self, cx: &mut Context, gossip: &mut Disseminator) {
+        let fault = self.mark.fault(cx.now).filter(|_| self.is_marking);
+        // This fails only if the tags have left no room.
+        let _ =
+            metadata::update_attribute(cx, gossip, Attribute::LinkFault, fault.map(Fault::word));
+    }
+}
+
+/// The peers against which the link can be judged, nearest first. There are none if a fault of one peer, or
+/// of the link to one other site, would look the same.
+fn nearest_peers(cx: &Context, prober: &Prober) -> Vec<NameHash> {
+    // Packets to another agent on this host do not cross the link.
+    let host_of = |member| cx.address_of(member).map(|address| address.ip());
+    let own_host = host_of(cx.local.hash);
+    let mut peers = cx.table.active().to_vec();
+    peers.retain(|&peer| host_of(peer) != own_host && !prober.is_udp_blocked(peer));
+
+    let [first, _, ..] = peers[..] else {
+        return Vec::new();
+    };
+    let own_site = cx.site_of(cx.local.hash);
+    let is_in_site_of_first = |&peer: &NameHash| {
+        let site = cx.site_of(peer);
+        site.distance(cx.site_of(first)) < site.distance(own_site)
+    };
+    if own_site != Site::default() && peers.iter().all(is_in_site_of_first) {
+        return Vec::new();
+    }
+
+    peers.sort_by_cached_key(|&peer| {
+        let round_trip = cx
+            .contact(peer)
+            .and_then(|contact| contact.round_trip.mean());
+        let distance = own_site.distance(cx.site_of(peer));
+        (distance, round_trip.unwrap_or(Duration::MAX))
+    });
+    peers.truncate(PEERS_MAX);
+    peers
+}
+
+/// Whether `peer` is likely to lose probes for reasons of its own.
+fn is_unfit_witness(cx: &Context, peer: NameHash) -> bool {
+    let metadata = cx.table.get(peer).and_then(|entry| entry.shown_metadata());
+    let is_marked = metadata.is_some_and(|metadata| metadata.has_faulty_link());
+    is_marked || cx.is_suspect(peer) || cx.is_restarting(peer)
+}

@@ -1,0 +1,256 @@
+//! A test of whether this node's own link loses packets.
+//!
+//! The node asks two *witnesses* to ping each other. A missing reply was lost on the node's side, and a nack
+//! reports a loss between the witnesses. The link is faulty if all of these hold:
+//!
+//! | Condition | Rules out |
+//! |---|---|
+//! | A tenth of the replies is missing, and each witness's share far exceeds that of the nacks | Loss everywhere, and lossy witnesses |
+//! | Losses and replies keep alternating | Cuts and bursts |
+//! | No other peer answers pings much more reliably | A lossy link between sites |
+//! | The other peers mostly reach the witnesses | A bad switch under most hosts |
+//! | TCP pings wait for retransmissions | A limit on UDP, and a full socket buffer |
+//!
+//! A test sends one probe per round until its results suggest a fault. It therefore costs little on a
+//! network that is lossy everywhere, where all members run it.
+//!
+//! # Limits
+//! - Among three members, bursts that hit both of one node's paths and spare the third for a whole test look
+//!   like a faulty link.
+//! - A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
+//!   It is evicted instead, unless a peer behind the same link protects it.
+
+use std::time::Duration;
+
+use super::rounds::{Kind, RETRANSMISSION_DELAY, Results, Round, Tally};
+use crate::member::NameHash;
+use crate::protocol::context::Context;
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::membership::loss_test::{MATURITY, binomial_phi};
+use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
+use crate::protocol::stats::{ProbeOutcome, Transport};
+use crate::time::Instant;
+
+/// The rounds after which an inconclusive test ends.
+const ROUNDS_MAX: usize = 200;
+/// The probes of each kind per round, once the results suggest a fault.
+const WITNESS_PROBES: usize = 3;
+const CROSS_CHECKS: usize = 2;
+const PINGS: usize = 6;
+/// The share of missing replies that proves a fault, and the share that keeps a test going.
+const FAULTY_SHARE: f64 = 0.1;
+const SUGGESTIVE_SHARE: f64 = 0.07;
+/// The factors by which that share must exceed the share of nacks, from the witnesses and from the others.
+const WITNESS_CONTRAST: f64 = 4.0;
+const OTHERS_CONTRAST: f64 = 2.0;
+/// The phi with which each witness must rule out that the two shares are equal.
+const WITNESS_PHI: f64 = 4.0;
+/// The phi that settles a question about the other peers.
+const OTHERS_PHI: f64 = 3.0;
+/// The part of the witnesses' share that an affected peer is expected to lose. It allows for an overestimate.
+const AFFECTED_PART: f64 = 0.75;
+/// The separate runs of losses that each witness needs.
+const RUNS_MIN: usize = 10;
+/// The number of losses, nacks or slow TCP pings that is not put down to chance.
+const SEVERAL: usize = 3;
+/// The number of probes of one kind within which several must fail.
+const TRIES: usize = 40;
+
+/// The current result of a test.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Finding {
+    /// Undecided. The next round needs these probes, most important first.
+    Open(Vec<(Kind, NameHash)>),
+    /// The link is sound, or nothing can be proved.
+    Unproven,
+    /// This `share` of the probes is lost, and most peers are affected. The cause may not be the link.
+    Lossy { share: f64 },
+    /// The link loses this `share` of the probes.
+    Faulty { share: f64 },
+}
+
+/// One test of this node's link.
+#[derive(Clone, Debug)]
+pub(super) struct LinkTest {
+    witnesses: [NameHash; 2],
+    others: Vec<NameHash>,
+    rounds: Vec<Round>,
+}
+
+impl LinkTest {
+    pub fn new(witnesses: [NameHash; 2], others: Vec<NameHash>) -> Self {
+        LinkTest {
+            witnesses,
+            others,
+            rounds: Vec::new(),
+        }
+    }
+
+    pub fn probes_sent(&self) -> u32 {
+        self.rounds.iter().map(|round| round.len() as u32).sum()
+    }
+
+    /// Sends those of the `probes` for which the budget has room.
+    pub fn run_round(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        mut probes: Vec<(Kind, NameHash)>,
+    ) {
+        probes.retain(|&(kind, peer)| match kind {
+            Kind::Ping(transport) => prober.ping_for_link_test(cx, piggyback, peer, transport),
+            Kind::Witness | Kind::CrossCheck => {
+                let [first, second] = self.witnesses;
+                let target = if peer == first { second } else { first };
+                prober.ping_through(cx, piggyback, peer, target, Priority::Auxiliary)
+            }
+        });
+        self.rounds.push(Round::new(cx.now, probes));
+    }
+
+    /// Records the outcome of a probe, if that belongs to this test.
+    pub fn record(&mut self, probe: &Probe, outcome: ProbeOutcome, now: Instant) {
+        let (kind, peer) = match probe.purpose {
+            Purpose::Relayed { relay, .. } if self.witnesses.contains(&relay) => {
+                (Kind::Witness, relay)
+            }
+            Purpose::Relayed { relay, .. } => (Kind::CrossCheck, relay),
+            Purpose::LinkTest(transport) => (Kind::Ping(transport), probe.target.member),
+            _ => return,
+        };
+
+        let is_its_round = |round: &&mut Round| round.sent_at == probe.sent_at;
+        if let Some(round) = self.rounds.iter_mut().rfind(is_its_round) {
+            round.record(kind, peer, outcome, now);
+        }
+    }
+
+    /// Discards the rounds that a stall of this node may have spoiled.
+    pub fn note_lateness(&mut self, lateness: Duration, now: Instant) {
+        if lateness < RETRANSMISSION_DELAY / 2 {
+            return;
+        }
+
+        let since = now.before(lateness + MATURITY);
+        for round in &mut self.rounds {
+            round.is_void |= round.sent_at >= since;
+        }
+    }
+
+    /// Evaluates the results so far.
+    pub fn judge(&self, now: Instant) -> Finding {
+        // A nack counts at once, and a missing reply only when it is no longer expected.
+        let nacks = Results::until(&self.rounds, now).nacks(Kind::Witness);
+        let matured = Results::until(&self.rounds, now.before(MATURITY));
+        let losses = matured.losses(Kind::Witness);
+
+        let suggests_fault = losses.failed >= SEVERAL
+            && losses.share() >= SUGGESTIVE_SHARE.max(WITNESS_CONTRAST * nacks.share());
+        let finding = if suggests_fault {
+            self.judge_loss(&matured, now)
+        } else if losses.tried >= TRIES || nacks.failed >= SEVERAL {
+            Finding::Unproven
+        } else {
+            Finding::Open(self.in_turn(Kind::Witness, &self.witnesses, 1).collect())
+        };
+
+        match finding {
+            Finding::Open(_) if self.rounds.len() >= ROUNDS_MAX => Finding::Unproven,
+            finding => finding,
+        }
+    }
+
+    /// Evaluates `matured` results that suggest a fault.
+    fn judge_loss(&self, matured: &Results<'_>, now: Instant) -> Finding {
+        let results = matured.without_cuts();
+        let losses = results.losses(Kind::Witness);
+        let (unaffected, undecided) = self.classify_others(&results, losses.share());
+
+        let is_cut_off = losses.tried == 0 && matured.losses(Kind::Witness).tried >= TRIES;
+        let was_only_cut = losses.tried >= TRIES && losses.share() < SUGGESTIVE_SHARE / 2.0;
+        let spares_most = 2 * unaffected >= self.witnesses.len() + self.others.len();
+        if is_cut_off || was_only_cut || spares_most {
+            return Finding::Unproven;
+        }
+
+        let tcp_pings = results.slow_tcp_pings(now);
+        let needs_tcp = tcp_pings.failed < SEVERAL && tcp_pings.tried < TRIES;
+
+        let others_nacks = results.nacks(Kind::CrossCheck);
+        let are_others_connected = losses.share() >= OTHERS_CONTRAST * others_nacks.share();
+        let is_clear = are_others_connected && losses.phi_of_exceeding(others_nacks) >= OTHERS_PHI;
+        let needs_cross_checks = !self.others.is_empty()
+            && !is_clear
+            && results.losses(Kind::CrossCheck).tried < 2 * TRIES;
+
+        let is_proved = self.is_loss_proved(&results);
+        let may_be_faulty = unaffected == 0;
+        let needs_more = may_be_faulty && (needs_tcp || needs_cross_checks);
+        if is_proved && undecided.is_empty() && !needs_more {
+            let share = results.datagram_losses().share();
+            return match may_be_faulty && are_others_connected && tcp_pings.failed >= SEVERAL {
+                true => Finding::Faulty { share },
+                false => Finding::Lossy { share },
+            };
+        }
+
+        // Cuts are recognised by the silence of the witnesses, so they are always asked.
+        let witness_probes = if is_proved { 1 } else { WITNESS_PROBES };
+        let mut probes =
+            Vec::from_iter(self.in_turn(Kind::Witness, &self.witnesses, witness_probes));
+        if may_be_faulty && needs_tcp {
+            probes.extend(self.in_turn(Kind::Ping(Transport::Stream), &self.witnesses, 1));
+        }
+        let pings = PINGS.min(undecided.len());
+        probes.extend(self.in_turn(Kind::Ping(Transport::Datagram), &undecided, pings));
+        if may_be_faulty && needs_cross_checks {
+            probes.extend(self.in_turn(Kind::CrossCheck, &self.others, CROSS_CHECKS));
+        }
+        Finding::Open(probes)
+    }
+
+    /// Whether this node keeps losing probes to both witnesses, although they reach each other.
+    fn is_loss_proved(&self, results: &Results<'_>) -> bool {
+        let nacks = results.nacks(Kind::Witness);
+        let is_affected = |&witness: &NameHash| {
+            let losses = results.losses_of(Kind::Witness, witness);
+            losses.phi_of_exceeding(nacks) >= WITNESS_PHI && losses.runs >= RUNS_MIN
+        };
+
+        let share = results.losses(Kind::Witness).share();
+        share >= FAULTY_SHARE.max(WITNESS_CONTRAST * nacks.share())
+            && self.witnesses.iter().all(is_affected)
+    }
+
+    /// The number of other peers that lose far less than this `share` of their pings, and those that need more.
+    fn classify_others(&self, results: &Results<'_>, share: f64) -> (usize, Vec<NameHash>) {
+        let mut unaffected = 0;
+        let mut undecided = Vec::new();
+        for &peer in &self.others {
+            let Tally { tried, failed, .. } =
+                results.losses_of(Kind::Ping(Transport::Datagram), peer);
+            if failed >= SEVERAL {
+                continue;
+            }
+
+            match binomial_phi(tried, failed, AFFECTED_PART * share) >= OTHERS_PHI {
+                true => unaffected += 1,
+                false => undecided.push(peer),
+            }
+        }
+        (unaffected, undecided)
+    }
+
+    /// The `count` probes of this `kind` for the next round, for which the `peers` take turns.
+    fn in_turn(
+        &self,
+        kind: Kind,
+        peers: &[NameHash],
+        count: usize,
+    ) -> impl Iterator<Item = (Kind, NameHash)> {
+        let first = self.rounds.len() * count % peers.len().max(1);
+        let chosen = peers.iter().cycle().skip(first).take(count);
+        chosen.map(move |&peer| (kind, peer))
+    }
+}
