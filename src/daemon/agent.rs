@@ -345,6 +345,7 @@ async fn start_node(
         observer,
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
+        mark_faulty_link: settings.mark_faulty_link,
         doubt_timeout: settings.doubt_timeout,
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,

@@ -127,6 +127,8 @@ pub(crate) struct AgentConfig {
     pub(crate) http_connections: Option<usize>,
     /// Whether the agent holds and accepts watches.
     pub(crate) exit_detection: bool,
+    /// Whether the agent publishes a fault of its link.
+    pub(crate) mark_faulty_link: bool,
     /// Whether the agent may be part of the lock group.
     pub(crate) voter: bool,
     /// The time after its death or leave at which this member is forgotten, in whole seconds.
@@ -194,6 +196,7 @@ impl AgentConfig {
             recipients: Vec::new(),
             protocol: profile.config(),
             exit_detection: true,
+            mark_faulty_link: true,
             voter: false,
             ephemeral: None,
             join_command: None,

@@ -35,6 +35,7 @@ pub(crate) struct NodeConfig {
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) addresses: GossipAddresses,
     pub(crate) exit_detection: bool,
+    pub(crate) mark_faulty_link: bool,
     /// The limit on a lost member's time in doubt.
     pub(crate) doubt_timeout: Duration,
     /// Whether members announce a restart even when they are removed for good.

@@ -177,6 +177,7 @@ fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
         ("ephemeral", config.ephemeral.is_some()),
         ("join_command", config.join_command.is_some()),
         ("exit_detection", !config.exit_detection),
+        ("mark_faulty_link", !config.mark_faulty_link),
         ("http_connections", config.http_connections.is_some()),
         ("http_reads", config.protects_reads()),
         ("a second http address", config.http.required.len() > 1),

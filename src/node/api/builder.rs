@@ -190,6 +190,13 @@ impl Builder {
         self
     }
 
+    /// Sets whether the node marks itself while its network link loses packets or keeps dropping out. Lookups
+    /// on other members then prefer other instances. It is on by default.
+    pub fn mark_faulty_link(mut self, enabled: bool) -> Self {
+        self.options.mark_faulty_link = enabled;
+        self
+    }
+
     /// Sets whether the protocol runs on a thread of its own, as it does in an agent. By default it
     /// is a task on the caller's runtime.
     ///

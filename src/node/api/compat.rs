@@ -93,6 +93,7 @@ impl From<Options> for NodeConfig {
             observer: options.observer,
             addresses: GossipAddresses::literal(options.bind, options.advertise),
             exit_detection: true,
+            mark_faulty_link: true,
             doubt_timeout: DOUBT_TIMEOUT,
             dedicated_thread: false,
             maintenance: None,

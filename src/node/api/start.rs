@@ -218,7 +218,7 @@ fn core(
         detects_exits: options.exit_detection,
         serves_queries: true,
         expects_scale_downs: options.expects_scale_downs,
-        marks_faulty_link: true,
+        marks_faulty_link: options.mark_faulty_link,
     };
     let config = options.config.clone();
     let mut effects = Effects::new();
