@@ -85,6 +85,7 @@ pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
 pub(crate) use snapshot::{
     authority::Authority,
     doubts::Doubts,
+    faulty_links::{Contender, avoid_faulty_links},
     interests::{Interest, InterestGuard, Interests, ServiceKey},
     loopback::LOOPBACK_REMEDY,
     outages::Loss,

@@ -46,6 +46,10 @@ pub(crate) struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) allowance: Option<Allowance>,
+    /// Present if the member has found its own link faulty: `loss` or `outages`. Other values may occur.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) link_fault: Option<String>,
     /// Present while probes of the member are failing.
     #[schema(required)]
     pub(crate) case: Option<Case>,

@@ -54,7 +54,7 @@ shared_with_followers! {
         /// At most one instance per service, and none with a critical check. `GET /v1/services` lists
         /// all instances.
         pub(crate) services: Vec<Service<'a>>,
-        /// The encoded instances and checks, for followers. Present if `services` is only a summary.
+        /// Encoded data for followers, such as the instances and checks if `services` is only a summary.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         #[schema(value_type = super::schema::Tags)]
         pub(crate) attributes: BTreeMap<Cow<'static, str>, Cow<'a, str>>,

@@ -46,7 +46,8 @@ shared_with_followers! {
         pub(crate) health: Cow<'static, str>,
         /// The cause of a state other than passing.
         pub(crate) reason: String,
-        /// Whether discovery sends traffic to the instance, judging by its health and ignoring `doubt`.
+        /// Whether discovery sends traffic to the instance, judging by its health. This ignores `doubt` and
+        /// `avoided`.
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster and
@@ -54,6 +55,13 @@ shared_with_followers! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         pub(crate) doubt: Option<Cow<'static, str>>,
+        /// Present if the member has found its own link faulty: `loss` or `outages`. Other values may occur.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) link_fault: Option<Cow<'a, str>>,
+        /// Present if this node's lookups of the whole service leave the instance out because of `link_fault`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) avoided: bool,
         /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
         /// then critical.
         #[serde(default)]
@@ -85,6 +93,9 @@ shared_with_followers! {
         pub(crate) warning_weight: u16,
         /// Whether the instance is critical only because this node is isolated.
         pub(crate) hidden_by_isolation: bool,
+        /// Present if the member's link is faulty, and this node's is not.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) prefer_others: bool,
     }
 
     /// The state of a health check.

@@ -47,7 +47,22 @@ impl Instance {
 
     /// The reason as people read it.
     pub(super) fn brief_reason(&self) -> String {
-        reason::brief(&self.reason, &self.id)
+        match self.link_fault.as_deref().map(link_fault) {
+            Some(fault) if self.reason.is_empty() && self.avoided => {
+                format!("avoided: the member's link {fault}")
+            }
+            Some(fault) if self.reason.is_empty() => format!("the member's link {fault}"),
+            _ => reason::brief(&self.reason, &self.id),
+        }
+    }
+}
+
+/// Says what a link with this `fault` does.
+pub(super) fn link_fault(fault: &str) -> &'static str {
+    match fault {
+        "loss" => "loses packets",
+        "outages" => "keeps dropping out",
+        _ => "is faulty",
     }
 }
 

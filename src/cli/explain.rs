@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::api::{Member, read};
+use super::api::{Member, link_fault, read};
 use super::client::{Client, Target, member_path};
 use super::output::{Format, escape, local_health, or_dash};
 use super::table::align;
@@ -93,6 +93,11 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     }
     if let Some(window) = member.and_then(|member| member.maintenance.as_ref()) {
         rows.push(fact("maintenance", format!("until {}", window.until)));
+    }
+
+    if let Some(fault) = &explanation.link_fault {
+        let text = format!("{}, so lookups prefer other instances", link_fault(fault));
+        rows.push(fact("link", text));
     }
 
     if let Some(limits) = &explanation.thresholds {

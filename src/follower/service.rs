@@ -233,6 +233,7 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, 
         passing_weight: listed.weight,
         warning_weight: listed.weight,
         hidden_by_isolation: false,
+        prefer_others: false,
     });
 
     let own_checks = listed
@@ -266,6 +267,7 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, 
         found,
         tier,
         distance,
+        is_marked: details.prefer_others,
     })
 }
 

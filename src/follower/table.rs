@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::AgentError;
 use crate::api;
 use crate::member::ring::Ring;
-use crate::member::{Generation, NodeName, Service, ServiceSet, Site, Status, Tags};
+use crate::member::{Attribute, Generation, NodeName, Service, ServiceSet, Status, Tags};
 use crate::node::{
     Candidate, DiscoveredInstance, Doubt, MemberState, Provider, Selection, serving,
 };
@@ -40,7 +40,7 @@ pub struct FollowedMember {
     pub status: Status,
     /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// The member's tags, and the [attributes](crate::member::Attribute) that encode its instances.
+    /// The member's tags, and the [attributes](Attribute) that describe its instances and its connectivity.
     pub tags: Tags,
     /// At most one usable instance per service, sorted by name.
     pub services: Vec<Service>,
@@ -97,8 +97,11 @@ impl View {
     /// owners. See [`Snapshot::ring`](crate::node::Snapshot::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
-        let present =
-            |member: &&FollowedMember| member.status.is_active() || member.isolated_verdict;
+        let present = |member: &&FollowedMember| {
+            // Only the agent's own row can have this attribute.
+            let is_unreachable = member.tags.contains_key(Attribute::Unreachable.key());
+            (member.status.is_active() || member.isolated_verdict) && !is_unreachable
+        };
         // The address arrives with the tags.
         let selected = self
             .members
@@ -131,7 +134,6 @@ impl View {
             .agent
             .as_ref()
             .and_then(|name| self.member(name.as_str()));
-        let origin = agent.map(|agent| Site::of(&agent.tags)).unwrap_or_default();
         let providers = self.members.iter().filter_map(|member| {
             Some(Provider {
                 name: &member.name,
@@ -142,7 +144,7 @@ impl View {
                 serving: move |name: &str| serving(&member.service_set(), name),
             })
         });
-        selection.candidates(origin, providers)
+        selection.candidates(agent.map(|agent| &agent.tags), providers)
     }
 }
 
@@ -249,6 +251,15 @@ mod tests {
           {"name": "n2", "address": null, "status": "dead", "generation": 7, "tags": {},
             "maintenance": {"until": "x", "reason": ""}, "services": [],
             "isolated_verdict": true}]}"#;
+
+    #[test]
+    fn an_unreachable_agent_is_not_on_its_own_ring() {
+        let attributes = r#""attributes": {"_rumord.unreachable": ""}, "phi""#;
+        for (body, size) in [(BODY.into(), 1), (BODY.replace(r#""phi""#, attributes), 0)] {
+            let view = read(body.as_bytes(), "here").expect("a table").view;
+            assert_eq!(view.ring(&Selection::all()).len(), size);
+        }
+    }
 
     #[test]
     fn unknown_fields_are_ignored() {

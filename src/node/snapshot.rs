@@ -2,6 +2,7 @@
 
 pub(super) mod authority;
 pub(super) mod doubts;
+pub(super) mod faulty_links;
 pub(super) mod instances;
 pub(super) mod interests;
 pub(super) mod loopback;

@@ -63,6 +63,21 @@ pub fn only_a_lossy_host_reports_packet_loss() {
     }
 }
 
+pub fn a_faulty_link_is_a_problem_also_without_a_mark() {
+    let mut lab = Lab::new(3);
+    let seed = v4(1).to_string();
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2", "n3"]) {
+        host.start(name, &["--join", &seed, "--mark-faulty-link", "off"]);
+    }
+    all_alive(&lab);
+
+    let lossy = &lab.hosts[2];
+    lossy.filter("iif eth0 numgen random mod 100 < 40 drop");
+    lossy.ask(|agent| await_problem(agent, "packet-loss", "loses packets"));
+    let explanation = lossy.get("/v1/members/n3/explain").json();
+    assert!(explanation["link_fault"].is_null(), "{explanation}");
+}
+
 pub fn failed_udp_sends_are_a_problem() {
     let lab = cluster(3);
     lab.hosts[0].nft(

@@ -105,6 +105,7 @@ fn slow_cases() -> Vec<Case> {
         problems::an_advertised_address_that_leads_nowhere_is_a_problem,
         problems::a_broken_path_and_its_repair_are_in_the_history,
         problems::only_a_lossy_host_reports_packet_loss,
+        problems::a_faulty_link_is_a_problem_also_without_a_mark,
         problems::failed_udp_sends_are_a_problem,
         problems::the_lost_route_of_an_ephemeral_member_is_no_problem,
         problems::an_isolated_agent_reports_no_remote_service_as_down,

@@ -176,6 +176,7 @@ fn failure(instance: &Instance, absent: &Absent) -> Option<String> {
     let reason = match absent.get(&*instance.member) {
         Some(status) => format!("the member is {status}"),
         None if instance.doubt.is_some() => "the agent cannot reach the member".into(),
+        None if instance.avoided => instance.brief_reason(),
         None if instance.severity() != Health::Critical => return None,
         None => failing_checks(instance).unwrap_or_else(|| instance.reason.clone()),
     };

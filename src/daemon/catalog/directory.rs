@@ -36,6 +36,8 @@ pub(crate) struct Directory {
     cache: ServiceCache,
     /// This node's tags as of its last move. The rows' distances are measured from their site.
     origin: Tags,
+    /// Whether this node's own link is faulty.
+    ignores_marks: bool,
     /// In table order.
     pub(super) rows: Vec<Arc<Row>>,
     /// The sorted positions of the members that run each service, by lower-case name.
@@ -94,12 +96,12 @@ impl Directory {
         index: u64,
     ) -> BTreeSet<Topic> {
         let mut changed = BTreeSet::new();
-        let has_moved = match &replaced {
+        let has_new_origin = match &replaced {
             Some(positions) => self.update_origin(positions.iter().map(|&at| &members[at])),
             None => self.update_origin(members.iter()),
         };
 
-        let replaced = replaced.filter(|_| !has_moved);
+        let replaced = replaced.filter(|_| !has_new_origin);
         let names = self.rows.iter().map(|row| &row.name);
         if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
             self.realign(members, &mut changed);
@@ -109,7 +111,7 @@ impl Directory {
             let member = &members[position];
             let old = &self.rows[position];
             let standing = self.standing(member);
-            if has_moved || !old.describes(member, &standing) {
+            if has_new_origin || !old.describes(member, &standing) {
                 let (new, keys) = Row::new(
                     member,
                     standing,
@@ -152,17 +154,24 @@ impl Directory {
         self.withdrawn = Some(Arc::new(Withdrawn { members, directory }));
     }
 
-    /// Returns whether this node is among `members` and has changed its site.
+    /// Returns whether this node is among `members`, and has changed its site or its own mark.
     fn update_origin<'a>(&mut self, mut members: impl Iterator<Item = &'a MemberView>) -> bool {
-        let moved = members.find(|member| member.local && member.site() != Site::of(&self.origin));
-        if let Some(own) = moved {
+        let Some(own) = members.find(|member| member.local) else {
+            return false;
+        };
+
+        let has_moved = own.site() != Site::of(&self.origin);
+        if has_moved {
             self.origin = own
                 .metadata
                 .as_ref()
                 .map(|metadata| metadata.user_tags())
                 .unwrap_or_default();
         }
-        moved.is_some()
+
+        let is_marked = own.link_fault().is_some();
+        let was_marked = std::mem::replace(&mut self.ignores_marks, is_marked);
+        has_moved || is_marked != was_marked
     }
 
     fn distance(&self, member: &MemberView) -> Distance {
@@ -189,6 +198,8 @@ impl Directory {
                 tier => tier,
             },
             doubt: doubt.cloned(),
+            link_fault: member.link_fault().map(str::to_owned),
+            is_marked: member.link_fault().is_some() && !self.ignores_marks,
         }
     }
 

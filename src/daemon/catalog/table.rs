@@ -8,8 +8,10 @@ use std::net::IpAddr;
 
 use super::directory::{Directory, Row};
 use super::{View, address};
-use crate::member::{Availability, Check, Distance, Health, IndexedInstance, InstanceRef, Status};
-use crate::node::{Doubt, MemberView, Tier};
+use crate::member::{
+    Availability, Check, Distance, Health, IndexedInstance, InstanceRef, NameHash, Status,
+};
+use crate::node::{Contender, Doubt, MemberView, Tier, avoid_faulty_links};
 
 /// The instances on the members that have not left, by service.
 #[derive(Clone, Copy)]
@@ -38,6 +40,9 @@ pub(crate) struct Instance<'a> {
     pub(crate) host: Host<'a>,
     pub(crate) indexed: IndexedInstance<'a>,
 }
+
+/// Identifies an instance within one table.
+pub(crate) type InstanceKey = (NameHash, usize);
 
 /// The urgency of an instance's state. Every list and summary puts the highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,8 +157,23 @@ pub(crate) fn routable<'a>(
     Availability::select(candidates.into_iter().map(|one| (one.availability(), one)))
 }
 
-/// Like [`routable`], but falls back on the instances in doubt. Lookups use this, and monitoring does not.
+/// Like [`routable`], but falls back on the instances in doubt, and avoids faulty links. Lookups use this, and
+/// monitoring does not.
 pub(crate) fn offered<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
+    let mut candidates = of_best_tier(candidates);
+    avoid_faulty_links(&mut candidates);
+    candidates
+}
+
+/// The `candidates` that are not [`offered`] only because of their member's faulty link.
+pub(crate) fn avoided<'a>(
+    candidates: impl IntoIterator<Item = Instance<'a>>,
+) -> BTreeSet<InstanceKey> {
+    let avoided = avoid_faulty_links(&mut of_best_tier(candidates));
+    avoided.iter().map(Instance::key).collect()
+}
+
+fn of_best_tier<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
     let mut candidates = Vec::from_iter(candidates);
     candidates.retain(|one| one.host.tier != Some(Tier::Hidden));
     Tier::select(&mut candidates, Instance::tier);
@@ -222,7 +242,25 @@ impl<'a> Host<'a> {
     }
 }
 
+impl Contender for Instance<'_> {
+    fn is_marked(&self) -> bool {
+        self.host.row.standing.is_marked
+    }
+
+    fn has_weight(&self) -> bool {
+        self.weight() > 0
+    }
+
+    fn tags(&self) -> BTreeSet<&str> {
+        self.service().tags().collect()
+    }
+}
+
 impl<'a> Instance<'a> {
+    pub(crate) fn key(&self) -> InstanceKey {
+        (self.host.member.name.hash(), self.indexed.position)
+    }
+
     /// Reads the definition and the checks in place.
     pub(crate) fn service(&self) -> InstanceRef<'a> {
         self.indexed.get()

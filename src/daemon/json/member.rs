@@ -36,18 +36,23 @@ impl<'a> api::Member<'a> {
             services: metadata
                 .map(|metadata| metadata.services.iter().map(api::Service::new).collect())
                 .unwrap_or_default(),
-            attributes: [Attribute::Health, Attribute::Voter, Attribute::Unreachable]
-                .into_iter()
-                // Only the node's own ring depends on this.
-                .filter(|&attribute| attribute != Attribute::Unreachable || member.local)
-                .filter_map(|attribute| {
-                    Some((
-                        attribute.key().into(),
-                        metadata?.attribute(attribute)?.into(),
-                    ))
-                })
-                .chain(definitions.map(|text| (Attribute::Services.key().into(), text)))
-                .collect(),
+            attributes: [
+                Attribute::Health,
+                Attribute::Voter,
+                Attribute::Unreachable,
+                Attribute::LinkFault,
+            ]
+            .into_iter()
+            // Only the node's own ring depends on this.
+            .filter(|&attribute| attribute != Attribute::Unreachable || member.local)
+            .filter_map(|attribute| {
+                Some((
+                    attribute.key().into(),
+                    metadata?.attribute(attribute)?.into(),
+                ))
+            })
+            .chain(definitions.map(|text| (Attribute::Services.key().into(), text)))
+            .collect(),
             oversized: metadata.is_some_and(|metadata| {
                 metadata.check_record_limits_with(definition_bytes).is_err()
             }),

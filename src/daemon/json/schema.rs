@@ -10,7 +10,7 @@ schemas! {
     AlwaysFalse = of_type(Type::Boolean).enum_values(Some([false]));
     AlwaysEmpty = one_of([""]);
     ConsulCheckId = AnyOfBuilder::new()
-        .item(one_of(["serfHealth", "_node_maintenance", "_suspicion"]))
+        .item(one_of(["serfHealth", "_node_maintenance", "_suspicion", "_faulty_link"]))
         .item(of_type(Type::String));
     ConsulCheckStatus = one_of(["passing", "warning", "critical"]);
     ConsulMemberStatus = of_type(Type::Integer).enum_values(Some([1, 3, 4]));

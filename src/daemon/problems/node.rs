@@ -47,17 +47,30 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
     all
 }
 
-/// The problem of a host that loses this `share` of its probes.
-pub(in crate::daemon) fn packet_loss(share: f64) -> Finding {
+/// The problem of a host that loses this `share` of its probes. It has a `fault` if it has marked its link.
+pub(in crate::daemon) fn packet_loss(share: f64, fault: Option<&str>) -> Finding {
+    let loss = format!(
+        "{:.0} % of its recent UDP probes of running members went unanswered",
+        100.0 * share
+    );
+    let (detail, remedy) = match fault {
+        Some(fault) => (
+            format!(
+                "{loss}; its link is marked as faulty ({fault}), so lookups prefer other instances"
+            ),
+            "check its network card, cable and switch port; the mark ends by itself after a repair",
+        ),
+        None => (
+            loss,
+            "check its network card and link; if other hosts report this too, the fault may be in a link \
+             that they share",
+        ),
+    };
     Finding::new(
         Kind::PacketLoss,
         "This host loses packets to most of its peers",
-        format!(
-            "{:.0} % of its recent UDP probes of running members went unanswered",
-            100.0 * share
-        ),
-        "check its network card and link; if those peers report this too, the fault may be theirs, or \
-         in the network between them",
+        detail,
+        remedy,
     )
 }
 

@@ -1,15 +1,17 @@
 //! Finds the service instances that should receive traffic.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use super::faulty_links::{Contender, avoid_faulty_links};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
 use super::tier::{MemberState, Tier};
 use super::{MemberView, Snapshot, position};
 use crate::member::{
-    Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance, ServiceSet,
-    Site, Tags,
+    Attribute, Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
+    ServiceSet, Site, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -51,6 +53,27 @@ pub(crate) struct Candidate {
     pub(crate) found: DiscoveredInstance,
     pub(crate) tier: Tier,
     pub(crate) distance: Distance,
+    /// Whether its member's link is faulty, and that of the member that asks is not.
+    pub(crate) is_marked: bool,
+}
+
+impl Contender for Candidate {
+    fn is_marked(&self) -> bool {
+        self.is_marked
+    }
+
+    fn has_weight(&self) -> bool {
+        self.found.weight() > 0
+    }
+
+    fn tags(&self) -> BTreeSet<&str> {
+        self.found
+            .instance
+            .tags
+            .iter()
+            .map(String::as_str)
+            .collect()
+    }
 }
 
 /// The fields of a member that discovery reads, from a snapshot or a follower's view.
@@ -75,15 +98,19 @@ pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
 }
 
 impl Selection {
-    /// The usable instances of the selected `providers`. `origin` is the site of the member that asks.
+    /// The usable instances of the selected `providers`. `origin` has the tags of the member that asks.
     pub(crate) fn candidates<'a, F: FnOnce(&str) -> Serving>(
         &self,
-        origin: Site<'_>,
+        origin: Option<&Tags>,
         providers: impl Iterator<Item = Provider<'a, F>>,
     ) -> Vec<Candidate> {
         let Some(name) = self.service() else {
             return Vec::new();
         };
+
+        let is_marked = |tags: &Tags| tags.contains_key(Attribute::LinkFault.key());
+        let ignores_marks = origin.is_some_and(is_marked);
+        let site = origin.map(Site::of).unwrap_or_default();
 
         let mut candidates = Vec::new();
         for provider in providers {
@@ -102,7 +129,8 @@ impl Selection {
                 candidates.extend(tier.map(|tier| Candidate {
                     found,
                     tier,
-                    distance: origin.distance(Site::of(provider.tags)),
+                    distance: site.distance(Site::of(provider.tags)),
+                    is_marked: is_marked(provider.tags) && !ignores_marks,
                 }));
             }
         }
@@ -119,6 +147,7 @@ impl Selection {
         if self.needs_address {
             candidates.retain(|candidate| candidate.found.address().is_some());
         }
+        avoid_faulty_links(&mut candidates);
         if let Some(nearby) = self.nearby {
             nearby.narrow(
                 &mut candidates,
@@ -134,6 +163,11 @@ impl Selection {
 }
 
 impl MemberView {
+    /// The [fault](Attribute::LinkFault) that the member has found in its link, if any.
+    pub(crate) fn link_fault(&self) -> Option<&str> {
+        self.metadata.as_deref()?.attribute(Attribute::LinkFault)
+    }
+
     /// The member's state if this node has no doubts.
     pub(crate) fn state(&self) -> MemberState<'_> {
         MemberState {
@@ -189,7 +223,8 @@ impl Snapshot {
         state: impl Fn(&'a MemberView) -> MemberState<'a>,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
     ) -> Vec<Candidate> {
-        let origin = position(&self.members, &self.local).map(|at| self.members[at].site());
+        let own = position(&self.members, &self.local).ok();
+        let own_metadata = own.and_then(|at| self.members[at].metadata.as_deref());
         let providers = self.members.iter().filter_map(|member| {
             let metadata = member.metadata.as_ref()?;
             Some(Provider {
@@ -201,6 +236,58 @@ impl Snapshot {
                 serving: move |name: &str| serving(&member.name, metadata, name),
             })
         });
-        selection.candidates(origin.unwrap_or_default(), providers)
+        selection.candidates(own_metadata.map(|own| &own.tags), providers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::{Service, Status};
+    use crate::node::snapshot::tests::{empty, member};
+
+    /// The members n1 and n2 in this node's zone, and n3 elsewhere. Those from `first` on offer `web`.
+    fn snapshot(first: &str, marked: &[&str]) -> Snapshot {
+        let row = |(name, zone): (&str, &str)| {
+            let mut row = member(name, Status::Alive);
+            let metadata = Arc::make_mut(row.metadata.as_mut().unwrap());
+            metadata.tags.insert("zone".into(), zone.into());
+            if marked.contains(&name) {
+                let key = Attribute::LinkFault.key().into();
+                metadata.tags.insert(key, "loss".into());
+            }
+            metadata.services.extend((name >= first).then(|| Service {
+                name: "web".parse().unwrap(),
+                port: 80,
+                tags: Tags::new(),
+            }));
+            row
+        };
+        Snapshot {
+            members: [("n1", "a"), ("n2", "a"), ("n3", "b")].map(row).into(),
+            ..empty()
+        }
+    }
+
+    #[test]
+    fn a_mark_outweighs_distance_unless_this_node_is_marked_and_moves_no_key() {
+        let web = Selection::all().with_service("web");
+        let nearby = web.clone().nearby();
+        for (first, marked, selection, expected) in [
+            ("n1", &["n2"][..], &web, &["n1", "n3"][..]),
+            ("n1", &["n1"], &web, &["n1", "n2", "n3"]),
+            ("n2", &["n2"], &nearby, &["n3"]),
+            ("n2", &["n1", "n2"], &nearby, &["n2"]),
+            ("n3", &["n3"], &web, &["n3"]),
+        ] {
+            let with_marks = snapshot(first, marked);
+            let found = with_marks.instances(selection);
+            let found = Vec::from_iter(found.iter().map(|one| one.member.as_str()));
+            assert_eq!(found, expected, "{marked:?}");
+            assert_eq!(
+                with_marks.ring(selection),
+                snapshot(first, &[]).ring(selection)
+            );
+        }
     }
 }

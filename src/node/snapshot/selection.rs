@@ -3,9 +3,11 @@
 use std::num::NonZeroUsize;
 
 use super::{MemberView, Readiness, Snapshot};
+#[cfg(feature = "status")]
+use crate::member::Site;
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{
-    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Site, Status, Tags, tags,
+    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, tags,
 };
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
@@ -203,6 +205,7 @@ impl MemberView {
         self.metadata.as_deref()?.tag(key)
     }
 
+    #[cfg(feature = "status")]
     pub(crate) fn site(&self) -> Site<'_> {
         self.metadata
             .as_deref()

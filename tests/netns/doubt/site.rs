@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use support::netns::{Host, Lab, v4};
 use support::tools::{clean, run};
-use support::{Agent, Dir, Starting, count, http};
+use support::{Agent, Dir, Starting, count, http, poll};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
@@ -197,6 +197,21 @@ impl Site {
         let rules = ["saddr", "daddr"]
             .map(|end| drop_gossip(&format!("ip {end} {{ {} }}", addresses.join(", "))));
         self.lab.on_all(|host| host.filter(&rules.join("\n")));
+    }
+
+    /// Makes a host lose much of its incoming gossip, and waits until the second host knows of its mark.
+    pub fn make_lossy(&self, number: usize) {
+        let rules = ["dport", "sport"]
+            .map(|end| format!("iif eth0 th {end} 7480 numgen random mod 100 < 40 drop"));
+        // A datagram has that port at both ends, and must meet only one rule.
+        self.host(number)
+            .filter(&rules.join("\nth dport 7480 accept\n"));
+
+        let path = format!("/v1/members/n{number}/explain");
+        poll("the mark", || {
+            let explanation = self.host(2).get(&path).json();
+            explanation["link_fault"].is_string().then_some(())
+        });
     }
 
     /// Drops all of its traffic except DNS, which stands for a second network of the name servers.

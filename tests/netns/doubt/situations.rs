@@ -229,6 +229,12 @@ pub const SITUATIONS: &[Situation] = &[
         ],
         ..FIVE_HOSTS
     },
+    Situation {
+        name: "a_lossy_host_is_avoided_unless_it_has_the_only_instance",
+        before: [&[3, 4, 5], &[5]],
+        steps: &[step(|site| site.make_lossy(5), 0, [&[3, 4], &[5]]).lasting(3)],
+        ..FIVE_HOSTS
+    },
 ];
 
 fn promote(site: &Site, number: usize) {

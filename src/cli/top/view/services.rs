@@ -143,6 +143,7 @@ fn shorten<const N: usize>(rows: &mut [[String; N]], columns: Range<usize>, widt
 pub(super) fn details(instance: &Instance) -> String {
     let [_, id, member, address, health, reason] = instance.cells();
     let traffic = match instance.routable {
+        true if instance.avoided => "is avoided for its member's faulty link",
         true => "receives traffic",
         false if instance.is_last_resort() => "receives traffic only as a last resort",
         false => "receives no traffic",

@@ -34,6 +34,9 @@ pub(in crate::daemon::catalog) struct Standing {
     /// The tier of its healthy instances, unless the `doubt` rules them out.
     pub(in crate::daemon::catalog) tier: Option<Tier>,
     pub(in crate::daemon::catalog) doubt: Option<Doubt>,
+    pub(super) link_fault: Option<String>,
+    /// Whether the member's link is faulty, and this node's is not.
+    pub(in crate::daemon::catalog) is_marked: bool,
 }
 
 /// Another row of the same member, and the keys in which it differs.
@@ -113,7 +116,7 @@ impl Row {
 
     fn has_status_of(&self, other: &Row) -> bool {
         let status = |row: &Row| (row.standing.status, row.standing.isolated_verdict);
-        status(self) == status(other)
+        status(self) == status(other) && self.standing.link_fault == other.standing.link_fault
     }
 
     /// Keeps the versions of the parts that equal those of `old`. The others get `latest`.

@@ -77,6 +77,12 @@ pub(in crate::daemon) fn place(member: &mut MemberView, site: &str) {
     metadata_mut(member).tags.extend(tags);
 }
 
+/// Marks the link of `member` as faulty.
+pub(in crate::daemon) fn mark_link(member: &mut MemberView) {
+    let key = Attribute::LinkFault.key().into();
+    metadata_mut(member).tags.insert(key, "loss".into());
+}
+
 /// Like [`offering`], but n1 offers only `db`. Of the healthy instances of `web`, n2 is in its zone, n3
 /// in its region, and n4 in a zone of the same name elsewhere. The others are in its zone.
 pub(in crate::daemon) fn in_sites() -> Snapshot {

@@ -82,3 +82,11 @@ export function counted(count, one, many = `${one}s`) {
 export function health(score) {
   return score === 0 ? "good" : `degraded (${score}/8)`;
 }
+
+/** Says what a link with this `fault` does. */
+export function linkFault(fault) {
+  if (fault === "loss") {
+    return "loses packets";
+  }
+  return fault === "outages" ? "keeps dropping out" : "is faulty";
+}

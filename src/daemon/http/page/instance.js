@@ -2,7 +2,7 @@
 
 import { endpoint, isLastResort, stateOf } from "./catalog.js";
 import { el } from "./dom.js";
-import { counted, visible } from "./format.js";
+import { counted, linkFault, visible } from "./format.js";
 import { badge, chips, memberLink } from "./list.js";
 import { brief } from "./reasons.js";
 
@@ -19,8 +19,9 @@ const stateBadge = (state) => badge(LOOKS[state] ?? "suspect", state);
 /** Calls `toggle()` to open or close the row. */
 export function instanceRow(instance, site, isOpen, toggle) {
   const { service, id, member, health, reason, tags, routable, checks } = instance;
-  const traffic = routable ? "receives traffic" : "no traffic";
-  const cause = visible(brief(reason, id));
+  const traffic = routable && !instance.avoided ? "receives traffic" : "no traffic";
+  const fault = instance.link_fault && `the member's link ${linkFault(instance.link_fault)}`;
+  const cause = visible(brief(reason, id)) || fault;
   // The reason of a last resort says that it is offered.
   const effect = isLastResort(instance) ? "" : ` (${traffic})`;
   // A click on the row opens it too, unless it follows a link or selects text.
@@ -38,7 +39,7 @@ export function instanceRow(instance, site, isOpen, toggle) {
     el("code", {}, visible(endpoint(instance))),
     el("button", { type: "button", class: "quiet", "aria-expanded": String(isOpen) },
       checks.length ? counted(checks.length, "check") : "no checks"),
-    health === "passing" ? null
+    health === "passing" && !fault ? null
       : el("p", { class: "reason" }, cause ? cause + effect : traffic),
     isOpen ? el("div", { class: "opened", "data-key": "opened" },
       checks.map(checkPart), metaPart(instance)) : null);

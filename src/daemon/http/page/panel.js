@@ -5,7 +5,7 @@ import { byId, copy, el, setText, svg } from "./dom.js";
 import { said, sign, why } from "./events.js";
 import { serviceWords, tagWords } from "./filter.js";
 import {
-  clock, counted, exactly, health, percent, phi, seconds, shortened, trip, visible,
+  clock, counted, exactly, health, linkFault, percent, phi, seconds, shortened, trip, visible,
 } from "./format.js";
 import { fullName } from "./names.js";
 import { link } from "./route.js";
@@ -248,6 +248,8 @@ function facts(answer, member) {
     ["Since", `${exactly(answer.since)} (${answer.since})`],
     ["Address", visible(answer.address ?? "–")],
     ["Generation", `${answer.generation}, incarnation ${answer.incarnation}`],
+    answer.link_fault
+      && ["Link", `${linkFault(answer.link_fault)}, so lookups prefer other instances`],
     answer.case && ["Suspicion", `${answer.case.phase} since ${exactly(answer.case.began)}`],
     needed && ["Thresholds", `suspect at ${phi(needed.phi_suspect)}; dead at `
       + `${phi(needed.phi_dead)}, of which ${phi(needed.phi_late)} after `

@@ -99,6 +99,7 @@ impl api::Explanation {
             ),
             thresholds: what.map(|what| api::Thresholds::new(&what.thresholds)),
             allowance: allowance.map(api::Allowance::new),
+            link_fault: member.link_fault().map(Into::into),
             case: report.map(|report| api::Case::new(report, at)),
             verdict: what
                 .and_then(|what| what.verdict.as_ref())

@@ -117,7 +117,9 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
 
-    all.extend(host_loss.map(node::packet_loss));
+    let own_row = snapshot.member(snapshot.local.as_str());
+    let fault = own_row.and_then(MemberView::link_fault);
+    all.extend(host_loss.map(|share| node::packet_loss(share, fault)));
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
 

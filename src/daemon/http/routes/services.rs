@@ -13,7 +13,7 @@ use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
 use crate::daemon::catalog::table::{
-    Instance, Rank, ServiceTable, drop_replaced, offered, routable,
+    Instance, Rank, ServiceTable, avoided, drop_replaced, offered, routable,
 };
 use crate::daemon::catalog::{Topic, View};
 use crate::daemon::http::blocking::{Blocking, latest_index};
@@ -27,7 +27,7 @@ use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
 use crate::member::tags::matches_instance_tag;
 use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
-use crate::node::Tier;
+use crate::node::{Contender, Tier};
 
 const PARAMETERS: [&str; 10] = [
     "service",
@@ -278,18 +278,29 @@ impl Selection {
             if self.passing {
                 return offered(matching(name))
                     .into_iter()
-                    .map(|one| (one, one.is_usable() && !one.is_withdrawn()))
+                    .map(|one| {
+                        (
+                            one,
+                            Traffic {
+                                is_routable: one.is_usable() && !one.is_withdrawn(),
+                                is_avoided: false,
+                            },
+                        )
+                    })
                     .collect();
             }
-            let key = |one: &Instance<'_>| (one.host.member.name.hash(), one.indexed.position);
-            let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
+            let routable = routable(table.instances(name));
+            let routable = BTreeSet::from_iter(routable.iter().map(Instance::key));
+            let avoided = avoided(table.instances(name));
+            let traffic = |one: &Instance<'_>| Traffic {
+                // The library of 0.7.0 would take a withdrawn instance that is not routable for a suspect one.
+                is_routable: one.is_withdrawn() || routable.contains(&one.key()),
+                is_avoided: avoided.contains(&one.key()),
+            };
+
             let mut listed = Vec::from_iter(matching(name));
             drop_replaced(&mut listed);
-            // The library of 0.7.0 would take a withdrawn instance that is not routable for a suspect one.
-            listed
-                .into_iter()
-                .map(|one| (one, one.is_withdrawn() || chosen.contains(&key(&one))))
-                .collect()
+            listed.into_iter().map(|one| (one, traffic(&one))).collect()
         };
 
         // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
@@ -330,13 +341,20 @@ impl Selection {
             }
             found
         });
-        output.list(selected.map(|(one, routable)| {
+        output.list(selected.map(|(one, traffic)| {
             Ok(api::ServiceInstance {
                 details: self.details.then(|| api::InstanceDetails::new(one)),
-                ..api::ServiceInstance::new(one, routable)
+                ..api::ServiceInstance::new(one, traffic)
             })
         }))
     }
+}
+
+/// The treatment of an instance in lookups.
+#[derive(Clone, Copy)]
+struct Traffic {
+    is_routable: bool,
+    is_avoided: bool,
 }
 
 impl api::InstanceDetails {
@@ -350,12 +368,13 @@ impl api::InstanceDetails {
             passing_weight: service.weight,
             warning_weight: service.warning_weight,
             hidden_by_isolation: instance.is_hidden_by_isolation(),
+            prefer_others: instance.is_marked(),
         }
     }
 }
 
 impl<'a> api::ServiceInstance<'a> {
-    fn new(instance: Instance<'a>, routable: bool) -> Self {
+    fn new(instance: Instance<'a>, traffic: Traffic) -> Self {
         let host = instance.host;
         let service = instance.service();
         let rank = instance.rank();
@@ -386,7 +405,9 @@ impl<'a> api::ServiceInstance<'a> {
             ),
             health: instance.health().as_str().into(),
             reason: instance.reason(),
-            routable,
+            routable: traffic.is_routable,
+            link_fault: host.member.link_fault().map(Cow::from),
+            avoided: traffic.is_avoided,
             doubt: match instance.tier() {
                 Some(Tier::Withdrawn) => Some(Self::LEAVING.into()),
                 Some(Tier::InDoubt) => Some(Self::UNREACHABLE.into()),

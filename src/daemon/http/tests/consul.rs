@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{Answer, Api, SOON};
-use crate::daemon::catalog::tests::{isolate, offering, service};
+use crate::daemon::catalog::tests::{isolate, mark_link, offering, service};
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
 use crate::member::Status;
@@ -207,6 +207,42 @@ async fn a_suspect_member_is_critical_only_while_another_instance_is_available()
         let checks = &entries[position.expect("n4 is listed")]["Checks"];
         assert_eq!(each(checks, "/Status"), statuses, "{nodes}");
     }
+}
+
+/// n1 and n3 have instances with the same tags, and n2 has one with others.
+#[tokio::test]
+async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked() {
+    let api = serve().await;
+    let passing = "/v1/health/service/web?passing";
+    let mark = |position: usize| {
+        api.node.change(|shown| {
+            shown.index += 1;
+            mark_link(&mut shown.members[position]);
+        });
+    };
+    let targets = api.get("/v1/sd/prometheus").await;
+    assert_eq!(targets.status, 200);
+
+    mark(1);
+    let answer = while_blocked(&api, passing, || mark(2)).await;
+    assert_eq!(each(&answer.json(), "/Node/Node"), ["n1", "n2"]);
+    assert_eq!(api.get("/v1/sd/prometheus").await.json(), targets.json());
+
+    let entries = api.get("/v1/health/service/web").await.json();
+    assert_eq!(each(&entries[1]["Checks"], "/Status"), ["passing"]);
+    assert_eq!(
+        each(&entries[2]["Checks"], "/Status"),
+        ["passing", "critical"]
+    );
+    assert_eq!(entries[2]["Checks"][1]["CheckID"], "_faulty_link");
+
+    let listing = api.get("/v1/services?service=web").await.json();
+    let [needed, avoided] = [1, 2].map(|position| &listing["instances"][position]);
+    assert!(needed["link_fault"] == "loss" && needed["avoided"].is_null());
+    assert!(avoided["avoided"] == true && avoided["routable"] == true);
+
+    let answer = while_blocked(&api, passing, || mark(0)).await;
+    assert_eq!(each(&answer.json(), "/Node/Node"), ["n1", "n2", "n3"]);
 }
 
 #[tokio::test]

@@ -102,6 +102,7 @@ fn host(row: &MemberView) -> impl PartialEq {
         row.status,
         row.isolated_verdict,
         row.maintenance_until.is_some(),
+        row.link_fault(),
         metadata,
     )
 }

@@ -7,12 +7,13 @@ use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
 use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
-use crate::daemon::catalog::{Instance, Topic, offered};
+use crate::daemon::catalog::{Instance, Topic, avoided, offered};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::member::Health;
+use crate::node::Contender;
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
@@ -40,7 +41,7 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
     answer.await
 }
 
-/// The selected instances of the service `name`, each with whether a better tier takes its traffic.
+/// The selected instances of the service `name`, each with whether others take its traffic.
 fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, bool)>, Problem> {
     let accepts = |one, is_bypassed| {
         reading
@@ -64,6 +65,12 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     // This includes the instances that an isolation hides. An error would freeze all of Traefik's routes, and
     // critical entries would remove this one for longer than a network outage lasts.
     let best = matching.clone().filter_map(|one| one.tier()).min();
+    // Some clients drop the entries with a warning, so only passing ones can replace a marked one.
+    let avoided = avoided(
+        matching
+            .clone()
+            .filter(|one| one.is_marked() || is_passing(one)),
+    );
     let best_passing = matching
         .filter(is_passing)
         .filter_map(|one| one.tier())
@@ -76,7 +83,8 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
         } else {
             best
         };
-        let is_bypassed = rival.is_some() && one.host.tier > rival;
+        let is_bypassed =
+            (rival.is_some() && one.host.tier > rival) || avoided.contains(&one.key());
 
         let is_listed = match is_bypassed {
             // A bypassed instance has other checks for the filter to match.

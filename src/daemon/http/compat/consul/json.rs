@@ -15,7 +15,7 @@ use crate::daemon::json::schema;
 use crate::member::{
     Check, CheckRef, Health, InstanceRef, NodeId, ServiceInstance, Status, Tags, Texts,
 };
-use crate::node::{MemberView, Snapshot};
+use crate::node::{Contender, MemberView, Snapshot};
 
 /// The type of maintenance checks.
 pub(super) const MAINTENANCE: &str = Check::DRAIN_KIND;
@@ -56,7 +56,7 @@ struct TaggedAddresses<'a>(Meta<'a>);
 /// The checks of an instance's member, followed by its own.
 struct Checks<'a> {
     instance: Instance<'a>,
-    /// Whether it is suspect or in doubt, and other instances take its traffic.
+    /// Whether it is suspect, in doubt or behind a faulty link, and other instances take its traffic.
     is_bypassed: bool,
 }
 
@@ -215,7 +215,8 @@ pub(super) struct CheckJson<'a> {
     /// `serfHealth` is passing, warning or critical for an alive, suspect or dead member. In
     /// `health/service`, it passes for a suspect member whose instance is still offered.
     /// `_node_maintenance` exists, and is critical, during maintenance. So is `_suspicion` while
-    /// other instances take the traffic of a suspect member.
+    /// other instances take the traffic of a suspect member, and `_faulty_link` while they take that of a
+    /// member whose link is faulty.
     #[serde(rename = "CheckID")]
     #[schema(value_type = schema::ConsulCheckId)]
     pub(super) check_id: &'a str,
@@ -345,7 +346,7 @@ impl<'a> NodeEntryJson<'a> {
 }
 
 impl<'a> HealthEntry<'a> {
-    /// An instance `is_bypassed` if it is suspect or in doubt, and other instances take its traffic.
+    /// An instance `is_bypassed` if it is suspect, in doubt or behind a faulty link, and other instances take its traffic.
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>, is_bypassed: bool) -> Self {
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
@@ -410,7 +411,7 @@ impl<'a> CheckJson<'a> {
             Status::Left => (Health::Critical, "has left"),
         };
 
-        // Traefik reads the services again only if a check has changed, so the output must show the whole doubt.
+        // Traefik reads the services again only if a check has changed, so the output must show all that lookups use.
         let mut output = Cow::from(output);
         if let Some(doubt) = host.doubt() {
             let text = output.to_mut();
@@ -418,6 +419,9 @@ impl<'a> CheckJson<'a> {
             for ip in &doubt.unreachable {
                 *text += &format!("; {ip} accepts no connection");
             }
+        }
+        if host.member.link_fault().is_some() {
+            *output.to_mut() += "; its link is faulty";
         }
 
         let membership = CheckJson {
@@ -454,11 +458,18 @@ impl<'a> CheckJson<'a> {
         })
     }
 
-    fn suspicion(instance: Instance<'a>) -> Self {
+    /// The check that keeps traffic from a running member's bypassed instance.
+    fn bypass(instance: Instance<'a>) -> Self {
         let (host, service) = (instance.host, instance.service());
+        let (id, name, cause) = match host.status {
+            Status::Alive if instance.is_marked() => {
+                ("_faulty_link", "Faulty Link", "its link is faulty")
+            }
+            _ => ("_suspicion", "Suspicion", "suspected of being dead"),
+        };
         let check = CheckJson {
-            output: "suspected of being dead; other instances are available".into(),
-            ..Self::new(host.member, "_suspicion", "Suspicion", Health::Critical)
+            output: format!("{cause}; other instances are available").into(),
+            ..Self::new(host.member, id, name, Health::Critical)
         };
         check
             .for_service(service)
@@ -555,8 +566,8 @@ impl Serialize for Checks<'_> {
         }
 
         let needs_mark = self.is_bypassed && instance.host.status.is_active();
-        let suspicion = needs_mark.then(|| CheckJson::suspicion(instance));
-        let own = CheckJson::of_instance(instance).chain(suspicion);
+        let bypass = needs_mark.then(|| CheckJson::bypass(instance));
+        let own = CheckJson::of_instance(instance).chain(bypass);
         serializer.collect_seq(membership.into_iter().chain(of_host).chain(own))
     }
 }
