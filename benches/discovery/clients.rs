@@ -1,11 +1,12 @@
 //! HTTP and DNS clients of one agent.
 
 use std::io::Read;
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use domain::base::iana::{Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
+use domain::rdata::A;
 use serde::de::IgnoredAny;
 use support::{BOUND, http, poll};
 
@@ -128,10 +129,26 @@ impl Dns {
 
     /// Like `answers`, but `None` for SERVFAIL.
     pub fn try_answers(&self) -> Option<u16> {
+        self.ask(|message| {
+            (message.header().rcode() != Rcode::SERVFAIL).then(|| message.header_counts().ancount())
+        })
+    }
+
+    /// Sends the query and returns the answer's addresses.
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        self.ask(|message| {
+            let records = message.answer().expect("an answer section").limit_to::<A>();
+            records
+                .flatten()
+                .map(|record| record.data().addr())
+                .collect()
+        })
+    }
+
+    fn ask<T>(&self, read: impl FnOnce(&Message<[u8]>) -> T) -> T {
         let mut buffer = [0; 512];
         self.socket.send(&self.query).expect("the query is sent");
         let length = self.socket.recv(&mut buffer).expect("the agent answers");
-        let message = Message::from_slice(&buffer[..length]).expect("a DNS message");
-        (message.header().rcode() != Rcode::SERVFAIL).then(|| message.header_counts().ancount())
+        read(Message::from_slice(&buffer[..length]).expect("a DNS message"))
     }
 }

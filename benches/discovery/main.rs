@@ -20,9 +20,11 @@
 //! | `--giant-members` | `100,10000` | The numbers of those members |
 //! | `--giant-instances` | 17 | Their instances per member |
 //! | `--nearby` | | Measures only rumord's nearby and plain lookups of 300 instances in three zones, on `--members` agents |
-//! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed |
+//! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed, and then bad links |
 //! | `--outage-agents` | 100 | Cluster size for the time that a frozen host stays in discovery |
 //! | `--outage-trials` | 9 | Hosts to freeze for that, within 25 s; up to three for the proxies |
+//! | `--link-seconds` | 290 | How long a host's link stays bad |
+//! | `--links-only` | | Leaves out the other outages |
 //! | `--stalls` | | Measures only removals of hosts whose agents stall, and then frozen hosts, in about five minutes |
 //! | `--stall-seconds` | 180 | How long four of eight agents keep stalling |
 //! | `--stall-trials` | 7 | Freezes of hosts that stalled, and of steady ones |

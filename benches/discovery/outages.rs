@@ -1,7 +1,8 @@
 //! Outages as users see them: how long a frozen host stays in discovery, and how many requests
-//! through real proxies fail when a host freezes or agents restart.
+//! through real proxies fail when a host freezes or agents restart, or directly when a [link](links) is bad.
 
 pub mod backend;
+mod links;
 mod load;
 mod proxy;
 
@@ -44,7 +45,19 @@ pub fn compare(programs: &[Program], flags: &Flags) {
         column.extend(failed_requests(program, trials.min(HOSTS.len())));
         column
     };
-    let columns: Vec<_> = programs.iter().map(measure).collect();
+    let mut columns: Vec<_> = match flags.has("--links-only") {
+        true => vec![Column::new(); programs.len()],
+        false => programs.iter().map(measure).collect(),
+    };
+
+    let length = Duration::from_secs(flags.number("--link-seconds", 290).max(1));
+    for (column, rows) in columns
+        .iter_mut()
+        .zip(links::failed_calls(programs, length))
+    {
+        column.extend(rows);
+    }
+
     let titles: Vec<_> = programs.iter().map(Program::to_string).collect();
     println!("\n| Outage | {} |", titles.join(" | "));
     println!("|---|{}", "--:|".repeat(titles.len()));

@@ -1,0 +1,247 @@
+//! Failed calls while one of six hosts has a bad link. Each host is a network namespace with an agent and a
+//! web server. Each program has a cluster for each fault, and all run at once.
+
+use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use support::http::Client;
+use support::netns::{self, Host, Lab, v4};
+use support::{Dir, Process, poll};
+
+use super::{Column, SETTLING, backend};
+use crate::clients::{DNS_PORT, Dns, HTTP_PORT, Http, address};
+use crate::program::Program;
+
+const HOSTS: usize = 6;
+/// The indexes of the host that makes the calls, and of the one with the bad link. Neither is Consul's server.
+const CALLER: usize = 1;
+const FAULTY: usize = 2;
+const WEB_PORT: u16 = 8080;
+
+const CALL_INTERVAL: Duration = Duration::from_millis(200);
+/// A call that takes longer has failed.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+/// The time for which a flapping link is down, and then up.
+const FLAP: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy)]
+enum Fault {
+    /// The percentage of lost packets, towards the host or from it.
+    Incoming(u8),
+    Outgoing(u8),
+    Flapping,
+}
+
+const FAULTS: [(&str, Fault); 5] = [
+    ("loses 50 % of incoming packets", Fault::Incoming(50)),
+    ("loses 50 % of outgoing packets", Fault::Outgoing(50)),
+    ("loses 30 %", Fault::Incoming(30)),
+    ("loses 15 %", Fault::Incoming(15)),
+    ("is down for 3 s of every 6", Fault::Flapping),
+];
+
+struct Call {
+    /// The time since the fault began.
+    at: Duration,
+    was_faulty_offered: bool,
+    has_failed: bool,
+}
+
+/// Keeps each fault up for `length`, and returns the figures of each program.
+pub fn failed_calls(programs: &[Program], length: Duration) -> Vec<Column> {
+    if let Err(problem) = netns::prepare() {
+        eprintln!("bad links are left out: {problem}");
+        return vec![Column::new(); programs.len()];
+    }
+
+    let start_clusters =
+        |program| FAULTS.map(|(label, fault)| (label, fault, Cluster::start(program)));
+    let clusters = Vec::from_iter(programs.iter().map(start_clusters));
+    thread::sleep(2 * SETTLING);
+
+    eprintln!("impairing links for {length:?}");
+    thread::scope(|scope| {
+        let threads = Vec::from_iter(clusters.iter().map(|of_program| {
+            of_program.each_ref().map(|(label, fault, cluster)| {
+                scope.spawn(move || rows(label, &cluster.measure(*fault, length)))
+            })
+        }));
+        let columns = threads.into_iter().map(|of_program| {
+            let results = of_program.map(|thread| thread.join().expect("the measurement succeeds"));
+            results.concat()
+        });
+        columns.collect()
+    })
+}
+
+fn rows(fault: &str, calls: &[Call]) -> Column {
+    let failed = calls.iter().filter(|call| call.has_failed).count();
+    let percentage = 100.0 * failed as f64 / calls.len() as f64;
+
+    // The host counts as avoided once it stays out of the answers for the second half at least.
+    let last_offer = calls.iter().rposition(|call| call.was_faulty_offered);
+    let avoided = match last_offer.map_or(0, |index| index + 1) {
+        index if index <= calls.len() / 2 => format!("{:.0}", calls[index].at.as_secs_f64()),
+        _ => "never".into(),
+    };
+
+    vec![
+        (
+            format!("Failed calls while a host's link {fault}"),
+            format!("{failed} of {} ({percentage:.1} %)", calls.len()),
+        ),
+        ("That host is avoided after, s".into(), avoided),
+    ]
+}
+
+struct Cluster {
+    // Declared first, so that they end before their namespaces and directories.
+    _processes: Vec<Process>,
+    lab: Lab,
+    _dir: Dir,
+}
+
+impl Cluster {
+    fn start(program: &Program) -> Self {
+        let lab = Lab::new(HOSTS);
+        let dir = Dir::within("/dev/shm");
+
+        let mut processes = Vec::new();
+        for (index, host) in lab.hosts.iter().enumerate() {
+            processes.extend(host.inside(|| [start_agent(program, index, &dir), start_web(index)]));
+        }
+
+        lab.hosts[CALLER].inside(|| {
+            Http::new(0).await_list("/v1/health/service/web?passing", HOSTS);
+        });
+        Cluster {
+            _processes: processes,
+            lab,
+            _dir: dir,
+        }
+    }
+
+    fn measure(&self, fault: Fault, length: Duration) -> Vec<Call> {
+        let start = Instant::now();
+        thread::scope(|scope| {
+            scope.spawn(|| self.impair(fault, start, length));
+            self.lab.hosts[CALLER].inside(|| call_steadily(start, length))
+        })
+    }
+
+    fn impair(&self, fault: Fault, start: Instant, length: Duration) {
+        let faulty = &self.lab.hosts[FAULTY];
+        let lose = |host: &Host, source: &str, percentage| {
+            host.filter(&format!(
+                "iifname eth0 {source} numgen random mod 100 < {percentage} drop"
+            ));
+        };
+
+        match fault {
+            Fault::Incoming(percentage) => lose(faulty, "", percentage),
+            Fault::Outgoing(percentage) => {
+                let source = format!("ip saddr {}", v4(FAULTY + 1));
+                self.lab.on_all(|host| lose(host, &source, percentage));
+            }
+            Fault::Flapping => {
+                let changes = (0..).map(|number| number * FLAP);
+                let states = ["nomaster", "master hub"].into_iter().cycle();
+                for (at, state) in changes.take_while(|&at| at < length).zip(states) {
+                    thread::sleep(at.saturating_sub(start.elapsed()));
+                    let mut command = Command::new("ip");
+                    command.args(["link", "set", &format!("v{}", FAULTY + 1)]);
+                    let status = self
+                        .lab
+                        .hub
+                        .inside(|| command.args(state.split(' ')).status());
+                    assert!(status.is_ok_and(|status| status.success()));
+                }
+            }
+        }
+    }
+}
+
+fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
+    let ip = v4(index + 1);
+    let identity = match program {
+        Program::Rumord(_) => format!(
+            "--name n{index} --bind {ip} --http {} --dns {} --dns-zone consul --log-level error",
+            address(HTTP_PORT),
+            address(DNS_PORT)
+        ),
+        Program::Consul => format!(
+            "-node n{index} -bind {ip} -http-port {HTTP_PORT} -dns-port {DNS_PORT} -log-level err \
+             -hcl disable_update_check=true -hcl dns_config{{udp_answer_limit={HOSTS}}}"
+        ),
+    };
+    let role = match (program, index) {
+        (Program::Rumord(_), 0) => String::new(),
+        (Program::Consul, 0) => " -server -bootstrap".into(),
+        _ => format!(" --join {}", v4(1)),
+    };
+
+    let arguments = format!("agent --data-dir n{index} {identity}{role}");
+    let mut command = program.command(0);
+    command.current_dir(dir).args(arguments.split(' '));
+    let agent = Process::spawn(
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null()),
+    );
+
+    Http::new(0).await_list("/v1/catalog/nodes", index + 1);
+    agent
+}
+
+/// Starts a web server, and registers it with the host's agent.
+fn start_web(index: usize) -> Process {
+    let address = format!("{}:{WEB_PORT}", v4(index + 1));
+    let program = std::env::current_exe().expect("find this executable");
+    let server = Process::spawn(Command::new(program).args([backend::FLAG, &address]));
+    poll("the web server", || Client::new(&address).get("/"));
+
+    let definition = json!({
+        "Name": "web", "Port": WEB_PORT,
+        "Check": {"HTTP": format!("http://{address}/"), "Interval": "1s"},
+    });
+    Http::new(0).put("/v1/agent/service/register", &definition.to_string());
+    server
+}
+
+/// Looks the service up before each call, and takes turns among its addresses. Each call has a new
+/// connection, and is not retried.
+fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
+    let resolver = Dns::new(0, "web");
+    let times = (0..).map(|number| number * CALL_INTERVAL);
+
+    thread::scope(|scope| {
+        let mut calls = Vec::new();
+        for (number, at) in times.take_while(|&at| at < length).enumerate() {
+            thread::sleep(at.saturating_sub(start.elapsed()));
+            let mut offered = resolver.addresses();
+            offered.sort_unstable();
+
+            calls.push(scope.spawn(move || {
+                let chosen = offered.get(number % offered.len().max(1));
+                Call {
+                    at,
+                    was_faulty_offered: offered.iter().any(|&ip| ip == v4(FAULTY + 1)),
+                    has_failed: !chosen.is_some_and(|&ip| call(ip)),
+                }
+            }));
+        }
+        let ended = calls
+            .into_iter()
+            .map(|call| call.join().expect("the call ends"));
+        ended.collect()
+    })
+}
+
+fn call(ip: Ipv4Addr) -> bool {
+    let client = Client::with_timeout(&format!("{ip}:{WEB_PORT}"), TIMEOUT);
+    client.get("/").is_some()
+}
