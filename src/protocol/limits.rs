@@ -41,6 +41,7 @@
 //! | queries being handled | 64 | answered with a failure | |
 //! | cached query results | 256 | the oldest is dropped | |
 //! | evidence ledgers | 256 | the oldest is dropped | |
+//! | samples of this host's loss | 136 | the oldest is dropped | |
 //! | missed probes that may start a link test | 128 | the oldest is dropped | |
 //! | members with traffic reports | 256 | the oldest is dropped | |
 //! | early probes per period | 4 | left to the schedule | |
@@ -117,6 +118,10 @@ mod tests {
         ("queries being handled", queries::RUNNING_MAX as u64),
         ("cached query results", queries::CACHED_MAX as u64),
         ("evidence ledgers", membership::LEDGERS_MAX as u64),
+        (
+            "samples of this host's loss",
+            membership::SAMPLES_MAX as u64,
+        ),
         (
             "missed probes that may start a link test",
             membership::MISSES_MAX as u64,

@@ -95,7 +95,7 @@ pub use updates::{Source, set_own_standing};
 #[cfg(test)]
 pub use {
     deferred::KEPT_MAX, detector::MAINTENANCE_SUSPICIONS_MAX, detector::SUSPICIONS_MAX,
-    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX, link::MISSES_MAX,
+    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX, link::MISSES_MAX, link::SAMPLES_MAX,
 };
 
 /// Decides the status of members from probe results and gossip.
@@ -176,8 +176,16 @@ impl Membership {
     }
 
     /// The share of recent probes that were lost, if this node's own host is the likely cause.
-    pub fn host_loss(&self) -> Option<f64> {
-        self.link.loss()
+    pub fn host_loss(&self, cx: &Context) -> Option<f64> {
+        self.link.loss(cx)
+    }
+
+    /// Records that UDP has shown `member` to be running, directly or through a relay.
+    pub fn note_udp_from(&mut self, cx: &Context, prober: &Prober, member: NameHash) {
+        // A firewall may block only one direction or one path, and its misses are no packet loss.
+        if !prober.is_udp_blocked(member) {
+            self.link.on_heard(cx, member);
+        }
     }
 
     /// Makes this node publish a fault of its link.

@@ -453,10 +453,10 @@ impl Node {
     }
 
     /// The share of recent probes that were lost, if this node's own host is the likely cause. That needs
-    /// lasting loss towards most of its peers, of which two reach each other, or repeated outages.
+    /// lasting loss towards most of its peers, at least two, and within its own zone, or else a faulty link.
     #[must_use]
     pub fn host_loss(&self) -> Option<f64> {
-        self.subsystems.membership.host_loss()
+        self.subsystems.membership.host_loss(&self.cx)
     }
 
     /// The members whose [decision](Self::decision) says that their process has exited.

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod distance;
+mod host_loss;
 mod hosts;
 mod links;
 mod loss;

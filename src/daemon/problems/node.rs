@@ -62,8 +62,8 @@ pub(in crate::daemon) fn packet_loss(share: f64, fault: Option<&str>) -> Finding
         ),
         None => (
             loss,
-            "check its network card and link; if other hosts report this too, the fault may be in a link \
-             that they share",
+            "check its network card and link; if those peers report this too, the fault may be theirs, or \
+             in the network between them",
         ),
     };
     Finding::new(

@@ -35,6 +35,10 @@ impl Subsystems {
                 cx.count_received(message, Transport::Datagram, payload.len());
                 self.prober.record_datagram(cx, message);
                 self.on_message(cx, from, payload.len(), message);
+
+                if let Some(sender) = cx.current_sender {
+                    self.membership.note_udp_from(cx, &self.prober, sender);
+                }
             }
         }
     }

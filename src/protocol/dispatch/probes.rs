@@ -275,6 +275,7 @@ impl Subsystems {
         let member = probe.target.member;
         self.membership
             .sample_indirect_ack(cx, member, ack, was_nacked);
+        self.membership.note_udp_from(cx, &self.prober, member);
         self.prober.record_indirect_ack(cx, member, probe.sent_at);
         self.on_alive(cx, member, probe.sent_at);
     }

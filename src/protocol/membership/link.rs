@@ -2,7 +2,7 @@
 //!
 //! A link is faulty if it fails a [`link_test`], which lost probes to two peers start, or if it has repeated
 //! [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members, but
-//! no status changes.
+//! no status changes. Loss that proves no fault is only [`report`]ed.
 //!
 //! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
 //! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
@@ -11,6 +11,7 @@ mod link_test;
 mod mark;
 mod misses;
 mod outages;
+mod report;
 mod rounds;
 
 use std::time::Duration;
@@ -32,9 +33,10 @@ use link_test::{Finding, LinkTest};
 use mark::{Fault, Mark};
 use misses::Misses;
 use outages::Outages;
+use report::LossReport;
 
 #[cfg(test)]
-pub use misses::MISSES_MAX;
+pub use {misses::MISSES_MAX, report::SAMPLES_MAX};
 
 /// The maximum number of peers in a test.
 const PEERS_MAX: usize = 24;
@@ -58,9 +60,10 @@ pub(super) struct Link {
     rests_until: Instant,
     /// The tests in a row that have proved no fault.
     negative_tests: u32,
-    /// The share of lost probes, while this host is their likely cause.
-    loss: Option<f64>,
     mark: Mark,
+    /// The share of lost probes when the fault was last proved.
+    proved_loss: f64,
+    report: LossReport,
 }
 
 impl Link {
@@ -69,14 +72,27 @@ impl Link {
         self.misses = Misses::default();
         self.outages = Outages::default();
         self.test = None;
+        self.clear_report();
     }
 
-    pub fn loss(&self) -> Option<f64> {
-        self.loss
+    pub fn clear_report(&mut self) {
+        self.report = LossReport::default();
+    }
+
+    /// The share of lost probes, if the link is faulty or the loss affects most peers.
+    pub fn loss(&self, cx: &Context) -> Option<f64> {
+        let proved = self.mark.fault(cx.now).map(|_| self.proved_loss);
+        proved.or_else(|| self.report.share(cx))
+    }
+
+    /// Records that UDP has shown `member` to be running.
+    pub fn on_heard(&mut self, cx: &Context, member: NameHash) {
+        self.report.on_heard(cx, member);
     }
 
     pub fn on_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
         self.misses.record(probe, outcome);
+        self.report.record(probe, outcome);
         if let Some(test) = &mut self.test {
             test.record(probe, outcome, cx.now);
         }
@@ -108,12 +124,8 @@ impl Link {
         self.misses.review(cx, prober);
         if self.outages.has_recurred(cx) && !nearest_peers(cx, prober).is_empty() {
             situation::note("link-keeps-dropping-out");
-            self.loss = Some(cx.loss.share());
+            self.proved_loss = cx.loss.share();
             self.mark.set(Fault::Outages, cx.now);
-        }
-
-        if self.mark.fault(cx.now).is_none() && !self.misses.has_losses() {
-            self.loss = None;
         }
 
         // Congestion explains the losses, and would return if all members ran a test as soon as it ends.
@@ -185,21 +197,12 @@ impl Link {
             }
             Finding::Faulty { share } => {
                 situation::note("link-is-lossy");
-                self.loss = Some(share);
+                self.proved_loss = share;
                 self.negative_tests = 0;
                 self.mark.set(Fault::Loss, cx.now);
                 self.publish(cx, &mut piggyback.gossip);
             }
-            Finding::Lossy { share } => {
-                self.loss = Some(share);
-                self.rest(cx.now, rest);
-            }
-            Finding::Unproven => {
-                if self.mark.fault(cx.now).is_none() {
-                    self.loss = None;
-                }
-                self.rest(cx.now, rest);
-            }
+            Finding::Unproven => self.rest(cx.now, rest),
         }
         self.test = None;
     }

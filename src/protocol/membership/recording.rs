@@ -263,5 +263,6 @@ impl Membership {
     /// Discards all recorded evidence.
     pub fn clear_ledger(&mut self) {
         self.ledgers = Ledgers::default();
+        self.link.clear_report();
     }
 }

@@ -211,7 +211,7 @@ fn loss_everywhere_marks_nobody_and_stays_within_the_reserved_rate() {
             for _ in 0..10 {
                 let rate = datagrams_per_second(&mut world, seconds(59.0));
                 assert!(rate <= 12.0, "{count}, {share}: {rate}");
-                assert_eq!(watch(&mut world, 1.0), Seen::default(), "{count}, {share}");
+                assert!(watch(&mut world, 1.0).marked.is_empty(), "{count}, {share}");
             }
         }
     }
@@ -305,7 +305,7 @@ fn one_good_host_among_lossy_ones_is_not_marked() {
             for &id in &nodes[1..] {
                 world.lose(id, 0.2);
             }
-            assert!(!watch(&mut world, 600.0).reporting.contains(&nodes[0]));
+            assert!(!watch(&mut world, 600.0).marked.contains(&nodes[0]));
         }
     }
 }
@@ -321,7 +321,7 @@ fn hosts_that_turn_lossy_in_turn_mark_no_other() {
                 seen.watch(&mut world, length);
                 lift(&mut world, rules);
             }
-            assert!(nodes[..2].iter().all(|id| !seen.reporting.contains(id)));
+            assert!(nodes[..2].iter().all(|id| !seen.marked.contains(id)));
         }
     }
 }
@@ -341,7 +341,7 @@ fn switches_that_reboot_in_turn_twice_mark_nobody() {
                 }
             }
             seen.watch(&mut world, 60.0);
-            assert_eq!(seen, Seen::default(), "{per_switch}, {length}");
+            assert!(seen.marked.is_empty(), "{per_switch}, {length}");
         }
     }
 }
@@ -371,7 +371,7 @@ fn a_flapping_link_between_groups_marks_nobody() {
         for _ in 0..30 {
             seen.cut(&mut world, &nodes[..side], 3.0, 3.0);
         }
-        assert_eq!(seen, Seen::default(), "{side} of {count}");
+        assert!(seen.marked.is_empty(), "{side} of {count}");
     }
 }
 
@@ -416,7 +416,7 @@ fn lossy_udp_is_reported_without_a_mark() {
         assert_eq!(watch(&mut world, 600.0), Seen::reports(host));
 
         world.lift(rule);
-        world.run_for(seconds(70.0));
+        world.run_for(seconds(120.0));
         assert_eq!(watch(&mut world, 10.0), Seen::default());
     }
 }

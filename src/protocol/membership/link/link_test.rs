@@ -18,7 +18,7 @@
 //! - Among three members, bursts that hit both of one node's paths and spare the third for a whole test look
 //!   like a faulty link.
 //! - A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
-//!   It is evicted instead, unless a peer behind the same link protects it.
+//!   It is evicted instead, unless a peer behind the same link protects it. Both then report the loss.
 
 use std::time::Duration;
 
@@ -63,8 +63,6 @@ pub(super) enum Finding {
     Open(Vec<(Kind, NameHash)>),
     /// The link is sound, or nothing can be proved.
     Unproven,
-    /// This `share` of the probes is lost, and most peers are affected. The cause may not be the link.
-    Lossy { share: f64 },
     /// The link loses this `share` of the probes.
     Faulty { share: f64 },
 }
@@ -169,8 +167,7 @@ impl LinkTest {
 
         let is_cut_off = losses.tried == 0 && matured.losses(Kind::Witness).tried >= TRIES;
         let was_only_cut = losses.tried >= TRIES && losses.share() < SUGGESTIVE_SHARE / 2.0;
-        let spares_most = 2 * unaffected >= self.witnesses.len() + self.others.len();
-        if is_cut_off || was_only_cut || spares_most {
+        if is_cut_off || was_only_cut || unaffected > 0 {
             return Finding::Unproven;
         }
 
@@ -185,13 +182,11 @@ impl LinkTest {
             && results.losses(Kind::CrossCheck).tried < 2 * TRIES;
 
         let is_proved = self.is_loss_proved(&results);
-        let may_be_faulty = unaffected == 0;
-        let needs_more = may_be_faulty && (needs_tcp || needs_cross_checks);
-        if is_proved && undecided.is_empty() && !needs_more {
+        if is_proved && undecided.is_empty() && !needs_tcp && !needs_cross_checks {
             let share = results.datagram_losses().share();
-            return match may_be_faulty && are_others_connected && tcp_pings.failed >= SEVERAL {
+            return match are_others_connected && tcp_pings.failed >= SEVERAL {
                 true => Finding::Faulty { share },
-                false => Finding::Lossy { share },
+                false => Finding::Unproven,
             };
         }
 
@@ -199,12 +194,12 @@ impl LinkTest {
         let witness_probes = if is_proved { 1 } else { WITNESS_PROBES };
         let mut probes =
             Vec::from_iter(self.in_turn(Kind::Witness, &self.witnesses, witness_probes));
-        if may_be_faulty && needs_tcp {
+        if needs_tcp {
             probes.extend(self.in_turn(Kind::Ping(Transport::Stream), &self.witnesses, 1));
         }
         let pings = PINGS.min(undecided.len());
         probes.extend(self.in_turn(Kind::Ping(Transport::Datagram), &undecided, pings));
-        if may_be_faulty && needs_cross_checks {
+        if needs_cross_checks {
             probes.extend(self.in_turn(Kind::CrossCheck, &self.others, CROSS_CHECKS));
         }
         Finding::Open(probes)

@@ -72,10 +72,6 @@ impl Misses {
         });
     }
 
-    pub fn has_losses(&self) -> bool {
-        self.0.iter().any(|miss| miss.is_lost)
-    }
-
     /// The peers to which a probe was lost `since` that time.
     pub fn lossy_peers(&self, since: Instant) -> SortedSet<NameHash> {
         let is_new_loss = |miss: &&Miss| miss.is_lost && miss.sent_at >= since;
