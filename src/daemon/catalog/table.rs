@@ -315,7 +315,7 @@ impl<'a> Instance<'a> {
     /// The reason why a last resort may be running.
     fn evidence(&self) -> &'static str {
         match self.indexed.socket_address(self.host.ip) {
-            Some(_) => "because most members are unreachable but its address accepts connections",
+            Some(_) => "because most members are unreachable but its host accepts connections",
             None => "because most members are unreachable and its address cannot be tried",
         }
     }

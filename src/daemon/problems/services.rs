@@ -6,7 +6,7 @@ use super::named;
 use super::planned::{Plans, Symptom};
 use super::reason::{brief, without_markup};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
+use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, offered, routable};
 use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
 use crate::member::{Health, NodeName};
@@ -29,6 +29,21 @@ pub(in crate::daemon) fn find(
         .iter()
         .filter(|loss| table.instances(&loss.service).next().is_none());
     listed.chain(unlisted.map(lost)).collect()
+}
+
+/// Adds the services that get a last resort to the problem of an isolated node, which lists none as down.
+pub(in crate::daemon) fn name_last_resorts(finding: &mut Finding, table: ServiceTable<'_>) {
+    let has_last_resort = |name: &&str| {
+        let offered = offered(table.instances(name));
+        offered.iter().any(Instance::is_last_resort)
+    };
+    let names = Vec::from_iter(table.names().filter(has_last_resort));
+    if !names.is_empty() {
+        finding.detail += &format!(
+            "; lookups offer {} as a last resort, because no connection has ruled out the lost instances",
+            named(&names)
+        );
+    }
 }
 
 fn lost(loss: &Loss) -> Finding {

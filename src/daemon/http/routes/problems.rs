@@ -60,6 +60,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     {
         let last = app.store.load_last_run().view.unwrap_or_default();
         node::name_absent(isolated, &snapshot, &last.left);
+        services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
     }
 
     let body = api::Findings {

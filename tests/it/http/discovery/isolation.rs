@@ -109,12 +109,28 @@ fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
     );
 
     let explanation =
-        "offered as a last resort, because most members are unreachable but its address";
+        "offered as a last resort, because most members are unreachable but its host";
     for line in ["service list db", "service summary db", "doctor"] {
         let output = String::from_utf8(agent.command_line(line).stdout).unwrap();
         let words = Vec::from_iter(output.split_whitespace()).join(" ");
         assert!(words.contains(explanation), "{line}: {output}");
     }
+}
+
+#[test]
+fn doctor_names_the_last_resort_of_an_isolated_agent() {
+    let cluster = Cluster::new(&["--profile=local"]);
+    let agent = cluster.launch(0, &["--doubt-timeout=1h"]);
+    let peers = [1, 2].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
+    let _backend = Backend::add(&peers[0], "db");
+    all_alive(peers.iter().chain([&agent]));
+    clean(&agent.command_line("wait --service db"));
+
+    peers.iter().for_each(|peer| peer.signal(Signal::STOP));
+    agent.wait_for("the deaths", |table| count(table, "dead") == 2);
+    let output = String::from_utf8(agent.command_line("doctor").stdout).unwrap();
+    let words = Vec::from_iter(output.split_whitespace()).join(" ");
+    assert!(words.contains("offer db as a last resort"), "{output}");
 }
 
 #[test]
