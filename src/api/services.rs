@@ -51,7 +51,8 @@ shared_with_followers! {
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster and
-        /// no connection has ruled it out, or `leaving` if its member is this node during its leave, or a peer that leaves with it.
+        /// no connection has ruled it out, or `leaving` if its member is this node during its leave, or a
+        /// peer that leaves with it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         pub(crate) doubt: Option<Cow<'static, str>>,

@@ -4,7 +4,7 @@ use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem, history, lasting, problems};
 use support::tools::clean;
-use support::{Agent, Dir, count, key_file, keygen, poll};
+use support::{Agent, Dir, Release, Starting, count, key_file, keygen, poll};
 
 use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
@@ -76,6 +76,45 @@ pub fn a_faulty_link_is_a_problem_also_without_a_mark() {
     lossy.ask(|agent| await_problem(agent, "packet-loss", "loses packets"));
     let explanation = lossy.get("/v1/members/n3/explain").json();
     assert!(explanation["link_fault"].is_null(), "{explanation}");
+}
+
+pub fn a_mark_leaves_the_ring_equal_to_that_of_the_latest_release() {
+    let mut lab = Lab::new(4);
+    let seed = v4(1).to_string();
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2", "n3"]) {
+        host.start(name, &["--join", &seed]);
+    }
+    let bind = format!("{}:7480", v4(4));
+    let flags = [
+        "--cluster=lab",
+        "--profile=lan",
+        "--bind",
+        &bind,
+        "--join",
+        &seed,
+    ];
+    let program = Release::LATEST.program();
+    let released =
+        lab.hosts[3].inside(|| Starting::spawn_program(&[&program], "n4", &flags).ready());
+
+    lab.hosts[2].filter("iif eth0 numgen random mod 100 < 40 drop");
+    poll("the mark", || {
+        let explanation = lab.hosts[0].get("/v1/members/n3/explain").json();
+        explanation["link_fault"].is_string().then_some(())
+    });
+    lab.hosts[2].clear_filter();
+
+    let owners = |agent: &Agent| {
+        let owner = |key| agent.json(&format!("/v1/ring/key-{key}"))["owners"][0]["name"].take();
+        Vec::from_iter((0..40).map(owner))
+    };
+    poll("equal rings", || {
+        let expected = lab.hosts[3].inside(|| owners(&released));
+        let are_equal = lab.hosts[..3]
+            .iter()
+            .all(|host| host.ask(owners) == expected);
+        (are_equal && expected.contains(&"n3".into())).then_some(())
+    });
 }
 
 pub fn failed_udp_sends_are_a_problem() {

@@ -1,6 +1,6 @@
 //! The condition `--service`: enough healthy instances on alive members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
@@ -11,14 +11,14 @@ use crate::cli::Failure;
 use crate::cli::api::{Instance, Table};
 use crate::cli::client::Client;
 use crate::cli::output::{count, escape};
-use crate::cli::service::discovery::{self, Cursor, Lookup, Selection};
+use crate::cli::service::discovery::{self, Cursor, Lookup};
 use crate::cli::service::list::PATH;
 use crate::daemon::problems::reason::without_markup;
 use crate::member::{Check, Health, NodeName};
 
-/// The wait time while discovery offers an instance whose member is not alive. With
-/// `keep_suspects`, that member's recovery does not end a blocking query.
-const SUSPECT_WAIT: Duration = Duration::from_millis(500);
+/// The wait time while a change may not end a blocking query. That applies to the recovery of a suspect
+/// member with `keep_suspects`, and to that of an instance which lookups avoid.
+const SHORT_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of failing instances described in a message.
 const FAILURES_NAMED: usize = 5;
 
@@ -51,7 +51,7 @@ pub(super) struct Tally {
     cursor: Cursor,
     /// The number of instances that count, if it is known.
     pub(super) healthy: Option<usize>,
-    offers_suspects: bool,
+    may_miss_changes: bool,
     /// The reason why too few instances count.
     cause: String,
 }
@@ -78,8 +78,8 @@ impl Condition {
 
         let mut selection = discovery::select(service, &self.instance_tag);
         selection.extend(self.member.clone().map(|name| ("name", name)));
-        let wait = match tally.offers_suspects {
-            true => wait.min(SUSPECT_WAIT),
+        let wait = match tally.may_miss_changes {
+            true => wait.min(SHORT_WAIT),
             false => wait,
         };
 
@@ -93,15 +93,22 @@ impl Condition {
         };
 
         let absent = absent_members(client)?;
-        let healthy = offered
-            .iter()
-            .filter(|instance| instance.doubt.is_none() && !absent.contains_key(&*instance.member))
-            .count();
-        tally.healthy = Some(healthy);
-        tally.offers_suspects = healthy < offered.len();
-        if !self.is_met(tally) {
-            tally.cause = self.find_cause(client, &selection, &absent)?;
+        let counts = |instance: &&Instance| {
+            instance.doubt.is_none() && !absent.contains_key(&*instance.member)
+        };
+        let mut healthy = BTreeSet::from_iter(offered.iter().filter(counts).map(key));
+        tally.may_miss_changes = healthy.len() < offered.len();
+
+        if healthy.len() < self.healthy {
+            // An instance behind a faulty link is healthy, and takes over when the others stop.
+            let all = self.with_id(client.get_blocking(PATH, &selection, Duration::ZERO)?);
+            let avoided = all.iter().filter(|instance| instance.avoided);
+            healthy.extend(avoided.filter(counts).map(key));
+
+            tally.may_miss_changes |= all.iter().any(|instance| instance.link_fault.is_some());
+            tally.cause = find_cause(all, &absent);
         }
+        tally.healthy = Some(healthy.len());
         Ok(())
     }
 
@@ -133,32 +140,28 @@ impl Condition {
         }
         list.instances
     }
+}
 
-    fn find_cause(
-        &self,
-        client: &Client,
-        selection: &Selection,
-        absent: &Absent,
-    ) -> Result<String, Failure> {
-        let mut all = self.with_id(client.get_blocking(PATH, selection, Duration::ZERO)?);
-        // Failures come before drains, because the list may be cut.
-        all.sort_by_key(|instance| std::cmp::Reverse(instance.rank));
+fn key(instance: &Instance) -> (String, String) {
+    (instance.member.to_string(), instance.id.to_string())
+}
 
-        let mut failures =
-            Vec::from_iter(all.iter().filter_map(|instance| failure(instance, absent)));
-        if failures.is_empty() {
-            let other = if all.is_empty() { "" } else { " other" };
-            return Ok(format!(
-                "no{other} instance matches; see `rumord service list`"
-            ));
-        }
+/// Says why too few of `all` matching instances count.
+fn find_cause(mut all: Vec<Instance>, absent: &Absent) -> String {
+    // Failures come before drains, because the list may be cut.
+    all.sort_by_key(|instance| std::cmp::Reverse(instance.rank));
 
-        if let more @ 1.. = failures.len().saturating_sub(FAILURES_NAMED) {
-            failures.truncate(FAILURES_NAMED);
-            failures.push(format!("`rumord service list --failing` shows {more} more"));
-        }
-        Ok(escape(&failures.join("; ")))
+    let mut failures = Vec::from_iter(all.iter().filter_map(|instance| failure(instance, absent)));
+    if failures.is_empty() {
+        let other = if all.is_empty() { "" } else { " other" };
+        return format!("no{other} instance matches; see `rumord service list`");
     }
+
+    if let more @ 1.. = failures.len().saturating_sub(FAILURES_NAMED) {
+        failures.truncate(FAILURES_NAMED);
+        failures.push(format!("`rumord service list --failing` shows {more} more"));
+    }
+    escape(&failures.join("; "))
 }
 
 /// Discovery may offer instances on suspect members, so only the member table tells which count.
@@ -176,7 +179,6 @@ fn failure(instance: &Instance, absent: &Absent) -> Option<String> {
     let reason = match absent.get(&*instance.member) {
         Some(status) => format!("the member is {status}"),
         None if instance.doubt.is_some() => "the agent cannot reach the member".into(),
-        None if instance.avoided => instance.brief_reason(),
         None if instance.severity() != Health::Critical => return None,
         None => failing_checks(instance).unwrap_or_else(|| instance.reason.clone()),
     };

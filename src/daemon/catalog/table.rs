@@ -247,12 +247,16 @@ impl Contender for Instance<'_> {
         self.host.row.standing.is_marked
     }
 
-    fn has_weight(&self) -> bool {
-        self.weight() > 0
+    fn can_replace(&self) -> bool {
+        self.check_health() == Health::Passing && self.weight() > 0
     }
 
     fn tags(&self) -> BTreeSet<&str> {
         self.service().tags().collect()
+    }
+
+    fn ip(&self) -> Option<IpAddr> {
+        self.indexed.ip(self.host.ip)
     }
 }
 

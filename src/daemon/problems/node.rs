@@ -49,10 +49,13 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
 
 /// The problem of a host that loses this `share` of its probes. It has a `fault` if it has marked its link.
 pub(in crate::daemon) fn packet_loss(share: f64, fault: Option<&str>) -> Finding {
-    let loss = format!(
-        "{:.0} % of its recent UDP probes of running members went unanswered",
-        100.0 * share
-    );
+    let loss = match fault {
+        Some("outages") => "its link has dropped out at least three times in three minutes".into(),
+        _ => format!(
+            "{:.0} % of its recent UDP probes of running members went unanswered",
+            100.0 * share
+        ),
+    };
     let (detail, remedy) = match fault {
         Some(fault) => (
             format!(

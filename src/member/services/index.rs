@@ -375,9 +375,14 @@ impl<'a> IndexedInstance<'a> {
             .filter(|text| !text.is_empty())
     }
 
+    /// Its IP address, unless it has a host name.
+    pub(crate) fn ip(self, member_ip: IpAddr) -> Option<IpAddr> {
+        self.address().map_or(Ok(member_ip), str::parse).ok()
+    }
+
     /// See [`ServiceInstance::socket_address`].
     pub(crate) fn socket_address(self, member_ip: IpAddr) -> Option<SocketAddr> {
-        let ip = self.address().map_or(Ok(member_ip), str::parse).ok()?;
+        let ip = self.ip(member_ip)?;
         let port = self.get().port;
         (port != 0).then_some(SocketAddr::new(ip, port))
     }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use crate::member::Status;
 use crate::node::discovery::attempt::JOURNAL;
 use crate::node::snapshot::loopback::LOOPBACK_REMEDY;
-use crate::node::snapshot::{Readiness, Snapshot};
+use crate::node::snapshot::{MemberView, Readiness, Snapshot};
 use crate::protocol::{EventKind, MemberEvent};
 
 /// The conditions that have been logged and still hold.
@@ -19,6 +19,7 @@ pub(super) struct ConditionLog {
     /// Whether another process has held this node's name since the node was last ready.
     has_yielded: bool,
     has_warned_of_loopback: bool,
+    has_faulty_link: bool,
 }
 
 impl ConditionLog {
@@ -50,6 +51,8 @@ impl ConditionLog {
             );
         }
 
+        self.review_link(snapshot);
+
         if !self.has_warned_of_loopback
             && changed.iter().any(|address| !address.ip().is_loopback())
             && let Some(address) = snapshot.own_address().filter(|own| own.ip().is_loopback())
@@ -61,6 +64,22 @@ impl ConditionLog {
                 "this node advertises a loopback address, so members on other hosts cannot reach it \
                  or its services; {LOOPBACK_REMEDY}"
             );
+        }
+    }
+
+    fn review_link(&mut self, snapshot: &Snapshot) {
+        let own = snapshot.member(snapshot.local.as_str());
+        let fault = own.and_then(MemberView::link_fault);
+        let was_faulty = std::mem::replace(&mut self.has_faulty_link, fault.is_some());
+
+        match fault {
+            Some(fault) if !was_faulty => tracing::warn!(
+                fault,
+                "this host's link is faulty, so lookups prefer other instances; check its network card, \
+                 cable and switch port"
+            ),
+            None if was_faulty => tracing::info!("this host's link is no longer marked as faulty"),
+            _ => {}
         }
     }
 }

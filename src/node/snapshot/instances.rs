@@ -62,8 +62,8 @@ impl Contender for Candidate {
         self.is_marked
     }
 
-    fn has_weight(&self) -> bool {
-        self.found.weight() > 0
+    fn can_replace(&self) -> bool {
+        self.found.health == Health::Passing && self.found.weight() > 0
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -73,6 +73,11 @@ impl Contender for Candidate {
             .iter()
             .map(String::as_str)
             .collect()
+    }
+
+    fn ip(&self) -> Option<IpAddr> {
+        let address = self.found.instance.address.as_deref();
+        address.map_or(Ok(self.found.member_ip), str::parse).ok()
     }
 }
 

@@ -232,7 +232,14 @@ pub const SITUATIONS: &[Situation] = &[
     Situation {
         name: "a_lossy_host_is_avoided_unless_it_has_the_only_instance",
         before: [&[3, 4, 5], &[5]],
-        steps: &[step(|site| site.make_lossy(5), 0, [&[3, 4], &[5]]).lasting(3)],
+        steps: &[
+            step(|site| site.make_lossy(5), 0, [&[3, 4], &[5]]).lasting(3),
+            step(
+                |site| site.command(2, "wait --service web --healthy 3 --timeout 20s"),
+                0,
+                [&[3, 4], &[5]],
+            ),
+        ],
         ..FIVE_HOSTS
     },
 ];

@@ -108,8 +108,7 @@ fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
             .success()
     );
 
-    let explanation =
-        "offered as a last resort, because most members are unreachable but its host";
+    let explanation = "offered as a last resort, because most members are unreachable but its host";
     for line in ["service list db", "service summary db", "doctor"] {
         let output = String::from_utf8(agent.command_line(line).stdout).unwrap();
         let words = Vec::from_iter(output.split_whitespace()).join(" ");

@@ -13,7 +13,6 @@ use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::member::Health;
-use crate::node::Contender;
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
@@ -65,12 +64,7 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     // This includes the instances that an isolation hides. An error would freeze all of Traefik's routes, and
     // critical entries would remove this one for longer than a network outage lasts.
     let best = matching.clone().filter_map(|one| one.tier()).min();
-    // Some clients drop the entries with a warning, so only passing ones can replace a marked one.
-    let avoided = avoided(
-        matching
-            .clone()
-            .filter(|one| one.is_marked() || is_passing(one)),
-    );
+    let avoided = avoided(matching.clone());
     let best_passing = matching
         .filter(is_passing)
         .filter_map(|one| one.tier())

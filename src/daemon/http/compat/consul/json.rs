@@ -346,7 +346,7 @@ impl<'a> NodeEntryJson<'a> {
 }
 
 impl<'a> HealthEntry<'a> {
-    /// An instance `is_bypassed` if it is suspect, in doubt or behind a faulty link, and other instances take its traffic.
+    /// An instance `is_bypassed` if other instances take its traffic, although its checks allow it.
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>, is_bypassed: bool) -> Self {
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
