@@ -212,7 +212,11 @@ async fn a_suspect_member_is_critical_only_while_another_instance_is_available()
 /// n1 and n3 have instances with the same tags, and n2 has one with others.
 #[tokio::test]
 async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked() {
-    let api = serve().await;
+    // An instance replaces only those of its own address family.
+    let mut snapshot = offering();
+    snapshot.members[2].address = snapshot.members[0].address;
+    let api = Api::serve(snapshot).await;
+
     let passing = "/v1/health/service/web?passing";
     let mark = |position: usize| {
         api.node.change(|shown| {
