@@ -445,6 +445,17 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
     Key {
+        name: "mark_faulty_link",
+        value_name: "MODE",
+        heading: METADATA,
+        help: "Mark this member while its network link loses packets or keeps dropping out, so that \
+               lookups prefer other instances",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(on_or_off(settings.mark_faulty_link)),
+        set: |settings, text| put(&mut settings.mark_faulty_link, text),
+    },
+    Key {
         name: "log_format",
         value_name: "FORMAT",
         heading: LOGGING,

@@ -87,24 +87,4 @@ pub(super) static KEYS: &[Key] = &[
         default: |settings| Some(if settings.exit_detection { "on" } else { "off" }.into()),
         set: |settings, text| put(&mut settings.exit_detection, text),
     },
-    Key {
-        name: "mark_faulty_link",
-        value_name: "MODE",
-        heading: DETECTION,
-        help: "Mark this member while its network link loses packets or keeps dropping out, so that \
-               lookups prefer other instances",
-        kind: Kind::Choice(&["on", "off"]),
-        example: "on",
-        default: |settings| {
-            Some(
-                if settings.mark_faulty_link {
-                    "on"
-                } else {
-                    "off"
-                }
-                .into(),
-            )
-        },
-        set: |settings, text| put(&mut settings.mark_faulty_link, text),
-    },
 ];
