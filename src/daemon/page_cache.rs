@@ -1,8 +1,9 @@
 //! Fills, empties and bypasses the kernel's cache of a file.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, BufReader};
 use std::num::NonZeroU64;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Reads a whole file in order, which takes few requests to the disk.
@@ -21,16 +22,21 @@ pub(super) fn evict(file: &File, offset: u64, length: Option<NonZeroU64>) {
 #[cfg(not(target_os = "linux"))]
 pub(super) fn evict(_: &File, _: u64, _: Option<NonZeroU64>) {}
 
+/// The smallest range that [`read_from_disk`] reads of this file.
+pub(super) fn block_bytes(metadata: &Metadata) -> u64 {
+    metadata.blksize().clamp(512, 4096)
+}
+
 /// Reads a range without the cache. The result is shorter at the end of the file.
 #[cfg(target_os = "linux")]
 pub(super) fn read_from_disk(path: &Path, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    use std::os::unix::fs::{FileExt, MetadataExt};
+    use std::os::unix::fs::FileExt;
 
     use rustix::fs::{Mode, OFlags, open};
 
     // The range and the buffer must be aligned to the filesystem's blocks.
     let file = File::from(open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?);
-    let block_bytes = file.metadata()?.blksize().clamp(512, 4096) as usize;
+    let block_bytes = block_bytes(&file.metadata()?) as usize;
     let skipped = (offset % block_bytes as u64) as usize;
     let aligned_length = (skipped + length).next_multiple_of(block_bytes);
 

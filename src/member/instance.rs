@@ -191,11 +191,13 @@ impl ServiceInstance {
     /// address is a host name.
     #[must_use]
     pub fn socket_address(&self, member_ip: IpAddr) -> Option<SocketAddr> {
-        let ip = match &self.address {
-            Some(address) => address.parse().ok()?,
-            None => member_ip,
-        };
+        let ip = Self::ip_of(self.address.as_deref(), member_ip)?;
         (self.port != 0).then_some(SocketAddr::new(ip, self.port))
+    }
+
+    /// The IP address of an instance that was registered with `address`, unless that is a host name.
+    pub(crate) fn ip_of(address: Option<&str>, member_ip: IpAddr) -> Option<IpAddr> {
+        address.map_or(Ok(member_ip), str::parse).ok()
     }
 
     /// Validates all fields.

@@ -4,12 +4,12 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::io::Errno;
 
-use crate::daemon::page_cache::read_from_disk;
+use crate::daemon::page_cache::{block_bytes, read_from_disk};
 
 const HEADER_BYTES: usize = 32;
 const FRAME_HEADER_BYTES: usize = 24;
@@ -58,7 +58,7 @@ pub(super) fn last_frames(log: &Path) -> io::Result<Range<u64>> {
 
 /// The start of the first run of unreadable blocks that reaches into `range`.
 pub(super) fn first_unreadable(log: &Path, range: Range<u64>) -> Option<u64> {
-    let block_bytes = log.metadata().ok()?.blksize().clamp(512, 4096);
+    let block_bytes = block_bytes(&log.metadata().ok()?);
     let is_unreadable = |&block: &u64| {
         let outcome = read_from_disk(log, block * block_bytes, block_bytes as usize);
         outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))

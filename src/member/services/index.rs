@@ -377,7 +377,7 @@ impl<'a> IndexedInstance<'a> {
 
     /// Its IP address, unless it has a host name.
     pub(crate) fn ip(self, member_ip: IpAddr) -> Option<IpAddr> {
-        self.address().map_or(Ok(member_ip), str::parse).ok()
+        ServiceInstance::ip_of(self.address(), member_ip)
     }
 
     /// See [`ServiceInstance::socket_address`].

@@ -77,7 +77,7 @@ impl Contender for Candidate {
 
     fn ip(&self) -> Option<IpAddr> {
         let address = self.found.instance.address.as_deref();
-        address.map_or(Ok(self.found.member_ip), str::parse).ok()
+        ServiceInstance::ip_of(address, self.found.member_ip)
     }
 }
 

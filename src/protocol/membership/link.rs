@@ -47,7 +47,7 @@ const REST_PER_PROBE: Duration = Duration::from_millis(200);
 const REST_MIN: Duration = Duration::from_secs(15);
 const REST_MAX: Duration = Duration::from_secs(240);
 
-/// What this node knows about its own link.
+/// The loss measurements, the running test and the fault mark of this node's network link.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Link {
     /// Whether a fault is published as a mark.
