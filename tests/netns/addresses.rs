@@ -145,6 +145,55 @@ pub fn bind_and_advertise_accept_every_usual_spelling() {
     assert!(stderr.contains("192.168.7.5 (eth1)"), "{stderr}");
 }
 
+/// The floating address is on the second network, and the default route on the first.
+pub fn a_floating_join_address_is_not_advertised() {
+    for (floating, join, advertised) in [
+        ("192.168.7.100/32", "192.168.7.100", "192.168.7.1:7480"),
+        ("192.168.7.100/24", "192.168.7.100", "192.168.7.1:7480"),
+        ("fd78::100/128 nodad", "fd78::100", "[fd78::1]:7480"),
+    ] {
+        let mut lab = with_two_networks();
+        lab.hosts[0].ip(&format!("addr add {floating} dev eth1\n"));
+
+        lab.hosts[0].start("n1", &["--join", join]);
+        assert_eq!(own(&lab.hosts[0])["advertised"], advertised, "{floating}");
+
+        lab.hosts[1].start("n2", &["--join", join]);
+        all_alive(&lab);
+        assert_eq!(member(&lab.hosts[1].table(), "n1")["address"], advertised);
+    }
+}
+
+pub fn a_seed_that_lists_itself_advertises_that_network() {
+    let mut lab = with_two_networks();
+    lab.add_segment("eth2");
+    let host = &mut lab.hosts[0];
+    host.ip("addr add 192.168.8.1/24 dev eth0\naddr add 192.168.9.1/32 dev eth2\n");
+
+    for address in [
+        "192.168.7.1:7480",
+        "192.168.8.1:7480",
+        "192.168.9.1:7480",
+        "[fd78::1]:7480",
+    ] {
+        host.start("n1", &["--join", address]);
+        assert_eq!(own(host)["advertised"], address);
+        host.kill();
+    }
+}
+
+fn with_two_networks() -> Lab {
+    let lab = Lab::new(2);
+    lab.add_segment("eth1");
+    for (host, number) in lab.hosts.iter().zip(1..) {
+        host.ip(&format!(
+            "addr add 192.168.7.{number}/24 dev eth1\naddr add fd78::{number}/64 dev eth1 nodad\n\
+             route add default via 10.77.0.254\n"
+        ));
+    }
+    lab
+}
+
 pub fn an_explicit_wildcard_listens_on_its_own_family_only() {
     let mut lab = Lab::new(1);
     let host = &mut lab.hosts[0];

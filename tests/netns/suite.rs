@@ -161,6 +161,8 @@ fn quick_cases() -> Vec<Case> {
         corruption::a_flipped_bit_never_reaches_the_member_table,
         addresses::bind_and_advertise_accept_every_usual_spelling,
         addresses::an_explicit_wildcard_listens_on_its_own_family_only,
+        addresses::a_floating_join_address_is_not_advertised,
+        addresses::a_seed_that_lists_itself_advertises_that_network,
         addresses::replies_leave_from_the_address_that_was_contacted,
         doctor::a_shared_address_is_found,
         names::a_scoped_name_server_and_unroutable_records_work_with_default_flags,

@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use super::address::{AddressSpec, Host};
-use super::interfaces::{self, is_of_this_host, route_source};
+use super::interfaces::{self, is_of_this_host, own_source};
 use super::sockets::Listening;
 use crate::node::error::{AddressError, StartError};
 use crate::time::Instant;
@@ -425,7 +425,7 @@ fn by_route(listening: Listening, targets: &[SocketAddr]) -> Option<(IpAddr, Rea
     let routes: Vec<_> = targets
         .iter()
         .filter(|target| listening.supports(target.ip()))
-        .filter_map(|target| Some((route_source(*target)?, Reason::RouteTo(target.ip()))))
+        .filter_map(|target| Some((own_source(*target)?, Reason::RouteTo(target.ip()))))
         .filter(|(source, _)| is_routable(*source))
         .collect();
     let votes = |ip: IpAddr| routes.iter().filter(|(source, _)| *source == ip).count();

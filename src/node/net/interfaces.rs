@@ -3,6 +3,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use super::network::Network;
+
 /// Name prefixes of bridges for local containers and virtual machines. Their addresses are usually
 /// the same on every host.
 const LOCAL_BRIDGES: [&str; 9] = [
@@ -15,6 +17,25 @@ pub(super) struct Interface {
     pub(super) name: String,
     pub(super) ip: IpAddr,
     pub(super) is_up: bool,
+    network: Network,
+    is_tunnel: bool,
+}
+
+impl Interface {
+    /// The name without the label of an alias, such as the `:1` of `eth0:1`.
+    fn device(&self) -> &str {
+        self.name.split(':').next().unwrap_or_default()
+    }
+
+    /// Whether the prefix covers more than this one address.
+    fn has_network(&self) -> bool {
+        self.network.only_address().is_none()
+    }
+
+    /// Whether `ip` is another address in this one's network.
+    fn is_neighbour(&self, ip: IpAddr) -> bool {
+        self.ip != ip && self.network.contains(ip)
+    }
 }
 
 /// Lists all interface addresses, each interface's primary address first.
@@ -22,6 +43,14 @@ pub(super) fn list() -> io::Result<Vec<Interface>> {
     let convert = |interface: if_addrs::Interface| Interface {
         ip: interface.ip(),
         is_up: interface.is_oper_up(),
+        network: Network {
+            ip: interface.ip(),
+            prefix: match &interface.addr {
+                if_addrs::IfAddr::V4(address) => address.prefixlen.into(),
+                if_addrs::IfAddr::V6(address) => address.prefixlen.into(),
+            },
+        },
+        is_tunnel: interface.is_p2p(),
         name: interface.name,
     };
     Ok(if_addrs::get_if_addrs()?.into_iter().map(convert).collect())
@@ -47,6 +76,41 @@ pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
+/// Like [`route_source`], but avoids a floating address, which is the source of the route to itself.
+pub(super) fn own_source(target: SocketAddr) -> Option<IpAddr> {
+    let source = route_source(target)?;
+    if source != target.ip() || source.is_loopback() {
+        return Some(source);
+    }
+
+    let interfaces = list().unwrap_or_default();
+    Some(primary_address(&interfaces, source).unwrap_or(source))
+}
+
+/// The address to which `ip` was added, if it looks like a floating one.
+///
+/// A floating address has no network of its own. It belongs to the network that contains it, or else to its
+/// interface, whose only address it may be. The address of a tunnel lies in another network only by chance.
+/// Linux itself routes a second IPv4 address of one network from the first. Nothing distinguishes two such
+/// IPv6 addresses.
+fn primary_address(interfaces: &[Interface], ip: IpAddr) -> Option<IpAddr> {
+    let held = interfaces
+        .iter()
+        .find(|held| held.ip == ip && !held.has_network())?;
+
+    let is_usable = |other: &&Interface| {
+        other.ip.is_ipv4() == ip.is_ipv4()
+            && !other.ip.is_loopback()
+            && scope_rank(other.ip).is_some()
+    };
+    let is_related = |other: &&Interface| {
+        other.device() == held.device() || (other.is_neighbour(ip) && !held.is_tunnel)
+    };
+    let candidates = interfaces.iter().filter(is_usable).filter(is_related);
+    let primary = candidates.min_by_key(|other| (!other.is_neighbour(ip), !other.has_network()))?;
+    Some(primary.ip)
+}
+
 /// The wildcard address of the same family as `ip`.
 pub(in crate::node) fn wildcard_like(ip: IpAddr) -> IpAddr {
     match ip {
@@ -57,9 +121,10 @@ pub(in crate::node) fn wildcard_like(ip: IpAddr) -> IpAddr {
 
 /// The address that other hosts are most likely to reach. Ties go to the first one listed.
 pub(super) fn best<'a>(interfaces: impl IntoIterator<Item = &'a Interface>) -> Option<IpAddr> {
-    let ranked = interfaces
-        .into_iter()
-        .filter_map(|Interface { name, ip, is_up }| {
+    let ranked = interfaces.into_iter().filter_map(
+        |Interface {
+             name, ip, is_up, ..
+         }| {
             let is_bridge = LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
             let rank = (
                 ip.is_loopback(),
@@ -69,7 +134,8 @@ pub(super) fn best<'a>(interfaces: impl IntoIterator<Item = &'a Interface>) -> O
                 scope_rank(*ip)?,
             );
             Some((rank, *ip))
-        });
+        },
+    );
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, ip)| ip)
 }
 
@@ -92,6 +158,55 @@ fn scope_rank(ip: IpAddr) -> Option<u8> {
 mod tests {
     use super::*;
 
+    /// Parses `NAME IP/BITS`.
+    fn interface(text: &str) -> Interface {
+        let (name, address) = text.split_once(' ').unwrap();
+        let network: Network = address.parse().unwrap();
+        Interface {
+            name: name.into(),
+            ip: network.ip,
+            is_up: true,
+            network,
+            is_tunnel: name.starts_with("wg"),
+        }
+    }
+
+    #[test]
+    fn only_an_added_address_without_a_network_is_replaced() {
+        // The last address of each host is the one in its join list.
+        for (host, expected) in [
+            ("eth0 10.0.0.1/24, eth0 10.0.0.9/32", "10.0.0.1"),
+            ("eth0 10.0.0.1/24, eth0:1 192.0.2.9/32", "10.0.0.1"),
+            ("eth0 10.0.0.1/32, eth0 192.0.2.9/32", "10.0.0.1"),
+            (
+                "eth0 10.0.0.1/24, eth0 10.0.1.1/24, eth0 10.0.1.9/32",
+                "10.0.1.1",
+            ),
+            (
+                "eth0 10.0.0.1/24, eth1 10.0.1.1/24, vrrp.1 10.0.1.9/32",
+                "10.0.1.1",
+            ),
+            (
+                "eth0 10.0.0.1/24, eth0 fe80::1/64, eth0 fd00::1/64, eth0 fd01::9/128",
+                "fd00::1",
+            ),
+            ("eth0 10.0.0.1/24, eth1 10.0.1.1/24", "10.0.1.1"),
+            ("eth0 10.0.0.1/24, eth0 10.0.1.1/24", "10.0.1.1"),
+            ("eth0 10.0.0.1/24, eth1 10.0.1.1/32", "10.0.1.1"),
+            ("eth0 10.0.0.1/8, wg0 10.0.1.1/32", "10.0.1.1"),
+            (
+                "eth0 10.0.0.1/31, lo 127.0.0.1/8, lo 10.0.1.1/32",
+                "10.0.1.1",
+            ),
+        ] {
+            let interfaces = Vec::from_iter(host.split(", ").map(interface));
+            let listed = interfaces.last().unwrap().ip;
+
+            let chosen = primary_address(&interfaces, listed).unwrap_or(listed);
+            assert_eq!(chosen.to_string(), expected, "{host}");
+        }
+    }
+
     #[test]
     fn addresses_are_ranked_by_how_likely_peers_reach_them() {
         let worst_first = [
@@ -108,9 +223,8 @@ mod tests {
             ("eth0", "192.168.1.5", true),
         ]
         .map(|(name, ip, is_up)| Interface {
-            name: name.into(),
-            ip: ip.parse().expect("valid"),
             is_up,
+            ..interface(&format!("{name} {ip}/24"))
         });
         assert_eq!(best(&worst_first[..2]), None);
         for last in 2..worst_first.len() {

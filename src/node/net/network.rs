@@ -8,7 +8,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Network {
     pub(super) ip: IpAddr,
-    prefix: u32,
+    pub(super) prefix: u32,
 }
 
 impl Network {
@@ -29,7 +29,6 @@ impl Network {
     }
 
     /// Its address, if the prefix leaves room for no other.
-    #[cfg(feature = "daemon")]
     pub(crate) fn only_address(&self) -> Option<IpAddr> {
         let bits = if self.ip.is_ipv4() { 32 } else { 128 };
         (self.prefix == bits).then_some(self.ip)
