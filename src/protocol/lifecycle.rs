@@ -7,7 +7,8 @@
 //! fact running takes a new [`generation`].
 //! Nodes that start together admit each other ([`founding`]).
 //! A node that has lost all members tries to [`rejoin`] through cached addresses. Its [`search`]
-//! and its contact with members decide its [`cluster_view`].
+//! and its contact with members decide its [`cluster_view`]. It follows the [`renames`] of its saved peers, and
+//! announces its return to those that [`left_together`] with it.
 //!
 //! Only this subsystem changes the node's [`Life`](super::Life) and generation.
 
@@ -24,9 +25,11 @@ mod join;
 mod join_list;
 mod last_view;
 mod leave;
+mod left_together;
 mod peer_cache;
 mod refused_clock;
 mod rejoin;
+mod renames;
 mod saved_peers;
 mod scale_down;
 mod search;
@@ -39,7 +42,7 @@ use super::outbox::{ExchangeId, StreamId};
 use super::saved::LastView;
 use super::startup::JoinEntry;
 use super::stats::Rejection;
-use crate::member::NameHash;
+use crate::member::{NameHash, NodeId};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{Join, RefusalCode};
@@ -49,6 +52,7 @@ use forget::Stage;
 use generation::{Presence, Raises};
 use handover::Handover;
 use leave::Leaving;
+use left_together::LeftTogether;
 use peer_cache::PeerCache;
 use refused_clock::RefusedClock;
 use saved_peers::SavedPeers;
@@ -66,8 +70,8 @@ pub use rejoin::active_peers;
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    admission::ADMISSIONS_MAX, forget::REMOVALS_MAX, peer_cache::ADDRESSES_MAX,
-    seeds::JOIN_ADDRESSES_MAX,
+    admission::ADMISSIONS_MAX, forget::REMOVALS_MAX, left_together::LEFT_TOGETHER_MAX,
+    peer_cache::ADDRESSES_MAX, seeds::JOIN_ADDRESSES_MAX,
 };
 
 /// Joins, admits, leaves and forgets.
@@ -95,6 +99,9 @@ pub struct Lifecycle {
     /// The latest contacts from a cluster while this node was alone or joining.
     contact_series: Option<ContactSeries>,
     saved_peers: SavedPeers,
+    left_together: LeftTogether,
+    /// The node ids that several members held at the end of the last run.
+    shared_ids: SortedSet<NodeId>,
     expects_scale_downs: bool,
     /// The open joins whose table was announced as partial.
     partial_replies: SortedSet<ExchangeId>,
@@ -147,6 +154,8 @@ impl Lifecycle {
             search: None,
             contact_series: None,
             saved_peers: SavedPeers::default(),
+            left_together: LeftTogether::default(),
+            shared_ids: SortedSet::new(),
             expects_scale_downs: false,
             partial_replies: SortedSet::new(),
             ask_at: Instant::ORIGIN,

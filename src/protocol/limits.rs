@@ -8,6 +8,7 @@
 //! |---|---|---|---|
 //! | members, including dead ones | 100,000 | not added | `members` |
 //! | cached peer addresses | 256 | the least recently seen is dropped | `remembered` |
+//! | saved peers that left with this node | 256 | the first to leave is dropped | |
 //! | join addresses | 256 | a failing one is dropped, else refused | `join` |
 //! | waiting joins, per cause of the wait | 64 | refused as unavailable | `admission` |
 //! | concurrent relayed pings | 128 | request dropped | `relays` |
@@ -67,6 +68,10 @@ mod tests {
     const LIMITS: &[(&str, u64)] = &[
         ("members, including dead ones", MEMBERS_MAX as u64),
         ("cached peer addresses", lifecycle::ADDRESSES_MAX as u64),
+        (
+            "saved peers that left with this node",
+            lifecycle::LEFT_TOGETHER_MAX as u64,
+        ),
         ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
         (
             "waiting joins, per cause of the wait",

@@ -98,6 +98,10 @@ pub struct LastView {
     pub peers: Peers,
     /// The members that had left, or may have been [scaled down](super::Command::ExpectScaleDowns).
     pub left: Vec<NodeName>,
+    /// The members that left at the same time as the node. They are contacted but never awaited or listed.
+    pub left_together: Vec<Remembered>,
+    /// The former names of saved members whose node id was active under another name.
+    pub renamed: Vec<NodeName>,
     /// The members that were forgotten during what may have been a partition. They are contacted but
     /// never listed.
     pub forgotten: Vec<Remembered>,

@@ -1,6 +1,8 @@
 //! The message types since wire version 2. They have their own enum because
 //! [`Message`](super::Message) is public and exhaustive.
 
+use std::net::SocketAddr;
+
 use super::coordinate::CoordinateExchange;
 use super::event::{EventAcks, EventAges, EventSamples, Events};
 use super::packing::PART_BYTES_MAX;
@@ -8,6 +10,7 @@ use super::query::{QueryRequest, QueryStatus};
 use super::{
     Carrier, Checkpoint, ClusterTag, DecodeError, List, Target, codec, put_head, split_frame,
 };
+use crate::member::NodeId;
 
 const QUERY_REQUEST: u8 = 56;
 const QUERY_STATUS: u8 = 57;
@@ -18,6 +21,7 @@ const SAMPLED_ACKS: u8 = 61;
 const METADATA_PART: u8 = 62;
 const CHECKPOINT: u8 = 54;
 const CHECKPOINT_REACHED: u8 = 55;
+const RETURNED: u8 = 53;
 
 /// A message that a version 1 peer would drop.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,6 +40,8 @@ pub enum MessageV2 {
     Checkpoint(Checkpoint),
     /// The reply of this process, which has reached the checkpoint. Others do not reply.
     CheckpointReached(Target),
+    /// The id and address of a node that has started again, for the peers that left together with it.
+    Returned((NodeId, SocketAddr)),
 }
 
 impl MessageV2 {
@@ -51,6 +57,7 @@ impl MessageV2 {
             Self::MetadataPart(body) => frame(cluster, METADATA_PART, body),
             Self::Checkpoint(body) => frame(cluster, CHECKPOINT, body),
             Self::CheckpointReached(body) => frame(cluster, CHECKPOINT_REACHED, body),
+            Self::Returned(body) => frame(cluster, RETURNED, body),
         }
     }
 
@@ -70,6 +77,7 @@ impl MessageV2 {
             (METADATA_PART, body) => codec::decode(body, carrier).map(Self::MetadataPart),
             (CHECKPOINT, body) => codec::decode(body, carrier).map(Self::Checkpoint),
             (CHECKPOINT_REACHED, body) => codec::decode(body, carrier).map(Self::CheckpointReached),
+            (RETURNED, body) => codec::decode(body, carrier).map(Self::Returned),
             _ => Err(DecodeError::UnknownType),
         }
     }

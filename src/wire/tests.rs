@@ -564,6 +564,12 @@ fn frames_of_keyed_state() -> [(&'static str, Vec<u8>); 3] {
     .map(|(name, message)| (name, message.encode(cluster())))
 }
 
+fn frame_of_a_return() -> (&'static str, Vec<u8>) {
+    let node_id = record().record.standing.node_id;
+    let message = MessageV2::Returned((node_id, ([10, 0, 0, 1], 7480).into()));
+    ("returned", message.encode(cluster()))
+}
+
 /// The fuzzer reads its seeds from `golden.txt`, which must match these messages.
 #[test]
 fn the_golden_file_is_up_to_date() {
@@ -573,7 +579,8 @@ fn the_golden_file_is_up_to_date() {
     };
     let later = frames_of_version_3()
         .into_iter()
-        .chain(frames_of_keyed_state());
+        .chain(frames_of_keyed_state())
+        .chain([frame_of_a_return()]);
     let later = later.map(|(name, frame)| format!("{name} {}\n", hex(&frame)));
     let expected: String = messages().iter().map(line).chain(later).collect();
     let file = include_str!("golden.txt");

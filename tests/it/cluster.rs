@@ -28,6 +28,7 @@ mod reload;
 mod restart;
 mod retention;
 mod returning;
+mod saved_peers;
 mod seeds;
 mod separation;
 mod serf_handlers;

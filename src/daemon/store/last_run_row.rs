@@ -1,7 +1,7 @@
 //! The node's place in its cluster at the end of the last run.
 //!
-//! The tables are created on first use. Releases before 0.5.0 ignore both. That release ignores
-//! `last_run_limit`, which a trigger empties when it replaces the run.
+//! The tables are created on first use. Releases before 0.5.0 ignore all of them. That release ignores
+//! `last_run_limit`, and those before 0.9.0 `last_run_peer`. Triggers empty both when the run is replaced.
 
 use std::time::Duration;
 
@@ -34,6 +34,12 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
          ) strict;
          create trigger if not exists last_run_replaced after insert on last_run
              begin delete from last_run_limit; end;
+         create table if not exists last_run_peer (
+             kind text not null,
+             peer text not null
+         ) strict;
+         create trigger if not exists last_run_peers_replaced after insert on last_run
+             begin delete from last_run_peer; end;
          delete from last_run",
     )?;
 
@@ -64,8 +70,41 @@ pub(super) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
         write_limits(transaction, "ephemeral", &view.ephemeral)?;
         write_limits(transaction, "restarting", &view.restarting)?;
         write_limits(transaction, "maintenance", &view.in_maintenance)?;
+
+        let left_together = view.left_together.iter().map(format_peer);
+        write_peers(transaction, "left-together", left_together)?;
+        let renamed = view.renamed.iter().map(NodeName::to_string);
+        write_peers(transaction, "renamed", renamed)?;
     }
     Ok(())
+}
+
+fn write_peers(
+    transaction: &Transaction,
+    kind: &str,
+    peers: impl Iterator<Item = String>,
+) -> rusqlite::Result<()> {
+    let mut insert = transaction.prepare_cached("insert into last_run_peer values (?1, ?2)")?;
+    for peer in peers {
+        insert.execute([kind, &peer])?;
+    }
+    Ok(())
+}
+
+/// Invalid rows are skipped.
+fn read_peers<T>(
+    connection: &Connection,
+    kind: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> rusqlite::Result<Vec<T>> {
+    if !has_table(connection, "last_run_peer")? {
+        return Ok(Vec::new());
+    }
+
+    let mut query =
+        connection.prepare("select peer from last_run_peer where kind = ?1 order by rowid")?;
+    let rows = query.query_map([kind], |row| Ok(parse(&row.get::<_, String>(0)?)))?;
+    rows.filter_map(Result::transpose).collect()
 }
 
 fn write_limits(
@@ -121,6 +160,8 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let ephemeral = read_limits(connection, "ephemeral")?;
     let restarting = read_limits(connection, "restarting")?;
     let in_maintenance = read_limits(connection, "maintenance")?;
+    let left_together = read_peers(connection, "left-together", parse_peer)?;
+    let renamed = read_peers(connection, "renamed", |name| name.parse().ok())?;
 
     Ok(LastRun {
         view: peers.map(|&(peers, _)| LastView {
@@ -128,6 +169,8 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
             ephemeral,
             restarting,
             in_maintenance,
+            left_together,
+            renamed,
             forgotten: forgotten.lines().filter_map(parse_peer).collect(),
             left: left.lines().filter_map(|line| line.parse().ok()).collect(),
         }),
@@ -169,6 +212,8 @@ mod tests {
         let view = LastView {
             peers: Peers::Departed,
             left: vec!["n1".parse().unwrap(), "n2".parse().unwrap()],
+            left_together: vec![parse_peer("n2 10.0.0.2:7480 4 5 0").unwrap()],
+            renamed: vec!["n7".parse().unwrap()],
             forgotten: vec![parse_peer("n3 [::1]:7480 1 2 3").unwrap()],
             ephemeral: vec![("n4".parse().unwrap(), Duration::from_secs(10))],
             restarting: vec![("n5".parse().unwrap(), Duration::from_millis(1500))],

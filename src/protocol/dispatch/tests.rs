@@ -1,5 +1,7 @@
 //! Behaviour that spans subsystems, on a few nodes joined by a lossless network.
 
+mod saved_peers;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;

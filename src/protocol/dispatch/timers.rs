@@ -134,6 +134,7 @@ impl Subsystems {
         prober.report_load(cx);
         cx.report_zone_traffic();
         lifecycle.probe_cached_peers(cx, prober);
+        lifecycle.announce_return(cx);
 
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(forgotten);

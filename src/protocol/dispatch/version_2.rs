@@ -19,6 +19,9 @@ impl Subsystems {
             }
             Some(MessageV2::QueryStatus(status)) => self.queries.origin.on_status(cx, status),
             Some(MessageV2::Coordinate(message)) => self.locator.on_exchange(cx, from, &message),
+            Some(MessageV2::Returned((node_id, address))) => {
+                self.lifecycle.on_peer_returned(cx, node_id, address);
+            }
             Some(MessageV2::AgedEvents((ages, events))) => {
                 cx.count_message(
                     Direction::Received,

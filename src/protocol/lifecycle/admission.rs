@@ -184,7 +184,7 @@ impl Lifecycle {
     pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
         self.join_budget.take(cx.now, 1);
         self.refused_clock.seed_since.get_or_insert(cx.now);
-        self.expire_ephemeral_peers(cx);
+        self.review_saved_peers(cx);
         // Serving a join makes this node a member, unless the cluster rejects its generation as
         // being in the future.
         if !self.refused_clock.at_latest_join {

@@ -144,7 +144,7 @@ impl Lifecycle {
     }
 
     /// Tries to join through `address` once. At most one such attempt starts per half period.
-    fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
+    pub(super) fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
         // A join that was queued during a download would fetch the same table again.
         if cx.now >= self.ask_at.max(self.conflict.return_at)
             && !cx.is_downloading()

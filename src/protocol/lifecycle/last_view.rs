@@ -1,6 +1,7 @@
 //! Membership state saved across restarts: whether peers were running, and which left or were forgotten.
 
 use super::Lifecycle;
+use super::left_together::LeftTogether;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::Context;
 use crate::protocol::saved::{LastView, Peers};
@@ -14,12 +15,18 @@ impl Lifecycle {
         for member in &view.forgotten {
             self.peer_cache.remember_forgotten(member.clone(), cx.now);
         }
+        self.left_together = LeftTogether::restored(cx, &view.left_together);
         self.last_view = Some(view.clone());
     }
 
     /// The view to save for the next run.
     pub fn last_view(&self, cx: &Context) -> Option<LastView> {
-        Some(self.with_time_limits(cx, self.known_cluster(cx)?))
+        let view = self.with_time_limits(cx, self.known_cluster(cx)?);
+        Some(LastView {
+            renamed: self.peer_cache.renamed(),
+            left_together: self.left_together_to_save(cx),
+            ..view
+        })
     }
 
     /// A run that has not found its cluster passes on what it got.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::member::{NameHash, Remembered};
+use crate::member::{NameHash, NodeName, Remembered};
 use crate::time::Instant;
 
 /// The maximum number of peers kept only for their address. The most recently seen stay.
@@ -26,6 +26,8 @@ struct Held {
     due: Instant,
     /// Whether the member was forgotten without a tombstone in this run.
     was_forgotten: bool,
+    /// Whether its node id has been active under another name.
+    was_renamed: bool,
 }
 
 /// The cached peers by name hash.
@@ -46,6 +48,7 @@ impl PeerCache {
             silent_since: now,
             due: now,
             was_forgotten: false,
+            was_renamed: false,
             member,
         };
         self.held.insert(held.member.name.hash(), held);
@@ -64,6 +67,24 @@ impl PeerCache {
             self.revision += u64::from(std::mem::take(&mut held.member.stored));
             held.was_forgotten = true;
         }
+    }
+
+    /// Stops showing `member`. Unlike a forgotten one, it may return with any process.
+    pub fn note_renamed(&mut self, member: NameHash) {
+        if let Some(held) = self.held.get_mut(&member) {
+            self.revision += u64::from(std::mem::take(&mut held.member.stored));
+            held.was_renamed = true;
+        }
+    }
+
+    pub fn was_renamed(&self, member: NameHash) -> bool {
+        self.held.get(&member).is_some_and(|held| held.was_renamed)
+    }
+
+    /// The former names of the renamed peers.
+    pub fn renamed(&self) -> Vec<NodeName> {
+        let renamed = self.held.values().filter(|held| held.was_renamed);
+        renamed.map(|held| held.member.name.clone()).collect()
     }
 
     pub fn was_forgotten(&self, member: NameHash) -> bool {

@@ -57,9 +57,13 @@ impl Lifecycle {
                 self.peer_cache.remember(member, cx.now);
             }
         }
+        self.restore_renames();
         self.prune_cache(cx);
-        let peers = Vec::from_iter(self.remembered(cx, cx.now));
+
+        let mut peers = Vec::from_iter(self.remembered(cx, cx.now));
+        peers.retain(|peer| !self.peer_cache.was_renamed(peer.name.hash()));
         self.expect_peers(cx, &peers);
+        self.note_shared_ids(cx, &peers);
         self.time_saved_peers(cx, &peers);
         if !self.peer_cache.is_empty() {
             cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
@@ -125,7 +129,7 @@ impl Lifecycle {
 
     /// Updates the cache and probes some of its addresses. Runs once per period.
     pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober) {
-        self.expire_ephemeral_peers(cx);
+        self.review_saved_peers(cx);
         self.expire_saved_windows(cx);
         self.cache_expiring_members(cx);
         self.prune_cache(cx);
@@ -256,7 +260,12 @@ pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
 }
 
 /// The cache entry for a listed member.
-fn peer(cx: &Context, member: NameHash, silence: Duration, stored: bool) -> Option<Remembered> {
+pub(super) fn peer(
+    cx: &Context,
+    member: NameHash,
+    silence: Duration,
+    stored: bool,
+) -> Option<Remembered> {
     let record = &cx.table.get(member)?.record;
     Some(Remembered {
         name: record.name.clone(),

@@ -95,7 +95,9 @@ impl Lifecycle {
     /// Tells a joiner which restarts this node awaits.
     pub fn awaited_restarts(&self, cx: &Context) -> Option<Extension> {
         let peers = self.saved_peers.restarting.iter().copied();
-        let mut missing = peers.filter(|&it| is_missing(cx, it)).peekable();
+        let mut missing = peers
+            .filter(|&member| is_missing(cx, member) && !self.peer_cache.was_renamed(member))
+            .peekable();
         missing.peek()?;
         Some(Extension::awaited(
             missing,
@@ -122,7 +124,11 @@ impl Lifecycle {
             return;
         }
         let is_in_time = cx.now < self.saved_peers.grace_ends_at;
-        let is_awaited = |it| is_in_time && (is_missing(cx, it) || cx.lacks_metadata(it));
+        let is_awaited = |member| {
+            is_in_time
+                && !self.peer_cache.was_renamed(member)
+                && (is_missing(cx, member) || cx.lacks_metadata(member))
+        };
         while self
             .saved_peers
             .restarting
@@ -134,8 +140,14 @@ impl Lifecycle {
         }
     }
 
+    /// Stops waiting for the peers that will not return under their saved names.
+    pub(super) fn review_saved_peers(&mut self, cx: &mut Context) {
+        self.follow_renames(cx);
+        self.expire_ephemeral_peers(cx);
+    }
+
     /// Drops the ephemeral peers that have been missing for their retention, if another member is alive.
-    pub(super) fn expire_ephemeral_peers(&mut self, cx: &mut Context) {
+    fn expire_ephemeral_peers(&mut self, cx: &mut Context) {
         let is_alive = |&it: &NameHash| {
             cx.table
                 .get(it)

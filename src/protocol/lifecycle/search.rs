@@ -85,6 +85,14 @@ impl Search {
         self.now >= self.overdue_at
     }
 
+    /// Looks for `successor` wherever the search has looked for `former`.
+    pub(super) fn replace_peer(&mut self, former: NameHash, successor: NameHash) {
+        if self.expected.remove(&former) {
+            self.expected.insert(successor);
+        }
+        self.former.insert(successor);
+    }
+
     fn has_met_peer(&self, cx: &Context) -> bool {
         cx.table.active().iter().any(|it| self.former.contains(it))
     }
@@ -281,7 +289,7 @@ impl Lifecycle {
         if self.has_table && self.search.is_none() {
             return;
         }
-        self.expire_ephemeral_peers(cx);
+        self.review_saved_peers(cx);
         let is_outsider = self.is_outsider(cx);
         let search = self.search.get_or_insert_default();
         search.now = cx.now;

@@ -1,0 +1,139 @@
+//! Brings together nodes that left at the same time, and start again without their seed.
+//!
+//! Each of them has seen the others leave, so none has saved another as a member. A peer that left may also have
+//! moved to another cluster, with its name, node id and address. A ping would make such a host join the sender,
+//! and its reply would look like a return. Both sides therefore contribute evidence. A node only announces its
+//! own return, with a message that gets no reply. The receiver joins it only if it has saved that node id too. A
+//! host that has moved ignores its saved state and a new host has none, so neither announces nor joins.
+//!
+//! These peers are never awaited or listed. They only stand in for the seeds, so a node drops them once a seed
+//! has admitted it, and otherwise after the dead retention.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Lifecycle;
+use super::rejoin::peer;
+use crate::member::{NodeId, Remembered, Status};
+use crate::protocol::context::{Context, Life};
+use crate::situation;
+use crate::time::{Instant, doubled};
+use crate::wire::MessageV2;
+
+/// The maximum number of saved peers. Those that left last stay.
+pub const LEFT_TOGETHER_MAX: usize = 256;
+/// A peer that left longer before this node cannot have seen this node leave.
+const LEFT_WITHIN: Duration = Duration::from_secs(30);
+const ANNOUNCEMENTS_PER_PERIOD: usize = 16;
+/// The longest pause between two passes over the peers. One that starts later announces itself.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The peers that left together with an earlier run, and have not returned.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LeftTogether {
+    pub(super) peers: Vec<Remembered>,
+    /// The index of the next peer in the current pass.
+    next: usize,
+    passes: u32,
+    due: Instant,
+}
+
+impl LeftTogether {
+    /// Leaves the first period to the seeds, because their table is more likely to be whole.
+    pub(super) fn restored(cx: &Context, peers: &[Remembered]) -> Self {
+        LeftTogether {
+            peers: peers.iter().take(LEFT_TOGETHER_MAX).cloned().collect(),
+            due: cx.now + cx.config.probe_period,
+            ..LeftTogether::default()
+        }
+    }
+
+    fn announce(&mut self, cx: &mut Context) {
+        let Some(address) = cx.address_of(cx.local.hash) else {
+            return;
+        };
+
+        let frame = MessageV2::Returned((cx.local.node_id, address)).encode(cx.cluster);
+        let remaining = self.peers.iter().skip(self.next);
+        for peer in remaining.take(ANNOUNCEMENTS_PER_PERIOD) {
+            cx.send_frame(peer.address, frame.clone());
+        }
+
+        self.next += ANNOUNCEMENTS_PER_PERIOD;
+        if self.next >= self.peers.len() {
+            self.next = 0;
+            self.due = cx.now + doubled(cx.config.probe_period, self.passes, PAUSE_MAX);
+            self.passes = self.passes.saturating_add(1);
+        }
+    }
+}
+
+impl Lifecycle {
+    /// The peers that are leaving with this node, and those of earlier runs that are still missing.
+    pub(super) fn left_together_to_save(&self, cx: &Context) -> Vec<Remembered> {
+        let mut peers = leaving_with(cx);
+
+        let earlier = self.left_together.peers.iter();
+        let unknown = earlier.filter(|peer| peers.iter().all(|new| new.name != peer.name));
+        peers.extend(Vec::from_iter(unknown.cloned()));
+
+        peers.truncate(LEFT_TOGETHER_MAX);
+        peers
+    }
+
+    /// Announces this node's return while its seeds are silent. Runs once per period.
+    pub fn announce_return(&mut self, cx: &mut Context) {
+        let peers = &mut self.left_together.peers;
+        let has_expired = cx.now.since(self.started_at) >= cx.table.retention();
+        if has_expired || self.seeds.joined().next().is_some() {
+            peers.clear();
+        }
+        peers.retain(|peer| {
+            let entry = cx.table.get(peer.name.hash());
+            entry.is_none_or(|entry| {
+                !entry.is_forgotten() && !entry.record.standing.status.is_active()
+            })
+        });
+
+        let lacks_seed = !self.has_table || self.seeds.is_trying_any();
+        let may_announce = matches!(cx.life, Life::Joining | Life::Ready);
+        if !peers.is_empty() && lacks_seed && may_announce && cx.now >= self.left_together.due {
+            self.left_together.announce(cx);
+        }
+    }
+
+    /// Joins through `address`, if the node that has returned there left together with this one.
+    pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
+        let mut peers = self.left_together.peers.iter();
+        let is_saved = peers.any(|peer| peer.node_id == node_id);
+        // After a change of address, a node may receive its own announcement.
+        let is_other = cx.address_of(cx.local.hash) != Some(address);
+
+        if is_saved && is_other && cx.active_at(address).is_none() {
+            situation::note("peers-that-left-together-meet");
+            self.ask_member(cx, address);
+        }
+    }
+}
+
+/// The members whose leave overlaps that of this node, the latest first.
+fn leaving_with(cx: &Context) -> Vec<Remembered> {
+    let own = cx.table.get(cx.local.hash);
+    let Some(own) = own.filter(|own| own.record.standing.status == Status::Left) else {
+        return Vec::new();
+    };
+
+    let mut members = Vec::from_iter(cx.table.iter().filter(|&(member, entry)| {
+        member != cx.local.hash
+            && entry.is_shown()
+            && entry.shown_status() == Status::Left
+            && own.since.since(entry.since) <= LEFT_WITHIN
+    }));
+    members.sort_by_key(|(_, entry)| cx.now.since(entry.since));
+
+    members
+        .into_iter()
+        .filter_map(|(member, _)| peer(cx, member, Duration::ZERO, false))
+        .take(LEFT_TOGETHER_MAX)
+        .collect()
+}
