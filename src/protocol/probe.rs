@@ -208,14 +208,21 @@ impl Prober {
         self.skew.forget();
     }
 
+    /// Records that a deadline was handled `lateness` after it was due.
+    pub fn note_lateness(&mut self, cx: &Context, lateness: Duration) {
+        self.skew.note_lateness(cx.now, lateness);
+    }
+
     /// Samples the wall clock piggybacked on a ping and reports a change of skew.
     pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
         let member = ping.sender.member;
         let clocks = incoming.zip(cx.wall.seconds(cx.now));
 
-        // A ping that was queued during a local stall shows an old time.
-        let is_fresh = cx.now.since(cx.next_deadline()) < cx.config.probe_period;
+        // A ping that was queued during a local stall shows an old time. It may be read before or after
+        // the timers that the stall has delayed.
+        let are_timers_late = cx.now.since(cx.next_deadline()) >= cx.config.probe_period;
+        let is_fresh = !are_timers_late && !self.skew.has_backlog(cx.now);
         let Some((theirs, own)) = clocks.filter(|_| is_fresh && cx.table.is_active(member)) else {
             return;
         };

@@ -425,6 +425,52 @@ fn a_node_with_a_slow_clock_learns_of_members_that_start_much_later() {
     assert_eq!((held.generation, held.status), (generation, Status::Alive));
 }
 
+#[test]
+fn pings_that_waited_through_a_pause_show_no_skew_but_a_wrong_clock_still_does() {
+    const PAUSED: usize = 1;
+    let mut cluster = Cluster::joined(3);
+    let set_clock = |cluster: &mut Cluster, index, ahead| {
+        let since_epoch = Duration::from_secs(RELEASE_UNIX_SECONDS + ahead);
+        cluster.feed(index, Input::WallClock { since_epoch });
+    };
+    (0..3).for_each(|index| set_clock(&mut cluster, index, 0));
+    let warnings = |cluster: &Cluster| {
+        cluster.count(|event| matches!(event, Event::ClockSkew { wrong: true, .. }))
+    };
+
+    // The others keep running for a moment, and their datagrams stay in the socket.
+    let mut queued = Vec::new();
+    let resumes = cluster.now + Duration::from_secs(15);
+    for _ in 0..60 {
+        cluster.now = cluster.now + Duration::from_millis(50);
+        cluster.feed(0, Input::Deadline);
+        cluster.feed(2, Input::Deadline);
+        while let Some((sender, transmit)) = cluster.in_flight.pop_front() {
+            match transmit {
+                Transmit::Datagram { to, .. } | Transmit::Open { to, .. }
+                    if to == address(PAUSED) =>
+                {
+                    queued.push((sender, transmit));
+                }
+                _ => cluster.deliver(sender, transmit),
+            }
+        }
+    }
+
+    cluster.now = resumes;
+    cluster.feed(PAUSED, Input::Deadline);
+    for (sender, transmit) in queued {
+        cluster.deliver(sender, transmit);
+    }
+    assert_eq!(warnings(&cluster), 0);
+
+    cluster.run(20);
+    assert_eq!(warnings(&cluster), 0);
+    set_clock(&mut cluster, PAUSED, 300);
+    cluster.run(20);
+    assert_eq!(warnings(&cluster), 1);
+}
+
 /// A cluster, and an undelivered push in which node 1 patches its large metadata.
 fn pending_patch(size: usize) -> (Cluster, wire::News) {
     let mut cluster = Cluster::joined(size);

@@ -22,6 +22,7 @@ impl Subsystems {
         if punctuality == Punctuality::Late {
             self.membership.record_lateness(cx, lateness);
         }
+        self.prober.note_lateness(cx, lateness);
         cx.emit(Event::Late(lateness));
 
         for _ in 0..TIMERS_PER_DEADLINE_MAX {

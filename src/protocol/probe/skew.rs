@@ -14,6 +14,10 @@ const WRONG_FROM: i32 = 10;
 const RIGHT_BELOW: i32 = 5;
 /// The number of samples required, if the cluster has that many other members.
 const CLOCKS_MIN: usize = 3;
+/// A shorter stall cannot age a sample enough to raise the warning, or to keep it raised.
+const STALL_MIN: Duration = Duration::from_secs(2);
+/// The time that a node needs after a stall to read the pings in its sockets and its accept queue.
+const BACKLOG_TIME: Duration = Duration::from_secs(2);
 
 /// The offset of the local clock from the other members' clocks.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +27,8 @@ pub struct Skew {
     /// The resulting skew, cached because samples rarely change it.
     seconds: i32,
     wrong: bool,
+    /// Until then, pings may have been queued during a stall.
+    backlog_until: Instant,
 }
 
 /// A sample of a member's clock.
@@ -35,6 +41,19 @@ struct Clock {
 }
 
 impl Skew {
+    /// Records that a deadline was handled `lateness` after it was due.
+    pub fn note_lateness(&mut self, now: Instant, lateness: Duration) {
+        if lateness >= STALL_MIN {
+            self.backlog_until = now + BACKLOG_TIME;
+        }
+    }
+
+    /// Whether a ping that is read `now` may have waited through a stall that has ended.
+    #[must_use]
+    pub fn has_backlog(&self, now: Instant) -> bool {
+        now < self.backlog_until
+    }
+
     /// Records a sample from the low 16 bits of both clocks' seconds. Returns how far `theirs` is
     /// ahead.
     pub fn sample(&mut self, now: Instant, member: NameHash, theirs: u16, own: u16) -> i32 {
