@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 pub(super) use self::reread::Affinity;
 use self::reread::Source;
 use super::auth::{Auth, HEADING};
-use super::local::{LocalAgent, Warn};
+use super::local::{LocalAgent, Warn, default_config, is_denied};
 use super::output::print_stderr;
 use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
@@ -76,6 +76,8 @@ struct Endpoint {
     token: Option<Secret>,
     /// Whether the running agent has named this address.
     is_confirmed: bool,
+    /// The remedy for missing credentials, if this user may not read the local agent's.
+    sudo_hint: Option<String>,
 }
 
 /// The retry policy for reads that a busy agent refuses, beyond [`BUSY_RETRIES`].
@@ -158,7 +160,7 @@ pub(super) struct Answer {
     pub(super) body: Value,
     /// The `ETag` header, for use in `If-Match`.
     pub(super) etag: Option<String>,
-    /// A likely explanation, in case the response is not from an agent.
+    /// A likely explanation, in case the response is not from an agent or asks for credentials.
     pub(super) hint: Option<String>,
 }
 
@@ -195,12 +197,27 @@ impl Target {
         let login = local.as_ref().map(|local| &local.login);
         // The token of an agent with TLS is never sent without it.
         let login = login.filter(|it| !it.has_tls() || base.starts_with(HTTPS));
-        let tls = match base.starts_with(HTTPS) {
-            true => Some(self.auth.tls(login)?),
-            false => None,
+
+        let denied_file = match &local {
+            Some(local) => local.denied_file.clone(),
+            None if self.has_address() => None,
+            None => Some(default_config()).filter(|path| is_denied(path)),
         };
+        let sudo_hint = denied_file.map(|path| {
+            format!(
+                "this user may not read {}, so run the command with sudo",
+                path.display()
+            )
+        });
+
+        let tls = base.starts_with(HTTPS).then(|| self.auth.tls(login));
+        let tls = tls.transpose().map_err(|failure| match &sudo_hint {
+            Some(hint) => Failure::new(failure.code, format!("{hint} ({})", failure.message)),
+            None => failure,
+        })?;
         Ok(Endpoint {
             is_confirmed: local.as_ref().is_some_and(|local| local.is_running),
+            sudo_hint,
             ..Endpoint::new(base, tls, self.auth.token(login)?)
         })
     }
@@ -220,13 +237,15 @@ impl Target {
             let port = url.and_then(|it: http::Uri| it.port_u16());
             return LocalAgent::read(&self.config, port, warn).map(Some);
         }
-        let has_address = self.http.is_some()
-            || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty());
-        Ok(if has_address {
+        Ok(if self.has_address() {
             None
         } else {
             LocalAgent::find(warn)
         })
+    }
+
+    fn has_address(&self) -> bool {
+        self.http.is_some() || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty())
     }
 
     fn url(&self) -> Result<AgentUrl, Failure> {
@@ -442,11 +461,21 @@ impl Client {
             .limit(RESPONSE_BYTES_MAX)
             .read_to_vec();
         let bytes = body.map_err(|error| self.unreachable(&error))?;
+        let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
+
+        let endpoint = self.endpoint.load();
+        let hint = match status {
+            401 | 403 if body["detail"].is_string() => {
+                let hint = endpoint.sudo_hint.clone();
+                hint.filter(|_| endpoint.token.is_none())
+            }
+            _ => url::port_hint(&endpoint.base),
+        };
         Ok(Answer {
             status,
-            body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
+            body,
             etag,
-            hint: url::port_hint(&self.endpoint.load().base),
+            hint,
         })
     }
 
@@ -480,6 +509,7 @@ impl Endpoint {
             },
             token,
             is_confirmed: false,
+            sudo_hint: None,
         }
     }
 
@@ -528,8 +558,14 @@ impl Endpoint {
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let base = &self.base;
+        if let Some(hint) = &self.sudo_hint
+            && is_untrusted(error)
+        {
+            let message = format!("cannot verify the agent at {base}: {hint}, or pass --ca-file");
+            return Failure::new(EXIT_UNREACHABLE, message);
+        }
         if let Some(reason) = tls_error(error) {
-            let remedy = "use --ca-file to trust the agent's CA or, on its host, --config, and \
+            let remedy = "use --ca-file to trust the agent's CA or, on its host, sudo and --config, and \
                           --client-cert if it requires a client certificate";
             let message = format!("TLS connection to {base} failed ({reason}); {remedy}");
             return Failure::new(EXIT_UNREACHABLE, message);
@@ -542,10 +578,16 @@ impl Endpoint {
         let hint = url::port_hint(base);
         let remedy = match error {
             // The reply was not HTTP.
-            ureq::Error::Protocol(_) if base.starts_with(HTTP) => {
-                "if it uses TLS, pass --http https://HOST:PORT"
+            ureq::Error::Protocol(_) if base.starts_with(HTTP) => self
+                .sudo_hint
+                .as_deref()
+                .unwrap_or("if it uses TLS, pass --http https://HOST:PORT"),
+            ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => {
+                hint.as_deref().unwrap_or(
+                    "check --http, and that the host is up and its firewall admits this port",
+                )
             }
-            ureq::Error::Timeout(ureq::Timeout::RecvResponse) => {
+            ureq::Error::Timeout(_) => {
                 "it accepted the connection, so it may be overloaded or paused"
             }
             _ => hint
@@ -578,7 +620,10 @@ impl Answer {
     pub(super) fn problem(&self) -> String {
         let text = |field: &str| self.body.get(field).and_then(Value::as_str);
         let message = match (text("title"), text("detail")) {
-            (_, Some(detail)) => detail.to_owned(),
+            (_, Some(detail)) => match (self.status, &self.hint) {
+                (401 | 403, Some(hint)) => format!("{hint} ({detail})"),
+                _ => detail.to_owned(),
+            },
             (Some(title), None) => title.to_owned(),
             (None, None) => {
                 let hint = self.hint.as_deref().unwrap_or("check --http");
@@ -587,6 +632,21 @@ impl Answer {
         };
         super::output::escape(&message)
     }
+}
+
+/// Whether `error` would not occur if the client could read the local agent's certificate.
+fn is_untrusted(error: &ureq::Error) -> bool {
+    use rustls::CertificateError::{NotValidForName, NotValidForNameContext, Other, UnknownIssuer};
+
+    let ureq::Error::Io(error) = error else {
+        return false;
+    };
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref()),
+        Some(rustls::Error::InvalidCertificate(
+            UnknownIssuer | NotValidForName | NotValidForNameContext { .. } | Other(_)
+        ))
+    )
 }
 
 /// The cause of `error`, if it is a TLS or certificate failure.

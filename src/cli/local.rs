@@ -31,6 +31,8 @@ pub(super) struct LocalAgent {
     pub(super) login: Login,
     /// Whether the agent itself has supplied the rest, instead of its settings.
     pub(super) is_running: bool,
+    /// The certificate or token file in the settings, if this user may not read it.
+    pub(super) denied_file: Option<PathBuf>,
 }
 
 impl LocalAgent {
@@ -55,14 +57,16 @@ impl LocalAgent {
         let unit = Unit::installed().unwrap_or_default();
         let location = running(paths, port, &unit);
         let is_running = location.is_some();
+        let mut denied_file = None;
         let (addresses, login) = match location {
             Some(location) => (location.http, location.login),
             None => {
                 let config = described(paths, &unit, warn)?;
-                (
-                    config.http.current().collect(),
-                    Login::read(&unit.with_sources(config.http_security)),
-                )
+                let addresses = config.http.current().collect();
+                let files = unit.with_sources(config.http_security);
+                let mut needed = [&files.certificate, &files.tokens].into_iter().flatten();
+                denied_file = needed.find(|path| is_denied(path)).cloned();
+                (addresses, Login::read(&files))
             }
         };
         let message = "these settings turn the HTTP API off, or its address does not exist yet; set \
@@ -74,6 +78,7 @@ impl LocalAgent {
                 .ok_or_else(|| Failure::new(EXIT_CONFIG, message))?,
             login,
             is_running,
+            denied_file,
         })
     }
 
@@ -88,6 +93,17 @@ impl LocalAgent {
             false => format!("{scheme}://{}", self.address),
         }
     }
+}
+
+/// Whether this user lacks the permission to read `path`. A pipe is not opened, because that could block.
+pub(super) fn is_denied(path: &Path) -> bool {
+    let opened = path
+        .metadata()
+        .and_then(|found| match found.is_file() || found.is_dir() {
+            true => File::open(path).map(drop),
+            false => Ok(()),
+        });
+    opened.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The path in `RUMORD_CONFIG`, or else the packaged file.

@@ -11,7 +11,7 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
     TransportAdapter,
 };
-use ureq::{Agent, Error};
+use ureq::{Agent, Error, Timeout};
 
 use crate::connector::tls::server_name;
 
@@ -43,7 +43,13 @@ impl<Tcp: Transport> Connector<Tcp> for Encrypting {
         let mut session =
             ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;
         socket.set_timeout(to.timeout);
-        session.complete_io(&mut socket)?;
+        session
+            .complete_io(&mut socket)
+            .map_err(|error| match Error::from(error) {
+                // The connection has been accepted, so it is the response that is missing.
+                Error::Timeout(_) => Error::Timeout(Timeout::RecvResponse),
+                error => error,
+            })?;
         Ok(Some(Encrypted {
             stream: StreamOwned::new(session, socket),
             plaintext: LazyBuffers::new(

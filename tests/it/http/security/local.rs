@@ -1,10 +1,13 @@
 //! Commands that take their connection from the agent's settings, and certificates that expire.
 
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
-use support::tools::clean;
-use support::{Agent, Dir};
+use rustix::process::Signal;
+use support::tools::{self, clean};
+use support::{Agent, Dir, Run, binary};
 
 use super::files::{Authority, failed, program};
 
@@ -90,7 +93,7 @@ fn an_expiry_is_reported_until_the_certificate_is_renewed() {
                 &[],
             ));
         } else {
-            agent.signal(rustix::process::Signal::HUP);
+            agent.signal(Signal::HUP);
         }
         support::poll("a passing doctor", || {
             program(&["doctor", "--config", &config], &[])
@@ -103,12 +106,78 @@ fn an_expiry_is_reported_until_the_certificate_is_renewed() {
 }
 
 #[test]
+fn a_frozen_agent_is_not_mistaken_for_a_missing_one() {
+    let dir = Dir::new();
+    let (mut agent, config) = start(&Authority::new("ca"), &dir, SystemTime::now() + 1000 * HOUR);
+    let error = || failed(&program(&["members", "--config", &config], &[]), 69);
+
+    agent.signal(Signal::STOP);
+    let said = error();
+    assert!(
+        said.contains("overloaded or paused") && !said.contains("start one"),
+        "{said}"
+    );
+
+    agent.kill();
+    assert!(error().contains("start one"));
+}
+
+#[test]
+#[ignore = "needs setpriv"]
+fn a_user_who_may_not_read_the_credentials_is_told_to_use_sudo() {
+    let dir = Dir::new();
+    let (_agent, config) = start(&Authority::new("ca"), &dir, SystemTime::now() + 1000 * HOUR);
+    // The agent's socket hands out the credentials only for the path of its own settings.
+    let settings = fs::read_to_string(config).unwrap();
+    let config = dir.write("copy.toml", &settings);
+    let certificate = settings.split('\'').nth(1).unwrap();
+    let system_ca = Authority::new("system").file(&dir, "system");
+
+    let error_without = |file: &str, ca: &str, code| {
+        let permissions = fs::metadata(file).unwrap().permissions();
+        fs::set_permissions(file, Permissions::from_mode(0o000)).unwrap();
+        let mut command = std::process::Command::new(tools::require("setpriv"));
+        if File::open(file).is_ok() {
+            // Root is subject to permissions once it has no capabilities.
+            command.args(["--bounding-set=-all", "--inh-caps=-all"]);
+        }
+        command.args([binary::path(), "members"]).env_clear();
+        let output = command
+            .envs([("RUMORD_CONFIG", &*config), ("SSL_CERT_FILE", ca)])
+            .run();
+        fs::set_permissions(file, permissions).unwrap();
+        failed(&output, code)
+    };
+    for (file, ca, code) in [
+        (certificate, &*system_ca, 69),
+        (certificate, "/dev/null", 78),
+        (&dir.path("tokens"), &*system_ca, 1),
+    ] {
+        let said = error_without(file, ca, code);
+        let advice = format!("may not read {file}, so run the command with sudo");
+        assert!(
+            said.contains(&advice) && !said.contains("UnknownIssuer"),
+            "{said}"
+        );
+    }
+
+    // More privileges would not help with a certificate that is readable, but not the agent's.
+    issue(
+        &Authority::new("other"),
+        &dir,
+        SystemTime::now() + 1000 * HOUR,
+    );
+    let said = failed(&program(&["members", "--config", &config], &[]), 69);
+    assert!(!said.contains("may not read"), "{said}");
+}
+
+#[test]
 fn the_authority_for_clients_does_not_vouch_for_the_agent() {
     let (clients, dir) = (Authority::new("clients"), Dir::new());
     let later = SystemTime::now() + 1000 * HOUR;
     let (impostor, config) = start(&clients, &dir, later);
     issue(&Authority::new("servers"), &dir, later);
-    let text = std::fs::read_to_string(&config).unwrap();
+    let text = fs::read_to_string(&config).unwrap();
     let ca = clients.file(&dir, "clients");
     dir.write("rumord.toml", &format!("{text}\ntls_client_ca = '{ca}'"));
     let members = program(&["members", "--config", &config], &[]);
@@ -119,7 +188,7 @@ fn the_authority_for_clients_does_not_vouch_for_the_agent() {
 fn commands_reach_the_agent_after_a_bad_edit_of_its_settings() {
     let (authority, dir) = (Authority::new("ca"), Dir::new());
     let (_agent, config) = start(&authority, &dir, SystemTime::now() + 1000 * HOUR);
-    let text = std::fs::read_to_string(&config).unwrap();
+    let text = fs::read_to_string(&config).unwrap();
     for mistake in [
         "bogus = 1",
         "probe_period = 'soon'",
