@@ -1,8 +1,10 @@
 //! `rumord doctor`: shows the agent's problems, and tests its paths to every peer.
 //!
-//! [`facts`] queries the agent. The checks in the other modules are pure functions of the result.
+//! [`facts`] queries the agent. The checks in the other modules are pure functions of the result, and
+//! [`causes`] finds those that merely follow from others.
 
 mod address;
+mod causes;
 mod distance;
 mod facts;
 #[cfg(feature = "locks")]
@@ -46,7 +48,7 @@ pub(super) struct Arguments {
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 enum Format {
-    /// One line per check, with a suggested fix
+    /// The faults with a suggested fix, then the other checks
     Text,
     /// An object with all checks
     Json,
@@ -57,21 +59,25 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let facts = Facts::gather(&client, &Progress::start("probing members"))?;
     let checks = [checks(&facts), locks::gather(&client)].concat();
-    let report = Report {
-        node: facts.own.name.clone(),
-        checks,
+    let report = Report::new(&facts.own.name, checks);
+
+    let summary = match arguments.format {
+        Format::Json => {
+            print(&report.json())?;
+            format!(
+                "{} of {} checks failed",
+                report.failed(),
+                report.checks.len()
+            )
+        }
+        Format::Text => {
+            print(&report.text())?;
+            report.summary()
+        }
     };
-    match arguments.format {
-        Format::Json => print(&report.json())?,
-        Format::Text => print(&report.text())?,
-    }
     match report.failed() {
         0 => Ok(()),
-        failed => {
-            let all = report.checks.len();
-            let message = format!("{failed} of {all} checks failed; each FAIL line suggests a fix");
-            Err(Failure::new(EXIT_FAILED, message))
-        }
+        _ => Err(Failure::new(EXIT_FAILED, summary)),
     }
 }
 
@@ -82,7 +88,7 @@ fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(settings::checks(facts));
     all.extend(distance::check(facts));
     all.extend(paths::checks(facts));
-    all.extend(problems::checks(facts, &all));
+    all.extend(problems::checks(facts));
     all
 }
 

@@ -232,6 +232,9 @@ impl Driver {
             self.joins.renew_list(now, joined);
         }
         if let Some(seeds) = self.joins.take_changed_seeds() {
+            let snapshot = self.publisher.slot().load_full();
+            self.conditions.review_loopback(&snapshot, &seeds);
+
             // `execute` would read the clock again, and the deadline below would then go back in
             // time.
             let notifications = self.core.call(now, Command::RetainSeeds(&seeds));

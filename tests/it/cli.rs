@@ -4,7 +4,7 @@ mod config_files;
 mod config_import;
 mod config_import_restrictions;
 mod dev;
-mod doctor;
+pub(crate) mod doctor;
 mod explain;
 mod input;
 mod member_patterns;

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use support::event_log::user_events;
 use support::netns::{Host, Lab, v4};
-use support::poll;
+use support::problems::{await_problem, failed_checks, has_problem};
+use support::{Dir, Starting, count, poll, tools};
 
 use crate::cluster::{all_alive, cluster};
 use crate::reachability::block;
@@ -171,4 +172,86 @@ pub fn a_shared_address_is_found() {
         let expected = "n1, n2 advertise the same address, 172.17.0.1:7480";
         (code == Some(1) && report.to_string().contains(expected)).then_some(())
     });
+}
+
+/// Debian resolves a host's own name to 127.0.1.1. If all hosts bind to their names, no seed answers.
+pub fn a_loopback_address_is_the_cause_only_beside_seeds_on_other_hosts() {
+    let lab = Lab::new(2);
+    let dir = Dir::new();
+    for (seed, is_remote) in [(v4(2), true), (v4(1), false)] {
+        let log = dir.path("log");
+        let wrapper = ["sh", "-c", "exec \"$@\" 2>\"$0\"", &log];
+        let seed = seed.to_string();
+        let flags = [
+            "--bind",
+            "127.0.1.1:7480",
+            "--join",
+            &seed,
+            "--log-level",
+            "warn",
+        ];
+
+        lab.hosts[0].inside(|| {
+            let agent = Starting::spawn_with_default_bind(&wrapper, "n1", &flags).ready();
+            let log = poll("the failed join", || {
+                let log = std::fs::read_to_string(&log).unwrap();
+                log.contains("join failed").then_some(log)
+            });
+            assert_eq!(
+                log.contains("advertises a loopback address"),
+                is_remote,
+                "{log}"
+            );
+            assert_eq!(has_problem(&agent, "loopback-address"), is_remote);
+
+            let failed = failed_checks(&agent);
+            let cause = if is_remote {
+                "set --bind to a network address"
+            } else {
+                "was refused"
+            };
+            assert!(
+                failed.lines().count() == 1 && failed.contains(cause),
+                "{failed}"
+            );
+        });
+    }
+}
+
+pub fn a_loopback_address_is_not_mistaken_for_a_firewall() {
+    let mut lab = Lab::new(2);
+    let seed = v4(1).to_string();
+    lab.hosts[0].start("n1", &[]);
+    lab.hosts[1].start("n2", &["--bind", "127.0.1.1:7480", "--join", &seed]);
+
+    await_found(&lab.hosts[1], ("udp", "n1", "udp-blocked"));
+    let failed = lab.hosts[1].ask(failed_checks);
+    assert!(
+        failed.lines().count() == 1 && failed.contains("set --bind"),
+        "{failed}"
+    );
+}
+
+pub fn neither_half_of_an_even_split_is_the_smaller_side() {
+    let lab = cluster(4);
+    let (first, second) = lab.hosts.split_at(2);
+    for (side, others) in [(first, [3, 4]), (second, [1, 2])] {
+        let rule = format!("ip saddr {}-{} drop", v4(others[0]), v4(others[1]));
+        side.iter().for_each(|host| host.filter(&rule));
+    }
+
+    for host in [&first[0], &second[0]] {
+        host.wait_for("the verdicts", |table| count(table, "dead") == 2);
+        host.ask(|agent| await_problem(agent, "partition", "2 members"));
+        let output = host.client(&["doctor"]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            text.contains("split in half") && !text.contains("smaller side"),
+            "{text}"
+        );
+        assert_eq!(text.matches("may be a partition").count(), 1, "{text}");
+
+        let faults = format!("found {} fault", text.matches("FAIL").count());
+        assert!(tools::failed(&output, 1).contains(&faults), "{output:?}");
+    }
 }

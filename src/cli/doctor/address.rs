@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use super::causes::{Fault, Role, Subject};
 use super::facts::{Facts, should_answer};
 use super::report::Check;
+use crate::api::{Finding, FindingKind};
 use crate::daemon::problems::named;
 
 /// Reports shared addresses, then this node's address unless it is one of them.
@@ -28,7 +30,13 @@ fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
     let checks = names.into_iter().map(|(address, names)| {
         let detail = format!("{} advertise the same address, {address}", named(&names));
         let remedy = "give each its own with --advertise, or `rumord forget` a replaced member";
-        (address, Check::fail("address", "advertise", detail, remedy))
+        let sharers = names.iter().map(|name| Subject::member(name));
+        let this_node = names
+            .contains(&&*facts.own.name)
+            .then_some(Subject::ThisNode);
+        let role = Role::new(Fault::UnusableAddress).affecting(sharers.chain(this_node));
+        let check = Check::fail("address", "advertise", detail, remedy);
+        (address, check.with_role(role))
     });
     checks.collect()
 }
@@ -39,15 +47,15 @@ fn own_address(facts: &Facts) -> Check {
         let detail = "this node advertises no address";
         return Check::fail("address", "advertise", detail, "set --advertise");
     };
-    let detail = format!("listening on {}, advertising {advertised}", facts.own.bound);
-    let paths = &facts.paths.paths;
     if advertised.ip().is_loopback()
-        && let Some(peer) = paths.iter().find(|path| !path.address.ip().is_loopback())
+        && let Some(failure) = own_loopback(facts, advertised)
     {
-        let detail = format!("{detail}, which {} cannot reach", peer.member);
-        let remedy = "set --advertise or --bind to a network address of this host";
-        return Check::fail("address", "advertise", detail, remedy).about(&peer.member);
+        return failure;
     }
+
+    let detail = format!("listening on {}, advertising {advertised}", facts.own.bound);
+    let role = Role::of(Fault::Alone, Subject::ThisNode);
+    let paths = &facts.paths.paths;
     if facts.paths.advertised_here == Some(false) {
         let detail = format!("{detail}, which no interface of this host has");
         let remedy = "this works only if the address is forwarded to this host";
@@ -59,6 +67,60 @@ fn own_address(facts: &Facts) -> Check {
             "address",
             format!("{detail}, not confirmed by any member"),
             "",
-        ),
+        )
+        .with_role(role),
     }
+}
+
+/// Whether the agent's `problem` is that of its own loopback address.
+pub(super) fn is_own_loopback(problem: &Finding, facts: &Facts) -> bool {
+    problem.kind() == Some(FindingKind::LoopbackAddress)
+        && problem.members.contains(&facts.own.name)
+}
+
+/// Fails if a member is on another host. The agent also knows whether a join address is.
+fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
+    let is_remote = |address: SocketAddr| !address.ip().is_loopback();
+    let remote_path = facts
+        .paths
+        .paths
+        .iter()
+        .find(|path| is_remote(path.address));
+    let is_listed = facts
+        .problems
+        .iter()
+        .any(|problem| is_own_loopback(problem, facts));
+    let peer = match remote_path {
+        Some(path) => &path.member,
+        None if is_listed => &facts.own.name,
+        None => return None,
+    };
+
+    // A node that listens on other addresses too can still send to its peers.
+    let (fault, flag) = match facts.own.bound.ip().is_loopback() {
+        true => (Fault::UnusableAddress, "--bind"),
+        false => (Fault::WrongAddress, "--advertise"),
+    };
+    let role = Role::new(fault)
+        .affecting([Subject::ThisNode])
+        .affecting(
+            facts
+                .paths
+                .paths
+                .iter()
+                .map(|path| Subject::member(&path.member)),
+        )
+        .affecting(facts.others(|member| member.address.is_some_and(is_remote)))
+        .affecting(facts.seeds(|attempt| attempt.resolved.is_some_and(is_remote)));
+
+    let detail = format!(
+        "this node advertises a loopback address, {advertised}, which {} cannot reach",
+        remote_path.map_or("other hosts", |path| &path.member)
+    );
+    let remedy = format!(
+        "set {flag} to a network address of this host, and restart the agent; a host's own name often \
+         resolves to loopback"
+    );
+    let check = Check::fail("address", "advertise", detail, remedy);
+    Some(check.about(peer).with_role(role))
 }

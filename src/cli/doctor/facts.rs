@@ -1,6 +1,7 @@
 //! Collects the agent's state and the results of its path diagnosis.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::super::Failure;
@@ -8,7 +9,8 @@ use super::super::api::{AgentInfo, Member, Table};
 use super::super::client::Client;
 use super::super::problems;
 use super::super::progress::Progress;
-use crate::api::{Finding, Keys, Path, Paths, Reachability, UnreachablePair};
+use super::causes::Subject;
+use crate::api::{Finding, JoinAttempt, Keys, Path, Paths, Reachability, UnreachablePair};
 use crate::daemon::problems::events;
 use crate::protocol::EventStall;
 
@@ -67,6 +69,34 @@ impl Facts {
             paths,
         })
     }
+
+    /// The other members that are `wanted`.
+    pub(super) fn others(&self, wanted: impl Fn(&Member) -> bool) -> Vec<Subject> {
+        let members = self.table.members.iter();
+        members
+            .filter(|member| member.name != self.own.name && wanted(member))
+            .map(|member| Subject::member(&member.name))
+            .collect()
+    }
+
+    /// The join addresses that are `wanted`.
+    pub(super) fn seeds(&self, wanted: impl Fn(&JoinAttempt) -> bool) -> Vec<Subject> {
+        let attempts = self.own.join_attempts.iter();
+        attempts
+            .filter(|attempt| wanted(attempt))
+            .filter_map(|attempt| attempt.resolved.map(Subject::Seed))
+            .collect()
+    }
+
+    pub(super) fn member(&self, name: &str) -> Option<&Member> {
+        self.table.members.iter().find(|member| member.name == name)
+    }
+
+    /// Whether a member that is `wanted` advertises `address`.
+    pub(super) fn is_at(&self, address: SocketAddr, wanted: impl Fn(&Member) -> bool) -> bool {
+        let mut members = self.table.members.iter();
+        members.any(|member| member.address == Some(address) && wanted(member))
+    }
 }
 
 /// Repeats the diagnosis until it has covered every member.
@@ -92,6 +122,11 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
 /// False for a member that has left, or is ephemeral and has failed.
 pub(super) fn should_answer(member: &Member) -> bool {
     member.status == "alive" || (member.status != "left" && member.ephemeral_s.is_none())
+}
+
+/// Whether the member is listed as dead only because this node is out of contact with its cluster.
+pub(super) fn is_out_of_sight(member: &Member) -> bool {
+    member.isolated_verdict || member.rule.is_some()
 }
 
 /// Drops the results for members that have left or restarted during the test, or are ephemeral

@@ -1,11 +1,12 @@
 //! Checks of the agent's state, clock, version and keys.
 
-use super::facts::Facts;
+use super::causes::{Fault, Role, Subject};
+use super::facts::{Facts, is_out_of_sight};
 use super::problems::identify;
 use super::report::Check;
-use crate::api::{FindingKind, JoinAttempt, Keys, Path};
+use crate::api::{FindingKind, JoinAttempt, Keys, Path, RejectedSource};
 use crate::daemon::problems::named;
-use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY};
+use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY, key_mismatch, rejection};
 
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
@@ -16,6 +17,8 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
+    let strangers = facts.own.sealing.strangers.iter();
+    all.extend(strangers.map(|stranger| rejected_peer(stranger, facts)));
     all.extend(key_file(facts));
     all
 }
@@ -59,6 +62,9 @@ fn state(facts: &Facts) -> Option<Check> {
 /// Reports the join addresses that did not admit the agent. They fail the command only while it is not ready.
 fn joins(facts: &Facts) -> Vec<Check> {
     let has_joined = matches!(&*facts.own.readiness, "ready" | "leaving");
+    let is_admitted = !facts
+        .seeds(|attempt| attempt.outcome == "joined")
+        .is_empty();
 
     // A seed that started later may have joined through this agent instead.
     let is_member = |attempt: &JoinAttempt| {
@@ -85,10 +91,17 @@ fn joins(facts: &Facts) -> Vec<Check> {
             }
             _ => format!("{address}: {cause}"),
         };
-        match has_joined {
+        let check = match has_joined {
             true => Check::note("join", detail, remedy),
             false => Check::fail("join", "state", detail, remedy),
-        }
+        };
+
+        let role = Role::new(Fault::Join)
+            .on(attempt.resolved.map(Subject::Seed))
+            .affecting((!is_admitted).then_some(Subject::ThisNode));
+        let mut check = check.shared(cause, remedy).with_role(role);
+        check.address = Some(address.clone());
+        check
     };
     let attempts = facts.own.join_attempts.iter();
     attempts
@@ -104,7 +117,8 @@ fn agreement(facts: &Facts) -> Option<Check> {
         "{} of {} members have the same table",
         agreement.agree, agreement.alive
     );
-    (!agreement.converged).then(|| Check::note("agreement", detail, "/v1/agreement lists the rest"))
+    let check = Check::note("agreement", detail, "/v1/agreement lists the rest");
+    (!agreement.converged).then(|| check.with_role(Role::of(Fault::Alone, Subject::ThisNode)))
 }
 
 /// Reports the settings that a reload has left waiting for a restart.
@@ -146,12 +160,16 @@ fn clocks(facts: &Facts) -> Vec<Check> {
     let wrong: Vec<&(&Path, i32)> = known.iter().filter(off).collect();
     let skew = facts.own.clock_skew_s;
 
+    let failure = |detail: String, remedy: &str| {
+        let role = Role::of(Fault::Clock, Subject::ThisNode);
+        Check::fail("clock", "clock", detail, remedy).with_role(role)
+    };
+
     match (&known[..], &wrong[..]) {
-        ([], _) => vec![Check::note(
-            "clock",
-            "no member has reported its time yet",
-            "",
-        )],
+        ([], _) => {
+            let check = Check::note("clock", "no member has reported its time yet", "");
+            vec![check.with_role(Role::of(Fault::Alone, Subject::ThisNode))]
+        }
         (_, []) => {
             let detail = format!("within 10 s of {}", counted(known.len()));
             vec![Check::ok("clock", detail)]
@@ -160,7 +178,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
         ([(peer, ahead)], [_]) => {
             let detail = format!("its clock is {} this node's", differs(*ahead));
             let remedy = format!("check which of the two is wrong and {CLOCK_REMEDY}");
-            vec![Check::fail("clock", "clock", detail, remedy).about(&peer.member)]
+            vec![failure(detail, &remedy).about(&peer.member)]
         }
         _ if skew.unsigned_abs() >= CLOCK_OFF_FROM => {
             let names: Vec<&str> = wrong.iter().map(|(path, _)| path.member.as_str()).collect();
@@ -169,13 +187,13 @@ fn clocks(facts: &Facts) -> Vec<Check> {
                 differs(skew),
                 named(&names)
             );
-            vec![Check::fail("clock", "clock", detail, CLOCK_REMEDY)]
+            vec![failure(detail, CLOCK_REMEDY)]
         }
         _ => wrong
             .into_iter()
             .map(|(path, ahead)| {
                 let detail = format!("its clock is {} this node's", differs(*ahead));
-                Check::fail("clock", "clock", detail, CLOCK_REMEDY).about(&path.member)
+                failure(detail, CLOCK_REMEDY).about(&path.member)
             })
             .collect(),
     }
@@ -324,7 +342,31 @@ fn missing_keys(ring: &Keys) -> Vec<Check> {
     }
     for member in &ring.silent {
         let detail = "did not report its keys";
-        all.push(Check::note("key", detail, "see its path check below").about(member));
+        let role = Role::of(Fault::Silence, Subject::member(member));
+        let check = Check::note("key", detail, "see its path check").about(member);
+        all.push(check.with_role(role));
     }
     all
+}
+
+/// Reports a peer with another key. The agent's own problem is not used, because up to 0.8.0 its remedy
+/// could spread the wrong key.
+fn rejected_peer(stranger: &RejectedSource, facts: &Facts) -> Check {
+    let address = stranger.address;
+    let is_seed = !facts
+        .seeds(|attempt| attempt.resolved == Some(address))
+        .is_empty();
+    // Gossip from an unrelated cluster does not explain why this node is alone.
+    let is_needed = is_seed || facts.is_at(address, is_out_of_sight);
+    let role = Role::new(Fault::Key)
+        .affecting([Subject::Seed(address)])
+        .affecting(facts.others(|member| member.address == Some(address)))
+        .affecting(is_needed.then_some(Subject::ThisNode));
+
+    let problem = key_mismatch(stranger, &facts.own);
+    let summary = format!("their gossip {}", rejection(stranger));
+    let mut check = Check::fail("key", "key", problem.detail, &problem.remedy);
+    check.peer = problem.members.into_iter().next();
+    check.address = stranger.member.is_none().then(|| address.to_string());
+    check.shared(summary, problem.remedy).with_role(role)
 }

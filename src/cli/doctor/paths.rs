@@ -1,9 +1,14 @@
 //! Checks of the other members, and of the paths to and from each.
 
-use super::super::api::Member;
+use super::super::api::{Member, link_fault};
+use super::causes::{Fault, Role, Subject};
 use super::facts::Facts;
 use super::report::Check;
-use crate::api::{Finding, FindingKind, Path};
+use crate::api::{FindingKind, Path};
+use crate::member::Attribute;
+
+pub(super) const NAT_REMEDY: &str =
+    "behind NAT, a member needs --advertise with its outside address";
 
 /// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -14,21 +19,12 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         .filter_map(member_state)
         .collect();
     for path in &facts.paths.paths {
-        let is_cause = |problem: &Finding| {
-            problem.kind() == Some(FindingKind::LoopbackAddress)
-                && problem.members.contains(&path.member)
-        };
-        if !facts.problems.iter().any(is_cause) {
-            all.extend(check_path(path, facts));
-        }
+        all.extend(check_path(path, facts));
     }
     if facts.paths.paths.is_empty() {
         let detail = "there is no other alive member";
-        all.push(Check::note(
-            "path",
-            detail,
-            "`rumord join ADDRESS` joins a cluster",
-        ));
+        let check = Check::note("path", detail, "`rumord join ADDRESS` joins a cluster");
+        all.push(check.with_role(Role::of(Fault::Alone, Subject::ThisNode)));
     }
     let unasked = facts.paths.others.saturating_sub(facts.paths.paths.len());
     if unasked > 0 {
@@ -51,6 +47,7 @@ fn member_state(member: &Member) -> Option<Check> {
             let remedy = "check this node's network first";
             Check::note("member", detail, remedy)
                 .grouped("unreachable, while this node is isolated", remedy)
+                .with_role(Role::of(Fault::Silence, Subject::member(name)))
         }
         ("dead", None) if member.ephemeral_s.is_some() => {
             let detail = format!("ephemeral, and dead since {since}");
@@ -77,8 +74,22 @@ fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
     if checks.is_empty() {
         return vec![healthy_path(path, facts)];
     }
+    if datagram {
+        checks.extend(faulty_link(path, facts));
+    }
     let about = |check: Check| check.about(&path.member);
     checks.into_iter().map(about).collect()
+}
+
+/// Reports the mark of a member whose path has failed a test, because loss fails tests at random.
+fn faulty_link(path: &Path, facts: &Facts) -> Option<Check> {
+    let attributes = &facts.member(&path.member)?.attributes;
+    let fault = attributes.get(Attribute::LinkFault.key())?;
+
+    let detail = format!("its link {}", link_fault(fault));
+    let remedy = "check that host's network card, cable and switch port";
+    let check = Check::fail("host", FindingKind::PacketLoss.as_str(), detail, remedy);
+    Some(check.with_role(role(Fault::PacketLoss, path)))
 }
 
 fn healthy_path(path: &Path, facts: &Facts) -> Check {
@@ -104,11 +115,12 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
         let detail = format!("no response from {address}, which is in maintenance");
         return Check::note("path", detail, "");
     }
+    let role = role(Fault::NoPath, path);
     let mut strangers = facts.own.sealing.strangers.iter();
     if strangers.any(|stranger| stranger.address == *address) {
         let detail = format!("{address} uses a different encryption key");
         let remedy = "compare the key files of both nodes";
-        return Check::fail("path", "key", detail, remedy);
+        return Check::fail("path", "key", detail, remedy).with_role(role);
     }
     let heard = match path.heard {
         true => ", although its UDP packets arrive here",
@@ -123,6 +135,18 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
              and TCP port {port}; behind NAT, it needs --advertise with its outside address"
         ),
     )
+    .grouped(
+        "no UDP or TCP response",
+        format!(
+            "check this host's network, and that routes and firewalls allow UDP and TCP port {port}; \
+             {NAT_REMEDY}"
+        ),
+    )
+    .with_role(role)
+}
+
+fn role(fault: Fault, path: &Path) -> Role {
+    Role::of(fault, Subject::member(&path.member))
 }
 
 fn udp_blocked(path: &Path, facts: &Facts) -> Check {
@@ -131,24 +155,37 @@ fn udp_blocked(path: &Path, facts: &Facts) -> Check {
     let mut pairs = facts.pairs.iter();
     let listed = pairs
         .find(|pair| pair.cause == "one-way" && pair.observer == *own && pair.subject == *peer);
-    if let Some(pair) = listed {
-        let (detail, remedy) = pair.detail.split_once("; ").unwrap_or((&pair.detail, ""));
-        return Check::fail("udp", "one-way", detail, remedy);
-    }
-    match path.heard {
-        true => Check::fail(
+    let one_way = |from: &str, to: &str| {
+        format!("UDP from {from} to {to} is lost, but the reverse direction and TCP work")
+    };
+
+    let check = if listed.map_or(path.heard, |pair| pair.heard) {
+        let remedy = format!("allow UDP port {port} in the firewalls on the path to");
+        Check::fail(
             "udp",
             "one-way",
-            format!("UDP from {own} to {peer} is lost, but the reverse direction and TCP work"),
-            format!("allow UDP port {port} in the firewalls on the path to {address}"),
-        ),
-        false => Check::fail(
+            one_way(own, peer),
+            format!("{remedy} {address}"),
+        )
+        .shared(one_way(own, "them"), format!("{remedy} them"))
+    } else if listed.is_some() {
+        let own_port = facts.paths.advertised.unwrap_or(facts.own.bound).port();
+        let remedy = format!("allow UDP port {own_port} in the firewalls on the path to this host");
+        Check::fail("udp", "one-way", one_way(peer, own), &remedy)
+            .shared(one_way("them", own), remedy)
+    } else {
+        Check::fail(
             "udp",
             "udp-blocked",
             format!("UDP is blocked between {own} and {peer}, but TCP to {address} works"),
             format!("allow UDP port {port} on both hosts and between them"),
-        ),
-    }
+        )
+        .shared(
+            format!("UDP is blocked between {own} and them, but TCP works"),
+            format!("allow UDP port {port} on this host, then on theirs and in between"),
+        )
+    };
+    check.with_role(role(Fault::Datagrams, path))
 }
 
 fn tcp_blocked(path: &Path) -> Check {
@@ -159,6 +196,11 @@ fn tcp_blocked(path: &Path) -> Check {
         format!("TCP connections to {address} fail, but UDP works"),
         format!("allow TCP port {port} on that host"),
     )
+    .grouped(
+        "TCP connections to them fail, but UDP works",
+        format!("allow TCP port {port} out of this host and into theirs"),
+    )
+    .with_role(role(Fault::Streams, path))
 }
 
 /// The checks that apply once small datagrams get through.
@@ -171,7 +213,9 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
         let port = facts.paths.advertised.map_or(0, |address| address.port());
         let detail = format!("TCP connections from {peer} to {own} fail, but UDP works");
         let remedy = format!("allow TCP port {port} on this host");
-        all.push(Check::fail("tcp", "tcp-blocked", detail, remedy));
+        let summary = format!("TCP connections from them to {own} fail, but UDP works");
+        let check = Check::fail("tcp", "tcp-blocked", detail, &remedy).shared(summary, remedy);
+        all.push(check.with_role(role(Fault::Streams, path)));
     }
     if !path.largest_answered {
         all.push(small_datagrams(path, facts));
@@ -185,10 +229,17 @@ fn not_reached_back(path: &Path, facts: &Facts) -> Check {
     let address = facts.paths.advertised;
     let advertised = address.map_or("none".into(), |address| address.to_string());
     let port = address.map_or(0, |address| address.port());
-    let detail = format!(
-        "{peer} responds, but cannot reach this node at {advertised}, the advertised address"
-    );
-    let fail = |cause, detail, remedy: String| Check::fail("advertise", cause, detail, remedy);
+    let detail = format!("cannot reach this node at {advertised}, the advertised address");
+    let fail = |cause, detail: String, remedy: String| {
+        Check::fail(
+            "advertise",
+            cause,
+            format!("{peer} responds, but {detail}"),
+            &remedy,
+        )
+        .shared(format!("they respond, but {detail}"), remedy)
+        .with_role(role(Fault::Unreached, path).affecting([Subject::ThisNode]))
+    };
     if facts.paths.advertised_here == Some(false) {
         let detail = format!("{detail}, which no interface of this host has");
         let remedy = "correct --advertise, or forward that address to this host";
@@ -224,16 +275,18 @@ fn small_datagrams(path: &Path, facts: &Facts) -> Check {
         }
     };
     let remedy = "look for a link with a smaller MTU, such as a tunnel, or for dropped fragments";
+    let summary = format!("small datagrams pass, but those of {largest} bytes do not");
     Check::fail("mtu", "mtu", detail, remedy)
+        .grouped(summary, remedy)
+        .with_role(role(Fault::Mtu, path))
 }
 
 fn small_segments(path: &Path) -> Check {
     let peer = &path.member;
-    Check::fail(
-        "tcp",
-        "mtu",
-        format!("small TCP messages pass to and from {peer}, but full segments do not"),
-        "lower the interface's MTU, clamp the TCP MSS or allow ICMP on the path; \
-         datagram_bytes_max does not affect TCP",
-    )
+    let detail = format!("small TCP messages pass to and from {peer}, but full segments do not");
+    let remedy = "lower the interface's MTU, clamp the TCP MSS or allow ICMP on the path; \
+                  datagram_bytes_max does not affect TCP";
+    Check::fail("tcp", "mtu", detail, remedy)
+        .grouped("small TCP messages pass, but full segments do not", remedy)
+        .with_role(role(Fault::Streams, path))
 }

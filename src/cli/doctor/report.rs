@@ -7,11 +7,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::super::colours::{self, Colour};
-use super::super::output::escape;
+use super::super::output::{count, escape};
 use super::super::table::align;
+use super::causes::{self, Fault, Role};
 
-/// The number of checks of one group from which the text shows them as one line.
-const GROUPED_MIN: usize = 3;
+/// The number of similar checks from which the text shows them as one line.
+const SIMILAR_MIN: usize = 3;
 /// The maximum number of members that such a line names.
 const NAMES_MAX: usize = 10;
 
@@ -37,13 +38,23 @@ pub(super) struct Check {
     pub(super) cause: Option<&'static str>,
     pub(super) detail: String,
     pub(super) remedy: Option<String>,
+    /// The `cause` of a failure that explains this result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) follows_from: Option<&'static str>,
+    #[serde(skip)]
+    pub(super) role: Option<Role>,
     #[serde(skip)]
     group: Option<Group>,
+    /// The address concerned, if it is not known to be a member's. A group names it instead.
+    #[serde(skip)]
+    pub(super) address: Option<String>,
 }
 
 /// The wording for several members with the same result.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Group {
+    /// The number of checks from which they take one line.
+    size_min: usize,
     detail: String,
     remedy: String,
 }
@@ -57,7 +68,10 @@ impl Check {
             cause: None,
             detail: detail.into(),
             remedy: None,
+            follows_from: None,
+            role: None,
             group: None,
+            address: None,
         }
     }
 
@@ -88,12 +102,48 @@ impl Check {
         }
     }
 
-    /// Lets the text show this check in one line with others that have the same wording here.
+    /// Lets the text show this check in one line with several others that have the same wording here.
     pub(super) fn grouped(self, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
-        let (detail, remedy) = (detail.into(), remedy.into());
+        self.in_group(SIMILAR_MIN, detail.into(), remedy.into())
+    }
+
+    /// Like [`grouped`](Self::grouped), for checks that show one fault. They never take two lines.
+    pub(super) fn shared(self, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        self.in_group(2, detail.into(), remedy.into())
+    }
+
+    fn in_group(self, size_min: usize, detail: String, remedy: String) -> Self {
+        let group = Group {
+            size_min,
+            detail,
+            remedy,
+        };
         Check {
-            group: Some(Group { detail, remedy }),
+            group: Some(group),
             ..self
+        }
+    }
+
+    pub(super) fn with_role(self, role: Role) -> Self {
+        Check {
+            role: Some(role),
+            ..self
+        }
+    }
+
+    fn fault(&self) -> Option<Fault> {
+        self.role.as_ref().map(|role| role.fault)
+    }
+
+    /// The form in which the text shows this check, if it does.
+    fn shown(&self) -> Option<Check> {
+        match (self.follows_from, self.fault()) {
+            (None, _) => Some(self.clone()),
+            (Some(_), Some(Fault::Outage)) => Some(Check {
+                peer: self.peer.clone(),
+                ..Check::note(self.check, format!("as a result: {}", self.detail), "")
+            }),
+            (Some(_), _) => None,
         }
     }
 
@@ -109,12 +159,19 @@ impl Check {
 /// All checks of one node.
 #[derive(Debug)]
 pub(super) struct Report {
-    pub(super) node: String,
-    /// In display order.
+    node: String,
     pub(super) checks: Vec<Check>,
 }
 
 impl Report {
+    pub(super) fn new(node: &str, mut checks: Vec<Check>) -> Self {
+        causes::trace(&mut checks);
+        Report {
+            node: node.to_owned(),
+            checks,
+        }
+    }
+
     /// How many checks failed.
     pub(super) fn failed(&self) -> usize {
         let failed = |check: &&Check| check.outcome == Outcome::Fail;
@@ -130,9 +187,40 @@ impl Report {
         format!("{body:#}\n")
     }
 
-    /// A line for each check, or for each large group.
+    /// One check for each line of the text: the faults, the outages that they cause, and the rest.
+    fn lines(&self) -> Vec<Check> {
+        let mut checks = Vec::from_iter(&self.checks);
+        checks.sort_by_key(|check| match check.outcome {
+            Outcome::Fail => (false, check.follows_from.is_some(), check.fault()),
+            Outcome::Ok | Outcome::Note => (true, false, None),
+        });
+        merge_groups(&Vec::from_iter(checks.into_iter().filter_map(Check::shown)))
+    }
+
+    /// Counts the FAIL lines of the text, and the failures that follow from them.
+    pub(super) fn summary(&self) -> String {
+        let is_failure = |check: &&Check| check.outcome == Outcome::Fail;
+        let faults = self.lines().iter().filter(is_failure).count();
+        let found = format!(
+            "found {}; each FAIL line suggests a fix",
+            count(faults, "fault")
+        );
+
+        let failures = self.checks.iter().filter(is_failure);
+        match failures
+            .filter(|check| check.follows_from.is_some())
+            .count()
+        {
+            0 => found,
+            following => format!(
+                "{found}, and --format json also lists {}",
+                count(following, "resulting failure")
+            ),
+        }
+    }
+
     pub(super) fn text(&self) -> String {
-        let checks = merge_groups(&self.checks);
+        let checks = self.lines();
         let rows: Vec<[String; 4]> = checks.iter().map(row).collect();
         let text = align(&rows);
         if !colours::enabled(&io::stdout()) {
@@ -148,24 +236,31 @@ impl Report {
 /// Replaces each large group by one check, at the position of its first.
 fn merge_groups(checks: &[Check]) -> Vec<Check> {
     let mut groups: BTreeMap<&Group, Vec<&str>> = BTreeMap::new();
-    let (mut listed, mut shown) = (BTreeSet::new(), BTreeSet::new());
+    let mut listed = BTreeSet::new();
     for check in checks {
-        if let (Some(group), Some(peer)) = (&check.group, &check.peer)
+        if let Some(group) = &check.group
+            && let Some(peer) = check.peer.as_ref().or(check.address.as_ref())
             && listed.insert((group, peer))
         {
             groups.entry(group).or_default().push(peer);
         }
     }
-    groups.retain(|_, peers| peers.len() >= GROUPED_MIN);
+    groups.retain(|group, peers| peers.len() >= group.size_min);
+
+    let mut shown = BTreeSet::new();
     let merge = |check: &Check| {
-        let Some((group, peers)) = check.group.as_ref().and_then(|it| groups.get_key_value(it))
-        else {
+        let group = check.group.as_ref();
+        let Some((&group, peers)) = group.and_then(|group| groups.get_key_value(group)) else {
             return Some(check.clone());
         };
-        shown.insert(Group::clone(group)).then(|| Check {
+        let noun = match check.address {
+            Some(_) => "addresses",
+            None => "members",
+        };
+        shown.insert(group).then(|| Check {
             peer: None,
             detail: format!(
-                "{} members ({}): {}",
+                "{} {noun} ({}): {}",
                 peers.len(),
                 names(peers),
                 group.detail

@@ -1,6 +1,7 @@
 //! Compares the settings that should be equal on all members.
 
 use super::super::output::count;
+use super::causes::{Fault, Role, Subject};
 use super::facts::Facts;
 use super::report::Check;
 use crate::api::Path;
@@ -32,7 +33,10 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     if !unknown.is_empty() {
         let members = count(unknown.len(), "member");
         let detail = format!("unknown for {members}: older than 0.4, or not reached over TCP");
-        all.push(Check::note("settings", detail, ""));
+        let silent = unknown.iter().map(|path| Subject::member(&path.member));
+        all.push(
+            Check::note("settings", detail, "").with_role(Role::new(Fault::Silence).on(silent)),
+        );
     }
     all
 }

@@ -1,5 +1,9 @@
 //! The checks, run on prepared agent responses.
 
+mod causes;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::facts::Facts;
@@ -69,26 +73,45 @@ fn member(changes: Value) -> super::super::api::Member {
     serde_json::from_value(member).expect("a member")
 }
 
-/// The check, peer and cause of each failure, and the text report.
-fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
-    let mut all = checks(facts);
-    let mut listed = healthy();
-    listed.problems = rules::node::find(&facts.own);
-    listed
-        .problems
-        .extend(rules::members::find(&facts.table.members));
-    listed
-        .problems
-        .extend(facts.pairs.iter().map(rules::members::broken_path));
-    all.extend(problems::checks(&listed, &all));
-    let report = Report {
-        node: "n1".into(),
-        checks: all,
+/// The report for `facts`, with the problems that an agent would derive from them.
+fn report(facts: &Facts) -> Report {
+    let mut facts = Facts {
+        url: facts.url.clone(),
+        own: copy(&facts.own),
+        newly_rejected: facts.newly_rejected.clone(),
+        problems: facts.problems.clone(),
+        table: copy(&facts.table),
+        pairs: copy(&facts.pairs),
+        keys: facts
+            .keys
+            .as_ref()
+            .map(|keys| Ok(copy(keys.as_ref().unwrap()))),
+        paths: copy(&facts.paths),
     };
+    let derived = [
+        rules::node::find(&facts.own),
+        rules::members::find(&facts.table.members),
+        facts
+            .pairs
+            .iter()
+            .map(rules::members::broken_path)
+            .collect(),
+    ];
+    facts.problems.extend(derived.concat());
+    Report::new("n1", checks(&facts))
+}
+
+fn copy<T: Serialize + DeserializeOwned>(value: &T) -> T {
+    serde_json::from_value(json!(value)).expect("a copy")
+}
+
+/// The check, peer and cause of each failure that follows from no other, and the text report.
+fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
+    let report = report(facts);
     let failed = report
         .checks
         .iter()
-        .filter(|check| check.outcome == Outcome::Fail)
+        .filter(|check| check.outcome == Outcome::Fail && check.follows_from.is_none())
         .map(|check| {
             assert!(check.remedy.is_some(), "{check:?}");
             let text = |text: Option<&str>| text.unwrap_or("-").to_owned();
@@ -394,10 +417,7 @@ fn remote_and_resolved_problems_are_notes() {
 fn json_output_is_complete_and_stable() {
     let mut facts = healthy();
     facts.paths.paths = vec![path(json!({"stream_ms": null}))];
-    let report = Report {
-        node: "n1".into(),
-        checks: checks(&facts),
-    };
+    let report = report(&facts);
     let body: Value = serde_json::from_str(&report.json()).expect("JSON");
     assert_eq!(
         (&body["ok"], &body["failed"], &body["node"]),

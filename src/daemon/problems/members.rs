@@ -1,6 +1,7 @@
 //! Members that have failed, and broken paths between the others.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::named;
@@ -20,17 +21,14 @@ const TRICKLE_PAUSE: Duration = Duration::from_secs(30);
 /// Replaces `TOGETHER` where deaths are often close by chance: in a trickle, and beside exits.
 const AT_ONCE: Duration = Duration::from_secs(3);
 const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of a partition, so check \
-                                   its network and run `rumord doctor` on one of the others. \
-                                   Remove no member or voter unless you know that its host is gone \
-                                   for good";
+                                   its network";
+const EVEN_SPLIT_REMEDY: &str = "the cluster may be split in half, so check the network between the \
+                                 halves";
 
 /// The problems of a whole table of `members`.
 #[cfg(feature = "daemon")]
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
-    let alive = || members.iter().filter(|member| member.status == "alive");
-    find_among(members, &[], |site| {
-        alive().any(|member| Site::of(&member.tags) == site)
-    })
+    find_among(members, &[], |site| has_alive_member(members, site))
 }
 
 /// The problems of `members`, which need not include the alive ones. `is_reachable` tells whether a site
@@ -132,19 +130,35 @@ fn lost_zone(group: &[&Member<'_>], is_reachable: impl Fn(Site<'_>) -> bool) -> 
         .filter(|_| sites.all(|other| other == site) && !is_reachable(site))
 }
 
-fn partition(group: &[&Member<'_>], zone: Option<String>) -> Finding {
+/// The title of a partition, without the number of its members.
+fn failed_together(zone: Option<String>) -> String {
     let zone = zone
         .map(|zone| format!(" (zone {} is unreachable)", zone.escape_debug()))
         .unwrap_or_default();
+    format!("failed together, which may be a partition{zone}")
+}
+
+/// Describes the partition of the members with these `names` in a whole `table`.
+#[cfg(feature = "daemon")]
+pub(crate) fn partition_summary(names: &[String], table: &[Member<'_>]) -> String {
+    let names = BTreeSet::from_iter(names.iter().map(String::as_str));
+    let group = Vec::from_iter(table.iter().filter(|member| names.contains(&*member.name)));
+    failed_together(lost_zone(&group, |site| has_alive_member(table, site)))
+}
+
+#[cfg(feature = "daemon")]
+fn has_alive_member(table: &[Member<'_>], site: Site<'_>) -> bool {
+    let mut alive = table.iter().filter(|member| member.status == "alive");
+    alive.any(|member| Site::of(&member.tags) == site)
+}
+
+fn partition(group: &[&Member<'_>], zone: Option<String>) -> Finding {
     let mut names = Vec::from_iter(group.iter().map(|member| display_name(member)));
     names.sort_unstable();
 
     let finding = Finding::new(
         Kind::Partition,
-        format!(
-            "{} members failed together, which may be a partition{zone}",
-            group.len()
-        ),
+        format!("{} members {}", group.len(), failed_together(zone)),
         format!(
             "{} are dead since {}, but may still be running",
             named(&names),
@@ -181,6 +195,14 @@ pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot:
     if cut_off < running.max(2) {
         return;
     }
+    let advice = match cut_off == running {
+        true => EVEN_SPLIT_REMEDY,
+        false => SMALLER_SIDE_REMEDY,
+    };
+    let remedy = format!(
+        "{advice} and run `rumord doctor` on one of the others. Remove no member or voter unless you \
+         know that its host is gone for good"
+    );
 
     let kinds = [
         Kind::Isolated,
@@ -193,7 +215,7 @@ pub(in crate::daemon) fn advise_smaller_side(problems: &mut [Finding], snapshot:
         .iter_mut()
         .filter(|problem| problem.kind().is_some_and(|kind| kinds.contains(&kind)))
     {
-        problem.remedy = SMALLER_SIDE_REMEDY.into();
+        problem.remedy.clone_from(&remedy);
     }
 }
 
@@ -217,19 +239,21 @@ pub(in crate::daemon) fn unhealthy(
 }
 
 /// Reports the members that advertise a loopback address to other hosts. This replaces the `problems` that
-/// would blame the network for it.
+/// would blame the network for it. This node's own address is also wrong beside `seeds` on other hosts.
 pub(in crate::daemon) fn blame_loopback_addresses(
     problems: &mut Vec<Finding>,
     snapshot: &Snapshot,
+    seeds: &[SocketAddr],
 ) {
-    let on_loopback = Vec::from_iter(snapshot.members.iter().filter_map(|member| {
+    let mut on_loopback = Vec::from_iter(snapshot.members.iter().filter_map(|member| {
         let address = member
             .address
             .filter(|address| address.ip().is_loopback())?;
         member.status.is_active().then_some((&member.name, address))
     }));
-    if on_loopback.is_empty() || !snapshot.spans_hosts() {
-        return;
+    if !on_loopback.is_empty() && !snapshot.spans_hosts() {
+        on_loopback
+            .retain(|&(name, _)| *name == snapshot.local && snapshot.seeks_other_hosts(seeds));
     }
 
     for (name, address) in on_loopback {

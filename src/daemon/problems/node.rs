@@ -33,7 +33,8 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Finding> {
         ));
     }
 
-    all.extend(own.sealing.strangers.iter().map(key_mismatch));
+    let strangers = own.sealing.strangers.iter();
+    all.extend(strangers.map(|stranger| key_mismatch(stranger, own)));
 
     if own.clock_skew_s.unsigned_abs() >= CLOCK_OFF_FROM {
         let detail = format!("it differs from the cluster's by {:+} s", own.clock_skew_s);
@@ -77,23 +78,41 @@ pub(in crate::daemon) fn packet_loss(share: f64, fault: Option<&str>) -> Finding
     )
 }
 
-fn key_mismatch(stranger: &RejectedSource) -> Finding {
+/// The reason why the gossip of `stranger` is rejected, as a predicate.
+pub(crate) fn rejection(stranger: &RejectedSource) -> &'static str {
+    match stranger.reason.as_str() {
+        "key" => "is encrypted with a key that this node does not have",
+        "plain" => "is not encrypted, but this node requires encryption",
+        _ => "is encrypted, but this node has no key",
+    }
+}
+
+/// The smaller side probably has the wrong key. Installing a key from there would spread it.
+fn wrong_key_remedy(own: &AgentInfo<'_>) -> &'static str {
+    let strangers = own.sealing.strangers.len();
+    let is_outsider = own.readiness != "ready" || own.isolated;
+
+    if own.counts.alive <= 1 && (is_outsider || strangers > 1) {
+        "correct the key file on this host and restart the agent, unless this host is the one with the right \
+         key; `rumord info` shows each host's key id as sealing.primary"
+    } else if own.counts.alive > strangers {
+        "correct the key file on the rejected host and restart its agent"
+    } else {
+        "correct the key file on the host with the wrong key and restart its agent; `rumord info` shows \
+         each host's key id as sealing.primary"
+    }
+}
+
+pub(crate) fn key_mismatch(stranger: &RejectedSource, own: &AgentInfo<'_>) -> Finding {
     let address = stranger.address.to_string();
-    let (detail, remedy) = match stranger.reason.as_str() {
-        "key" => (
-            "is encrypted with a key that this node does not have",
-            "compare the key files; `rumord keys install` distributes a key to all members",
-        ),
-        "plain" => (
-            "is not encrypted, but this node requires encryption",
-            "start that node with --key-file, or run this one with --sealing accept until then",
-        ),
-        _ => (
-            "is encrypted, but this node has no key",
-            "start this node with --key-file",
-        ),
+    let remedy = match stranger.reason.as_str() {
+        "key" => wrong_key_remedy(own),
+        "plain" => {
+            "start that node with --key-file, or run this one with --sealing accept until then"
+        }
+        _ => "start this node with --key-file",
     };
-    let detail = format!("gossip from {address} {detail}");
+    let detail = format!("gossip from {address} {}", rejection(stranger));
     let peer = stranger.member.as_deref().unwrap_or(&address);
     Finding::new(
         Kind::KeyMismatch,

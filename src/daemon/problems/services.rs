@@ -140,8 +140,14 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         all.len(),
         brief(&worst.reason(), id)
     );
+    let finding = Finding::new(kind, title, detail, "see `rumord service list`").about(member);
+
+    // An outage follows from the death of members only if all of these are dead.
+    let hosts = failing.iter().map(|instance| &instance.host.member.name);
+    let other_hosts =
+        BTreeSet::from_iter(hosts.filter(|host| kind == Kind::ServiceDown && *host != member));
     Some(Finding {
         service: Some(service.into()),
-        ..Finding::new(kind, title, detail, "see `rumord service list`").about(member)
+        ..other_hosts.into_iter().fold(finding, Finding::about)
     })
 }

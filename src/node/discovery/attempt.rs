@@ -94,11 +94,12 @@ fn unreachable(fault: Option<ExchangeFault>) -> String {
 pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
     match reason {
         RefusalReason::Cluster => {
-            "the peer belongs to another cluster; check --cluster or `Builder::cluster` on both nodes"
+            "the peer belongs to another cluster; correct the join address, or give both nodes the same \
+             cluster name (--cluster for an agent)"
         }
         RefusalReason::NameConflict => {
             "a running node already uses this name, which defaults to the host name; choose another \
-             with --name or `Builder::name`, or stop that node"
+             (--name for an agent), or stop that node"
         }
         RefusalReason::FutureGeneration => {
             "this node's generation is more than a day ahead of the peer's clock; check the \
@@ -111,8 +112,8 @@ pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
             "this node was removed from the cluster; restart it, or run rumord join ADDRESS"
         }
         RefusalReason::Key => {
-            "the peer encrypts with another key, or only one side uses encryption; compare \
-             --key-file or `Builder::key` on both nodes"
+            "the peer encrypts with another key, or only one side uses encryption; correct the key \
+             (--key-file for an agent) of the node that has the wrong one, and restart it"
         }
         RefusalReason::Unavailable => "the peer is leaving or busy; the join will be retried",
     }

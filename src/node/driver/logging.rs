@@ -53,10 +53,16 @@ impl ConditionLog {
 
         self.review_link(snapshot);
 
+        if changed.iter().any(|address| !address.ip().is_loopback()) {
+            self.review_loopback(snapshot, &[]);
+        }
+    }
+
+    /// Warns once if the node advertises a loopback address, but its members or `seeds` are on other hosts.
+    pub(super) fn review_loopback(&mut self, snapshot: &Snapshot, seeds: &[SocketAddr]) {
         if !self.has_warned_of_loopback
-            && changed.iter().any(|address| !address.ip().is_loopback())
             && let Some(address) = snapshot.own_address().filter(|own| own.ip().is_loopback())
-            && snapshot.spans_hosts()
+            && (snapshot.spans_hosts() || snapshot.seeks_other_hosts(seeds))
         {
             self.has_warned_of_loopback = true;
             tracing::warn!(

@@ -6,8 +6,8 @@ use super::Snapshot;
 use crate::member::Status;
 use crate::node::net::interfaces::is_of_this_host;
 
-pub(crate) const LOOPBACK_REMEDY: &str =
-    "bind it to a network address, with `Builder::bind` in a program or --bind for an agent";
+pub(crate) const LOOPBACK_REMEDY: &str = "bind it to a network address, with --bind for an agent or `Builder::bind` in a program (a host's own \
+     name often resolves to loopback)";
 
 impl Snapshot {
     pub(in crate::node) fn own_address(&self) -> Option<SocketAddr> {
@@ -23,5 +23,15 @@ impl Snapshot {
         let listed = members.filter(|member| member.status != Status::Left && !member.stored);
         let mut ips = listed.filter_map(|member| Some(member.address?.ip()));
         ips.any(|ip| Some(ip) != own && is_of_this_host(ip) == Some(false))
+    }
+
+    /// Whether one of the `seeds`, or a member from the last run, is on another host. This consults the
+    /// routing table.
+    pub(crate) fn seeks_other_hosts(&self, seeds: &[SocketAddr]) -> bool {
+        let stored = self.members.iter().filter(|member| member.stored);
+        let addresses = stored.filter_map(|member| member.address);
+        addresses
+            .chain(seeds.iter().copied())
+            .any(|address| is_of_this_host(address.ip()) == Some(false))
     }
 }

@@ -3,6 +3,7 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::problems::failed_checks;
 use support::{Agent, Cluster, Dir, Starting, all_alive, key_file, keygen, member, poll, tools};
 
 /// Runs `doctor`. Returns the exit code and the report.
@@ -97,6 +98,133 @@ fn another_key_is_named_on_both_sides() {
     await_found(&n2, ["key", &n1.gossip, "key"]);
     let said = await_found(&n2, ["state", "-", "state"]);
     assert!(said.starts_with("join: "), "{said}");
+}
+
+/// Restarts the third of three agents of `program` with a wrong key, and then with the right one.
+pub(crate) fn correct_a_wrong_key(program: &str) {
+    let dir = Dir::new();
+    let right = keygen();
+    let start = |name: &str, key: &str, flags: &[&str]| {
+        let keys = key_file(&dir, &format!("{name}.keys"), &[key]);
+        let own = ["--key-file", &keys, "--data-dir", &dir.path(name)];
+        Starting::spawn_program(&[program], name, &[&own, flags].concat()).ready()
+    };
+    let n1 = start("n1", &right, &[]);
+    let n2 = start("n2", &right, &["--join", &n1.gossip]);
+    let seeds = ["--join", &n1.gossip, "--join", &n2.gossip];
+    let restart = |mut agent: Agent, key: &str| {
+        agent.signal(Signal::TERM);
+        agent.wait_for_end();
+        // A saved keyring would take precedence over the file.
+        let _ = std::fs::remove_file(dir.path("n3/keyring.json"));
+        start("n3", key, &seeds)
+    };
+    let n3 = start("n3", &right, &seeds);
+    all_alive([&n1, &n2, &n3]);
+
+    let n3 = restart(n3, &keygen());
+    for seed in ["n1", "n2"] {
+        await_found(&n3, ["key", seed, "key"]);
+    }
+    let output = n3.command(&["doctor"]);
+    let text = String::from_utf8_lossy(&output.stdout);
+    let first = text.lines().next().unwrap();
+    assert!(
+        first.contains("correct the key file on this host and restart"),
+        "{text}"
+    );
+    for blame in ["partition", "MTU", "Builder", "keys install", "rumord join"] {
+        assert!(!text.contains(blame), "{blame} in {text}");
+    }
+    assert!(
+        tools::failed(&output, 1).contains("found 1 fault;"),
+        "{text}"
+    );
+
+    let on_seed = poll("the seed's report", || {
+        Some(failed_checks(&n1)).filter(|failed| failed.contains("a key that"))
+    });
+    assert!(
+        on_seed.contains("on the rejected host and restart"),
+        "{on_seed}"
+    );
+
+    let n3 = restart(n3, &right);
+    all_alive([&n1, &n2, &n3]);
+}
+
+#[test]
+fn a_wrong_key_takes_one_line_whose_remedy_works() {
+    correct_a_wrong_key(support::binary::path());
+}
+
+#[test]
+fn a_name_conflict_takes_one_line() {
+    let [n1, n2] = Cluster::new(&[]).start();
+    let twin = Agent::start("n2", &["--join", &n1.gossip, "--join", &n2.gossip]);
+    poll("only the conflict", || {
+        let failed = failed_checks(&twin);
+        (failed.lines().count() == 1 && failed.contains("two processes are called n2"))
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_bad_edit_takes_one_line_and_a_later_one_another() {
+    let dir = Dir::new();
+    let agent = Agent::start("n1", &["--config", &dir.write("n1.toml", "")]);
+    let await_blocked = |line: &str| {
+        poll("the blocked start", || {
+            let failures = failures(&doctor(&agent).1);
+            let mut starts = failures.iter().filter(|failure| failure[0] == "start");
+            starts
+                .any(|failure| failure[3].contains(line))
+                .then_some(())
+        });
+    };
+
+    dir.write("n1.toml", "tags = 3 3");
+    tools::failed(&agent.command(&["reload"]), 1);
+    await_blocked("n1.toml:1");
+    let failed = failed_checks(&agent);
+    assert!(
+        failed.contains("reload failed") && !failed.contains("start would fail"),
+        "{failed}"
+    );
+
+    dir.write("n1.toml", "\nunknown = 1");
+    await_blocked("n1.toml:2");
+    let failed = failed_checks(&agent);
+    assert!(
+        failed.contains("reload failed") && failed.contains("start would fail"),
+        "{failed}"
+    );
+}
+
+#[test]
+fn an_outage_follows_from_a_death_only_if_no_other_host_has_the_service() {
+    let [n1, n2] = two("2s");
+    for line in ["service add db --port 1", "service add web --port 2"] {
+        tools::clean(&n2.command_line(line));
+    }
+    tools::clean(&n1.command_line("service add web --port 2 --check-ttl 1h"));
+    tools::clean(&n1.command_line("service report web critical"));
+    for service in ["db", "web"] {
+        tools::clean(&n1.command(&["wait", "--service", service]));
+    }
+
+    drop(n2);
+    await_found(&n1, ["member", "n2", "dead"]);
+    let failed = failed_checks(&n1);
+    assert!(
+        failed.contains("web has no healthy") && !failed.contains("db has"),
+        "{failed}"
+    );
+    let text = String::from_utf8(n1.command(&["doctor"]).stdout).unwrap();
+    assert!(
+        text.contains("as a result: db has no healthy instance"),
+        "{text}"
+    );
 }
 
 /// Such a node looks healthy to itself and dead to all others.

@@ -1,4 +1,4 @@
-//! Agents before 0.4.0 have no list of problems, so the command makes it.
+//! `rumord doctor` with older agents. Those before 0.4.0 have no list of problems, so the command makes it.
 
 use support::{Cluster, binary, poll};
 
@@ -23,5 +23,13 @@ fn doctor_finds_a_dead_member_through_a_released_agent() {
                 .find(|it| it.starts_with("FAIL") && it.contains("dead since"))
                 .map(drop)
         });
+    }
+}
+
+#[test]
+#[ignore = "needs released binaries"]
+fn doctor_gives_the_remedy_for_a_wrong_key_through_0_8() {
+    if let Some(program) = Release::V0_8.selected() {
+        crate::cli::doctor::correct_a_wrong_key(&program);
     }
 }

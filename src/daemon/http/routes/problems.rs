@@ -124,7 +124,14 @@ pub(super) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Finding> {
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
 
-    members::blame_loopback_addresses(&mut all, snapshot);
+    let attempts = match own.advertised {
+        Some(address) if address.ip().is_loopback() => {
+            app.node.join_attempts().await.unwrap_or_default()
+        }
+        _ => Vec::new(),
+    };
+    let seeds = Vec::from_iter(attempts.iter().filter_map(|attempt| attempt.resolved));
+    members::blame_loopback_addresses(&mut all, snapshot, &seeds);
     all
 }
 
