@@ -2,7 +2,8 @@
 //!
 //! Field names ignore case and underscores. Go clients send zero values for unset fields, so `null`,
 //! `false`, `0`, `""`, `[]` and `{}` all count as absent. Tools that convert HCL write each
-//! object as a list, so an object and a list of objects are interchangeable.
+//! object as a list, so an object and a list of objects are interchangeable. Templates may write
+//! a whole number as `8080.0`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -26,18 +27,21 @@ impl Fields {
         // Windows tools often write a byte order mark.
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         let unread = serde_json::from_slice(bytes);
-        Ok(Fields {
-            prefix: String::new(),
-            unread: unread
-                .map_err(|error| format!("invalid JSON ({error}); expected a JSON object"))?,
-        })
+        unread
+            .map(Self::top_level)
+            .map_err(|error| format!("invalid JSON ({error}); expected a JSON object"))
     }
 
     pub(crate) fn parse_hcl(text: &str) -> Result<Self, HclError> {
-        Ok(Fields {
+        hcl::parse(text).map(Self::top_level)
+    }
+
+    fn top_level(mut unread: Map<String, Value>) -> Self {
+        unread.values_mut().for_each(convert_whole_numbers);
+        Fields {
             prefix: String::new(),
-            unread: hcl::parse(text)?,
-        })
+            unread,
+        }
     }
 
     pub(super) fn error(&self, name: &str, problem: impl Display) -> String {
@@ -205,6 +209,22 @@ impl Fields {
             )),
             None => Ok(()),
         }
+    }
+}
+
+/// Replaces each floating-point number without a fraction by an integer.
+fn convert_whole_numbers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(convert_whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(convert_whole_numbers),
+        Value::Number(number) if number.is_f64() => {
+            // A float is displayed without an exponent, and without a fraction if it has none.
+            let text = number.as_f64().map(|float| float.to_string());
+            if let Some(integer) = text.and_then(|text| text.parse::<i64>().ok()) {
+                *value = integer.into();
+            }
+        }
+        _ => {}
     }
 }
 

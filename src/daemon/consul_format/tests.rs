@@ -57,6 +57,19 @@ fn objects_and_lists_of_objects_are_interchangeable() {
 }
 
 #[test]
+fn whole_numbers_may_be_floats() {
+    let integers =
+        json!({"port": 8080, "weights": {"passing": 2}, "check": {"ttl": 2_000_000_000}});
+    let floats = json!({"port": 8080.0, "weights": {"passing": 2.0}, "check": {"ttl": 2e9}});
+    assert_eq!(parse(floats), Ok(parse(integers).unwrap()));
+
+    for port in [8080.5, 70_000.0, -1.0, 1e300] {
+        let error = parse(json!({"port": port})).unwrap_err();
+        assert!(error.starts_with("Port: "), "{error}");
+    }
+}
+
+#[test]
 fn durations_have_go_syntax() {
     for (ttl, expected) in [
         (json!("150.0s"), "2m 30s"),
