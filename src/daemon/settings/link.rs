@@ -37,15 +37,22 @@ impl Link {
             return None;
         }
 
-        let changed = current
-            .fingerprints
-            .changed_since(&self.imported)
-            .join(", ");
-        (!changed.is_empty()).then(|| {
+        let changed = current.fingerprints.changed_since(&self.imported);
+        let undecided = current.fingerprints.undecided_since(&self.imported);
+        let mut effects = Vec::new();
+        if !changed.is_empty() {
+            effects.push(format!("change {}", changed.join(", ")));
+        }
+        if !undecided.is_empty() {
+            effects.push(format!("need a decision on {}", undecided.join(", ")));
+        }
+
+        let effects = effects.join(" and ");
+        (!effects.is_empty()).then(|| {
             Finding::new(
                 FindingKind::ImportOutdated,
                 "Consul's options have changed since the import",
-                format!("only services and checks are linked, and a new import would change {}", changed.escape_debug()),
+                format!("only services and checks are linked, and a new import would {}", effects.escape_debug()),
                 "run `rumord config import --link` again, merge the result with your own edits, and restart \
                  the agent",
             )

@@ -24,7 +24,7 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
-        for item in Fingerprints::of(&files.options).items {
+        for item in Fingerprints::of(&files.options).items() {
             self.set("--link", "consul_imported", &item);
         }
 

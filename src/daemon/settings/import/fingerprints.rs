@@ -2,19 +2,27 @@
 //!
 //! The hashes cover the converted settings, so ignored options, secrets and other spellings of a value make no
 //! difference. Imported files store them, so their form must not change.
+//!
+//! The options that an import leaves to the operator's decision have hashes too. Those have no setting name, so
+//! that release 0.8.0 ignores them after a rollback.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
-use super::{Import, Options, Product};
+use super::{Import, Options, Product, consul};
 use crate::daemon::digest;
+
+/// Marks an import that has hashed its decisions. Without it, an option may have been decided on already.
+const HAS_DECISIONS: &str = "=decisions";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::daemon::settings) struct Fingerprints {
     /// `SETTING=HASH` for each converted setting.
-    pub(super) items: BTreeSet<String>,
+    settings: BTreeSet<String>,
     sources: BTreeMap<&'static str, BTreeSet<String>>,
+    /// `=HASH` for each option that needs a decision, by its name.
+    decisions: BTreeMap<String, String>,
 }
 
 impl Fingerprints {
@@ -26,22 +34,44 @@ impl Fingerprints {
             reads_interfaces: false,
             ..Import::new(Product::Consul)
         };
-        import.convert_consul(options);
+        import.convert_consul(options.clone());
+        import.require_join(&options);
         import.settings.remove("data_dir");
 
         let settings = import.settings.iter();
         Fingerprints {
-            items: settings
+            settings: settings
                 .map(|(name, value)| format!("{name}={:08x}", hash(value)))
                 .collect(),
             sources: import.sources,
+            decisions: import
+                .decisions
+                .into_keys()
+                .map(|option| (option.clone(), decision_item(&option, &options)))
+                .collect(),
         }
+    }
+
+    /// The items that an import stores.
+    pub(super) fn items(&self) -> BTreeSet<String> {
+        let items = self.settings.iter().chain(self.decisions.values());
+        items.cloned().chain([HAS_DECISIONS.into()]).collect()
+    }
+
+    /// Names the options for which a new import would stop, unless the `imported` items have them.
+    pub fn undecided_since(&self, imported: &BTreeSet<String>) -> Vec<&str> {
+        self.decisions
+            .iter()
+            .filter(|(_, item)| imported.contains(HAS_DECISIONS) && !imported.contains(*item))
+            .map(|(option, _)| option.as_str())
+            .collect()
     }
 
     /// Names the settings that differ from the `imported` items, each with the options that it comes from.
     pub fn changed_since(&self, imported: &BTreeSet<String>) -> Vec<String> {
-        let differing = self.items.symmetric_difference(imported);
-        let settings = BTreeSet::from_iter(differing.filter_map(|item| item.split('=').next()));
+        let differing = self.settings.symmetric_difference(imported);
+        let names = differing.filter_map(|item| item.split('=').next());
+        let settings = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
 
         let describe = |setting: &str| match self.sources.get(setting) {
             Some(options) if !options.contains(setting) => {
@@ -52,6 +82,20 @@ impl Fingerprints {
         };
         settings.into_iter().map(describe).collect()
     }
+}
+
+/// The hash covers the entries of a restricting list. Other values may be secrets.
+fn decision_item(option: &str, options: &Options) -> String {
+    let section = option.split('.').next().unwrap_or(option);
+    let list = options.get(option).and_then(|value| value.as_array());
+    let entries = list.filter(|_| consul::is_restriction(section));
+    let texts = entries
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry.as_str());
+
+    let parts = Vec::from_iter(texts.chain([option]));
+    format!("={:08x}", hash(&parts.into()))
 }
 
 /// The order of a list does not count.
@@ -74,7 +118,36 @@ mod tests {
     fn changed(before: &serde_json::Value, after: &serde_json::Value) -> Vec<String> {
         let [before, after] = [before, after]
             .map(|options| Fingerprints::of(&serde_json::from_value(options.clone()).unwrap()));
-        after.changed_since(&before.items)
+        let imported = before.items();
+        let undecided = after
+            .undecided_since(&imported)
+            .into_iter()
+            .map(String::from);
+        undecided.chain(after.changed_since(&imported)).collect()
+    }
+
+    #[test]
+    fn a_new_or_edited_restriction_needs_a_decision() {
+        for (option, one, other) in [
+            ("http_config.block_endpoints", "/v1/agent", "/v1/health"),
+            ("serf_lan_allowed_cidrs", "10.0.0.0/8", "192.0.2.0/24"),
+        ] {
+            let both = json!({option: [one, other]});
+            assert_eq!(changed(&json!({}), &both), [option]);
+            assert_eq!(changed(&json!({option: [one]}), &both), [option]);
+            assert_eq!(changed(&json!({option: [other, one]}), &both), [""; 0]);
+            assert_eq!(changed(&both, &json!({})), [""; 0]);
+        }
+
+        let absent_route = json!({"http_config.block_endpoints": ["/v1/kv"]});
+        assert_eq!(changed(&json!({}), &absent_route), [""; 0]);
+    }
+
+    #[test]
+    fn an_import_without_hashes_of_its_decisions_counts_as_decided() {
+        let options = json!({"serf_lan_allowed_cidrs": ["10.0.0.0/8"]});
+        let current = Fingerprints::of(&serde_json::from_value(options).unwrap());
+        assert_eq!(current.undecided_since(&current.settings), [""; 0]);
     }
 
     #[test]

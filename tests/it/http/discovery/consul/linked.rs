@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use support::problems::{await_absence, await_problem, has_problem, problems};
 use support::tools::{clean, failed, require};
-use support::{Agent, Dir, binary, poll, unstartable};
+use support::{Agent, Dir, Release, Starting, binary, poll, unstartable};
 
 use super::clients::run_at;
 use super::comparison::{Pair, compare};
@@ -184,6 +184,62 @@ fn an_edit_of_a_converted_option_is_a_problem_until_it_is_undone() {
     host.consul.write("web.hcl", WEB);
     host.consul.write("agent.hcl", original);
     await_absence(&[agent], "import-outdated");
+}
+
+#[test]
+fn a_new_restriction_is_a_problem_until_it_is_decided() {
+    for (option, restriction) in [
+        (
+            "block_endpoints",
+            r#"http_config { block_endpoints = ["/v1/agent"] }"#,
+        ),
+        (
+            "serf_lan_allowed_cidrs",
+            r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"]"#,
+        ),
+    ] {
+        let host = Host::new();
+        host.consul.write("agent.hcl", r#"datacenter = "east""#);
+        let (agent, _) = host.start(&["--link"]);
+        host.consul.write("restriction.hcl", restriction);
+        let problem = await_problem(&agent, "import-outdated", "import").to_string();
+        assert!(problem.contains(option), "{problem}");
+        drop(agent);
+
+        let (agent, notes) = host.start(&["--link"]);
+        assert!(notes.contains("until you decide"), "{notes}");
+        assert!(!has_problem(&agent, "import-outdated"));
+    }
+}
+
+#[test]
+#[ignore = "needs released binaries"]
+fn a_rollback_does_not_outdate_an_import() {
+    let host = Host::new();
+    host.consul
+        .write("agent.hcl", r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"]"#);
+    drop(host.start(&["--link"]));
+
+    let flags = ["--config", &host.own.path("rumord.toml"), "--dns", "off"];
+    let agent = Starting::spawn_program(&[&Release::LATEST.program()], "n1", &flags).ready();
+    assert!(!has_problem(&agent, "import-outdated"));
+    host.consul.write("edit.hcl", r#"datacenter = "east""#);
+    await_problem(&agent, "import-outdated", "import");
+}
+
+#[test]
+fn a_port_may_be_a_float() {
+    let host = Host::new();
+    host.consul.write(
+        "web.json",
+        r#"{"service": {"name": "web", "port": 8080.0}}"#,
+    );
+    host.consul
+        .write("db.hcl", r#"service { name = "db" port = 5432.0 }"#);
+    let (agent, _) = host.start(&["--link"]);
+
+    assert_eq!(get(&agent, "agent/service/web")["Port"], 8080);
+    assert_eq!(get(&agent, "agent/service/db")["Port"], 5432);
 }
 
 #[test]
