@@ -36,16 +36,30 @@ struct Group {
     labels: BTreeMap<String, String>,
 }
 
-/// Lists the healthy instances that match the query.
+/// The instances that are targets.
+#[derive(Clone, Copy, Debug)]
+enum Selection {
+    Routable,
+    /// Those of any health, so that Prometheus can report them as down.
+    All,
+}
+
+/// Lists the instances that match the query.
 pub(crate) async fn targets(
     State(app): State<App>,
     query: Parameters,
 ) -> Result<Response, Problem> {
-    query.allow(&["service", "tag"])?;
+    query.allow(&["service", "tag", "all"])?;
+    let selection = match query.flag("all")? {
+        true => Selection::All,
+        false => Selection::Routable,
+    };
     let filter = Filter::from_query(&query)?;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let key = format!("targets {filter:?}");
-    let read = app.read_view(&key, move |view, output| write(view, &filter, output));
+    let key = format!("targets {selection:?} {filter:?}");
+    let read = app.read_view(&key, move |view, output| {
+        write(view, &filter, selection, output)
+    });
     Ok((head, read.await?.1).into_response())
 }
 
@@ -71,6 +85,11 @@ pub(crate) fn targets_doc() -> Operation {
         "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
          require several.",
     )
+    .flag(
+        "all",
+        "Also list failing and drained instances, and those of dead members. The label \
+         `__meta_rumord_service_health` is `critical` for them.",
+    )
     .json_list::<Group>(200, "The targets, sorted by member and service.")
     .error(
         503,
@@ -78,7 +97,12 @@ pub(crate) fn targets_doc() -> Operation {
     )
 }
 
-fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Problem> {
+fn write(
+    view: &View,
+    filter: &Filter,
+    selection: Selection,
+    output: &mut Output<'_>,
+) -> Result<(), Problem> {
     let catalog = Catalog::of(view).ok_or_else(|| not_ready(&view.snapshot))?;
     let wanted =
         |one: &Instance<'_>| one.service().port != 0 && filter.matches_member(one.host.member);
@@ -88,10 +112,13 @@ fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Pr
             .meter
             .spend(catalog.instances(name).count() * filter.steps())?;
         let candidates = || catalog.instances(name).filter(wanted);
-        if candidates().any(|one| one.is_hidden_by_isolation()) {
-            return Err(isolated());
+        match selection {
+            Selection::All => targets.extend(candidates()),
+            Selection::Routable if candidates().any(|one| one.is_hidden_by_isolation()) => {
+                return Err(isolated());
+            }
+            Selection::Routable => targets.extend(routable(candidates())),
         }
-        targets.extend(routable(candidates()));
     }
     let omits_services = view.awaits_restarts && filter.service().is_none();
     if (targets.is_empty() || omits_services) && !catalog.may_deny() {

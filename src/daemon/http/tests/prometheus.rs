@@ -86,6 +86,38 @@ async fn an_isolated_node_removes_no_targets() {
 }
 
 #[tokio::test]
+async fn all_keeps_the_targets_of_members_that_have_not_left() {
+    const PATH: &str = "/v1/sd/prometheus?service=web";
+    const SECOND: &str = "10.0.0.2:8082";
+    let api = Api::serve(offering()).await;
+    let health_of_second = async || {
+        let list = api.get(&format!("{PATH}&all")).await.json();
+        let position = targets(&list).iter().position(|&target| target == SECOND)?;
+        Some(list[position]["labels"]["__meta_rumord_service_health"].clone())
+    };
+    assert_eq!(health_of_second().await, Some("passing".into()));
+
+    api.node
+        .change(|shown| shown.members[1].status = Status::Dead);
+    assert_eq!(health_of_second().await, Some("critical".into()));
+    assert!(!targets(&api.get(PATH).await.json()).contains(&SECOND));
+
+    // An isolated node loses no target from this list, so it need not refuse it.
+    api.node.change(|shown| {
+        shown.node.isolated = true;
+        shown.members[1].isolated_verdict = true;
+    });
+    assert_eq!(health_of_second().await, Some("critical".into()));
+
+    api.node.change(|shown| {
+        shown.node.isolated = false;
+        shown.members[1].isolated_verdict = false;
+        shown.members[1].status = Status::Left;
+    });
+    assert_eq!(health_of_second().await, None);
+}
+
+#[tokio::test]
 async fn odd_tags_become_good_labels() {
     let mut shown = offering();
     if let Some(metadata) = &mut shown.members[1].metadata {

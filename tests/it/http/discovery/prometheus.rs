@@ -1,8 +1,11 @@
 //! Prometheus finds targets by HTTP service discovery, and scrapes them.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 use support::http::Client;
-use support::tools::require;
+use support::recipes::{blocks, relocate};
+use support::tools::{clean, require};
 use support::{Dir, poll};
 
 use super::programs::{Program, free};
@@ -65,4 +68,69 @@ fn targets_come_and_go_with_members_and_are_up() {
     assert_eq!(discovered["__meta_rumord_service_tag_v"], "2");
     agents.pop().unwrap().kill();
     wait("the dead instance is removed", endpoints(&agents));
+}
+
+/// The health label of each target, by member.
+fn health_labels(prometheus: &Client) -> Option<BTreeMap<String, String>> {
+    let answer = prometheus.json("/api/v1/targets")?;
+    let entry = |target: &Value| {
+        let member = target["labels"]["member"].as_str()?;
+        let health = target["discoveredLabels"]["__meta_rumord_service_health"].as_str()?;
+        Some((member.to_owned(), health.to_owned()))
+    };
+    let targets = answer["data"]["activeTargets"].as_array()?;
+    targets.iter().map(entry).collect()
+}
+
+#[test]
+#[ignore = "needs prometheus"]
+fn the_recipe_keeps_unhealthy_targets_and_reports_a_dead_host_as_down() {
+    let program = require("prometheus");
+    let mut agents = offering(5, &[]);
+    let dir = Dir::new();
+    let job = relocate(
+        &blocks("clients", "yaml")[0],
+        "127.0.0.1:7481",
+        &agents[0].http,
+    );
+    let job = relocate(&job, "10s", "1s");
+    let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{job}");
+    let address = free();
+    let arguments = [
+        format!("--config.file={}", dir.write("prometheus.yml", &settings)),
+        format!("--storage.tsdb.path={}", dir.path("data")),
+        format!("--web.listen-address={address}"),
+    ];
+    let mut prometheus = Program::start(&program, &arguments, &dir);
+    let client = Client::new(&address);
+    poll("all targets", || {
+        prometheus.must_run();
+        (health_labels(&client)?.len() == agents.len()).then_some(())
+    });
+
+    let failing = r#"{"Name": "beat", "ServiceID": "web", "TTL": "1h"}"#;
+    let added = agents[1].put("/v1/agent/check/register", failing);
+    assert_eq!(added.unwrap().status, 200);
+    clean(&agents[2].command(&["maintenance", "on", "--for", "10m"]));
+    clean(&agents[3].command(&["leave"]));
+    agents[4].kill();
+
+    let expected = [
+        ("n1", "passing"),
+        ("n2", "critical"),
+        ("n3", "critical"),
+        ("n5", "critical"),
+    ];
+    let expected = BTreeMap::from(expected.map(|(member, health)| (member.into(), health.into())));
+    poll("the health of the members that have not left", || {
+        (health_labels(&client)? == expected).then_some(())
+    });
+    poll("up == 0 for the dead host alone", || {
+        let answer = client.json("/api/v1/query?query=up%3D%3D0")?;
+        let down = answer["data"]["result"].as_array()?;
+        (down.len() == 1 && down[0]["metric"]["member"] == "n5").then_some(())
+    });
+
+    let healthy = agents[0].json("/v1/sd/prometheus?service=web");
+    assert_eq!(healthy.as_array().unwrap().len(), 1, "{healthy}");
 }
