@@ -77,6 +77,9 @@ pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QuerySt
 pub use reach::{ReachReport, Unreached, Ways};
 pub use sealer::{Opened, Sealer, SealingMode};
 pub use sealing::NONCE_BYTES;
+#[cfg(feature = "runtime")]
+pub(crate) use sealing::key_byte;
+pub(crate) use sealing::sealed_with;
 pub(crate) use settings::{RetentionClaim, SettingValues};
 pub use values::{
     Age, Ask, BucketSum, Centiseconds, Cookie, Fingerprint, Flags, GenerationLow, MetadataDigest,
@@ -200,7 +203,7 @@ fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeE
         .split_first_chunk::<HEADER_BYTES>()
         .ok_or(DecodeError::NotOurs)?;
     sealing::check_head(cluster, bytes)?;
-    if sealing::sealed_with(header).is_some() {
+    if sealed_with(header).is_some() {
         return Err(DecodeError::Sealed);
     }
     Ok((header[HEADER_BYTES - 1], body))
@@ -263,7 +266,7 @@ pub fn holder_bytes(holders: &Holders) -> usize {
 pub fn peek_kind(cluster: ClusterTag, frame: &[u8]) -> Option<MessageKind> {
     sealing::check_head(cluster, frame).ok()?;
     let kind = MessageKind::from_wire(*frame.get(HEADER_BYTES - 1)?);
-    kind.filter(|_| sealing::sealed_with(frame).is_none())
+    kind.filter(|_| sealed_with(frame).is_none())
 }
 
 #[cfg(test)]

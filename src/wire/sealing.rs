@@ -32,12 +32,12 @@ const _: () = assert!(NONCE_BYTES + TAG_BYTES == SEALING_BYTES);
 const _: () = assert!(HEAD_BYTES + 1 == HEADER_BYTES);
 
 /// The header byte that hints at a key. Several keys may share one.
-pub(super) fn key_byte(id: KeyId) -> u8 {
+pub(crate) fn key_byte(id: KeyId) -> u8 {
     id.0[0].max(1)
 }
 
 /// The key byte of `frame`; `None` if it is not an encrypted frame.
-pub(super) fn sealed_with(frame: &[u8]) -> Option<u8> {
+pub(crate) fn sealed_with(frame: &[u8]) -> Option<u8> {
     frame.get(KEY_PLACE).copied().filter(|&byte| byte != 0)
 }
 

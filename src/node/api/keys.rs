@@ -1,4 +1,9 @@
 //! Cluster-wide key rotation. A step is refused if it would cut a member off.
+//!
+//! Installing the key of peers whose gossip is rejected merges two keyrings, and the peers may adopt this
+//! node's primary key. They cannot guard against that, because a host that joins with the next key in the
+//! middle of a rotation receives the same kind of keyring, and must adopt it. So the installing node refuses,
+//! unless its side is clearly the cluster: it has more members, and none of those peers is its seed.
 
 use std::time::Duration;
 
@@ -6,7 +11,7 @@ use thiserror::Error;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::handle::Node;
-use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
+use crate::member::{KeyId, Keyring, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Readiness;
@@ -36,12 +41,13 @@ pub enum KeysError {
         /// The members without the key, sorted.
         members: Vec<NodeName>,
     },
-    /// A key can be removed only when no alive member encrypts with it.
-    #[error("key {key} is the primary key on {}; switch to another key first", names(.members))]
+    /// A key can be removed only when no alive member encrypts with it. It cannot be installed by a node
+    /// whose own key may be wrong, because the peers that encrypt with it could switch to that key.
+    #[error("{}", usage(*.key, .members))]
     InUse {
         /// The key.
         key: KeyId,
-        /// The members that encrypt with the key, sorted.
+        /// The members that encrypt with the key, sorted. It is empty if an installation was refused.
         members: Vec<NodeName>,
     },
     /// Some members did not report their keys.
@@ -65,6 +71,18 @@ fn names(members: &[NodeName]) -> String {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     }
+}
+
+fn usage(key: KeyId, members: &[NodeName]) -> String {
+    if members.is_empty() {
+        return format!(
+            "peers whose gossip is rejected seem to use key {key}, and installing it could switch \
+             them to this node's key; correct the key file here, or there if theirs is wrong, and \
+             restart the agent"
+        );
+    }
+    let names = names(members);
+    format!("key {key} is the primary key on {names}; switch to another key first")
 }
 
 fn silence(members: &[NodeName]) -> String {
@@ -112,16 +130,69 @@ impl Node {
         &self,
         change: KeyringChange,
     ) -> Result<KeyringReport, KeysError> {
+        self.distribute_key_change_if(change, |_| true).await
+    }
+
+    /// Skips the change unless `is_wanted` accepts the keyring, which the members' answers may have updated.
+    pub(crate) async fn distribute_key_change_if(
+        &self,
+        change: KeyringChange,
+        is_wanted: impl FnOnce(&Keyring) -> bool + Send + Sync + 'static,
+    ) -> Result<KeyringReport, KeysError> {
         let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
         check(&change, &before, has_joined)?;
+        if let KeyringChange::Install(key) = &change {
+            self.check_rejected_peers(key.id(), &before).await?;
+        }
 
-        let changed = self.call(move |driver| driver.change_keyring(&change));
+        let changed = self.call(move |driver| match driver.encryption().ring() {
+            Some(ring) if !is_wanted(ring) => Ok(false),
+            _ => driver.change_keyring(&change),
+        });
         if changed.await?? {
             self.keys().await
         } else {
             Ok(before)
         }
+    }
+
+    /// Fails if installing `key` could switch the cluster to a wrong key of the members in `report`.
+    async fn check_rejected_peers(
+        &self,
+        key: KeyId,
+        report: &KeyringReport,
+    ) -> Result<(), KeysError> {
+        // The users of a former key have only missed a rotation, which they cannot undo.
+        if report.ring.key(key).is_some() || report.ring.has_removed(key) {
+            return Ok(());
+        }
+
+        let users = self.call(move |driver| driver.encryption().sources_using(key));
+        let users = users.await?;
+        let snapshot = self.snapshot();
+        let is_member = |address| {
+            let mut members = snapshot.members.iter();
+            members.any(|member| member.address == Some(address))
+        };
+        let has_seed = users
+            .iter()
+            .any(|&(address, user)| user.expected && !is_member(address));
+
+        if has_seed || users.len() >= report.held.len() {
+            let members = Vec::new();
+            return Err(KeysError::InUse { key, members });
+        }
+        Ok(())
+    }
+
+    /// This node's own keyring. Unlike [`keys`](Self::keys), it asks no member.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn keyring(&self) -> Result<std::sync::Arc<Keyring>, KeysError> {
+        let ring = self
+            .call(|driver| driver.encryption().ring().cloned())
+            .await?;
+        ring.ok_or(KeysError::Unsealed)
     }
 
     /// Returns whether the store has saved the keyring before the timeout and before the node stopped.
@@ -141,7 +212,7 @@ impl Node {
     /// Continues as if the node had started with `ring`, unless it has met a member.
     /// Returns whether it did.
     #[cfg(feature = "daemon")]
-    pub(crate) async fn replace_unshared_keyring(&self, ring: crate::member::Keyring) -> bool {
+    pub(crate) async fn replace_unshared_keyring(&self, ring: Keyring) -> bool {
         let replaced = self.call(move |driver| driver.replace_unshared_keyring(ring));
         replaced.await.unwrap_or(false)
     }
@@ -206,7 +277,7 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::member::{Key, Keyring, NameHash};
+    use crate::member::{Key, NameHash};
     use crate::protocol::KeysHeld;
 
     fn key(n: u8) -> Key {

@@ -84,6 +84,15 @@ impl Encryption {
         self.sealer.ring().is_some()
     }
 
+    pub(in crate::node) fn ring(&self) -> Option<&Arc<Keyring>> {
+        self.sealer.ring()
+    }
+
+    /// The rejected sources that seem to encrypt with `key`.
+    pub(in crate::node) fn sources_using(&self, key: KeyId) -> Vec<(SocketAddr, Stranger)> {
+        self.strangers.using(key, SystemTime::now())
+    }
+
     /// Decrypts a datagram, or records the failure and returns `None`. `expected` says whether
     /// `from` is a member. Bytes without a valid header are returned unchanged for the core to
     /// reject.
@@ -99,7 +108,7 @@ impl Encryption {
                 Some(&bytes[opened.frame])
             }
             Err(error) => {
-                let strange = self.record_rejection(error, Some((from, expected)));
+                let strange = self.record_rejection(error, bytes, Some((from, expected)));
                 strange.is_none().then_some(bytes)
             }
         }
@@ -121,7 +130,7 @@ impl Encryption {
             }
             // The source port is ephemeral, so it is not worth recording.
             Err(error) => self
-                .record_rejection(error, None)
+                .record_rejection(error, bytes, None)
                 .is_none()
                 .then_some(bytes),
         }
@@ -140,7 +149,7 @@ impl Encryption {
                 Some(opened.frame)
             }
             Err(error) => {
-                let strange = self.record_rejection(error, Some((from, true)));
+                let strange = self.record_rejection(error, bytes, Some((from, true)));
                 strange.is_none().then_some(0..bytes.len())
             }
         }
@@ -160,6 +169,7 @@ impl Encryption {
     fn record_rejection(
         &mut self,
         error: DecodeError,
+        frame: &[u8],
         from: Option<(SocketAddr, bool)>,
     ) -> Option<Strangeness> {
         let strangeness = Strangeness::of(error, self.has_keys())?;
@@ -168,10 +178,13 @@ impl Encryption {
             Strangeness::Key | Strangeness::NoKey => Rejection::Sealing,
         };
         self.rejected.add(reason, 1);
-        let now = SystemTime::now();
-        let noted =
-            from.and_then(|from| Some((from.0, self.strangers.note(from, strangeness, now)?)));
-        if let Some((from, logged)) = noted {
+        let Some(source @ (from, _)) = from else {
+            return Some(strangeness);
+        };
+
+        let noted = self.strangers.note(source, strangeness, SystemTime::now());
+        self.strangers.note_key(from, frame);
+        if let Some(logged) = noted {
             self.revision += 1;
             if !logged {
                 return Some(strangeness);

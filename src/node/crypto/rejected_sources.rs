@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
+use crate::member::KeyId;
 use crate::sorted::SortedMap;
 use crate::time::{Instant, LeakyBucket};
-use crate::wire::DecodeError;
+use crate::wire::{self, DecodeError};
 
 /// Maximum tracked addresses. The least recently seen is evicted, but unknown sources, which are
 /// easy to forge, never evict expected ones.
@@ -67,6 +68,14 @@ pub struct Stranger {
     pub(crate) expected: bool,
     /// Whether a warning was logged.
     logged: bool,
+    /// The key byte of the latest rejected frame, if that was encrypted.
+    key_byte: Option<u8>,
+}
+
+impl Stranger {
+    fn has_expired(&self, now: SystemTime) -> bool {
+        now.duration_since(self.last).unwrap_or_default() >= EXPIRY
+    }
 }
 
 /// Recent rejections by source address.
@@ -95,8 +104,9 @@ impl RejectedSources {
             last: now,
             expected,
             logged: false,
+            key_byte: None,
         });
-        stranger.expected = expected;
+        stranger.expected |= expected;
         stranger.strangeness = strangeness;
         stranger.frames += 1;
         stranger.last = now;
@@ -106,6 +116,28 @@ impl RejectedSources {
         let logged = self.may_log(now);
         self.all.get_mut(&from)?.logged = logged;
         Some(logged)
+    }
+
+    /// Records the key with which `from` has encrypted its rejected `frame`.
+    pub(in crate::node) fn note_key(&mut self, from: SocketAddr, frame: &[u8]) {
+        if let Some(stranger) = self.all.get_mut(&from) {
+            stranger.key_byte = wire::sealed_with(frame);
+        }
+    }
+
+    /// The sources that encrypt with `key`, including those that are not reported yet. A frame has only
+    /// one byte of its key's id, so one in 255 other keys matches too.
+    pub(in crate::node) fn using(
+        &self,
+        key: KeyId,
+        now: SystemTime,
+    ) -> Vec<(SocketAddr, Stranger)> {
+        let key_byte = Some(wire::key_byte(key));
+        self.all
+            .iter()
+            .filter(|(_, stranger)| stranger.key_byte == key_byte && !stranger.has_expired(now))
+            .map(|(&address, &stranger)| (address, stranger))
+            .collect()
     }
 
     /// Makes room for `from` if necessary. Returns `false` if nothing can be evicted.
@@ -148,10 +180,8 @@ impl RejectedSources {
         &self,
         now: SystemTime,
     ) -> impl Iterator<Item = (SocketAddr, Stranger)> {
-        let silent = move |stranger: &Stranger| now.duration_since(stranger.last);
-        let heard = move |stranger: &Stranger| {
-            stranger.frames >= FRAMES_MIN && silent(stranger).unwrap_or_default() < EXPIRY
-        };
+        let heard =
+            move |stranger: &Stranger| stranger.frames >= FRAMES_MIN && !stranger.has_expired(now);
         let all = self
             .all
             .iter()

@@ -6,6 +6,7 @@ use super::queries::Caller;
 use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
 use super::{Driver, metadata};
 use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
+use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::attempt::JoinAttempt;
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::StopCause;
@@ -140,6 +141,10 @@ impl Driver {
             self.waiters.await_keyrings(reply);
             self.execute(Input::PollKeyrings);
         }
+    }
+
+    pub(in crate::node) fn encryption(&self) -> &Encryption {
+        self.transport.encryption()
     }
 
     /// Returns whether the keyring changed.

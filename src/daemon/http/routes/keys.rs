@@ -124,7 +124,7 @@ pub(crate) fn change_doc() -> Operation {
         .error(404, "The key is not installed.")
         .error(
             409,
-            "Encryption is off, or the change would leave a member unable to decrypt gossip.",
+            "Encryption is off, or the change would cut a member off or spread a wrong key.",
         )
         .error(503, "Some members did not report their keys.")
 }
