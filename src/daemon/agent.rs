@@ -72,7 +72,7 @@ pub(crate) async fn run_configured(
     let credentials = startup::load_credentials(&settings)?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
-    let (keyring, first_key) = startup::load_keys(&settings)?;
+    let (keyring, file_keys) = startup::load_keys(&settings)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 
@@ -143,7 +143,7 @@ pub(crate) async fn run_configured(
         leave_timeout: settings.leave_timeout,
         on_sigterm: OnSigterm::of(&settings),
     };
-    reloading.spawn(reloader.serve(settings, first_key, inbox));
+    reloading.spawn(reloader.serve(settings, file_keys, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome

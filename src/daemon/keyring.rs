@@ -1,6 +1,8 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 //! Needs the feature `store`.
 
+#[cfg(feature = "daemon")]
+pub(super) mod edits;
 pub(crate) mod key_file;
 mod ring_file;
 
@@ -90,41 +92,56 @@ pub fn load(
     key_file: Option<&Path>,
     ring_file: Option<&RingFile>,
 ) -> Result<Option<Keyring>, KeyringError> {
-    Ok(read(key_file, ring_file)?.map(Loaded::announce))
+    // Only an agent goes on to install a new first key.
+    let accepts = |saved: &Keyring, given: &Keyring| knows(saved, given.primary().0);
+    Ok(read(key_file, ring_file, accepts)?.map(Loaded::announce))
 }
 
 /// A keyring and the file that it came from.
 pub(super) struct Loaded {
     source: PathBuf,
     ring: Keyring,
-    /// The first key in the key file.
-    first: Option<KeyId>,
+    /// The keys in the key file.
+    given: Option<Keyring>,
+}
+
+/// The key file as an agent found it at its start.
+#[cfg(feature = "daemon")]
+pub(super) struct FileKeys {
+    pub(super) given: Keyring,
+    /// The first key, unless that is newer than the primary key. A reload rotates to any other first key, so
+    /// it can finish an interrupted rotation but does not undo one.
+    pub(super) settled: KeyId,
 }
 
 impl Loaded {
     /// Whether the key file starts with another key than the primary one.
+    #[cfg(feature = "daemon")]
     pub(super) fn has_stale_file(&self) -> bool {
-        self.first
-            .is_some_and(|first| first != self.ring.primary().0)
+        let first = self.given.as_ref().map(|given| given.primary().0);
+        first.is_some_and(|first| first != self.ring.primary().0)
     }
 
-    /// The first key in the key file, unless that is newer than the primary key. A reload rotates to any other
-    /// first key, so it can finish an interrupted rotation but does not undo one.
+    /// The state of the key file at this start, if there is one.
     #[cfg(feature = "daemon")]
-    pub(super) fn settled_key(&self) -> KeyId {
-        let (primary, primary_at) = self.ring.primary();
-        let is_newer = |id| {
-            let mut entries = self.ring.entries();
-            entries.any(|(other, entry)| other == id && !entry.removed && entry.at > primary_at)
+    pub(super) fn file_keys(&self) -> Option<FileKeys> {
+        let given = self.given.clone()?;
+        let first = given.primary().0;
+        let settled = match edits::is_newer_than_primary(&self.ring, first) {
+            true => self.ring.primary().0,
+            false => first,
         };
-        self.first.filter(|&id| !is_newer(id)).unwrap_or(primary)
+        Some(FileKeys { given, settled })
     }
 
     /// Logs that the keyring is taken into use.
     pub(super) fn announce(self) -> Keyring {
         let (keys, primary) = (self.ring.keys().count(), self.ring.primary().0);
         tracing::info!(source = %self.source.display(), keys, %primary, "loaded the gossip encryption keys");
-        if self.has_stale_file() {
+
+        // A file that still lists the primary key may be starting a rotation.
+        let lacks_primary = |given: &Keyring| given.key(primary).is_none();
+        if self.given.as_ref().is_some_and(lacks_primary) {
             tracing::warn!(
                 "the key file does not start with the saved primary key; run `rumord doctor`"
             );
@@ -133,10 +150,11 @@ impl Loaded {
     }
 }
 
-/// Like [`load`], but logs nothing.
+/// Like [`load`], but logs nothing. `accepts` decides whether the saved keyring fits the key file's keys.
 pub(super) fn read(
     key_file: Option<&Path>,
     ring_file: Option<&RingFile>,
+    accepts: fn(&Keyring, &Keyring) -> bool,
 ) -> Result<Option<Loaded>, KeyringError> {
     let given = match key_file {
         Some(path) => Some((path, read_keys(path)?)),
@@ -147,27 +165,26 @@ pub(super) fn read(
         None => None,
     };
 
-    let first = given.as_ref().map(|(_, ring)| ring.primary().0);
-    if let (Some(path), Some(first), Some((file, kept))) = (key_file, first, &kept)
-        && !knows(kept, first)
+    if let (Some((path, given)), Some((file, kept))) = (&given, &kept)
+        && !accepts(kept, given)
     {
         return Err(KeyringError::Conflict {
             path: path.to_path_buf(),
-            given: first,
+            given: given.primary().0,
             ring: file.path().to_path_buf(),
             kept: kept.primary().0,
         });
     }
 
-    let (source, ring) = match (given, kept) {
+    let (source, ring) = match (&given, kept) {
         (_, Some((file, ring))) => (file.path().to_path_buf(), ring),
-        (Some((path, ring)), None) => (path.to_path_buf(), ring),
+        (Some((path, ring)), None) => (path.to_path_buf(), ring.clone()),
         (None, None) => return Ok(None),
     };
     Ok(Some(Loaded {
         source,
         ring,
-        first,
+        given: given.map(|(_, ring)| ring),
     }))
 }
 
@@ -175,6 +192,13 @@ pub(super) fn read(
 /// and has only missed a rotation.
 pub(super) fn knows(ring: &Keyring, id: KeyId) -> bool {
     ring.key(id).is_some() || ring.has_removed(id)
+}
+
+/// Whether an agent starts with the `saved` keyring and a key file with the `given` keys. The file may have
+/// missed a rotation, or begin one.
+#[cfg(feature = "daemon")]
+pub(super) fn is_related(saved: &Keyring, given: &Keyring) -> bool {
+    knows(saved, given.primary().0) || given.keys().any(|key| saved.key(key.id()).is_some())
 }
 
 #[cfg(test)]

@@ -15,11 +15,11 @@ pub use self::error::RunError;
 pub(super) use self::listeners::{Addresses, Listeners};
 use super::credentials::Credentials;
 use super::http::Writes;
-use super::keyring::{self, KeyringError, Loaded, RingFile};
+use super::keyring::{self, FileKeys, KeyringError, Loaded, RingFile};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
-use crate::member::{Generation, KeyId, Keyring, Metadata, NodeId};
+use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::StartError;
 
 /// Whether any address accepts writes.
@@ -82,7 +82,7 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
     let is_unrotated =
         |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
 
-    let loaded = keyring::read(given, kept.as_ref());
+    let loaded = keyring::read(given, kept.as_ref(), keyring::is_related);
     let differs = match &loaded {
         Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
         Err(error) => matches!(error, KeyringError::Conflict { .. }),
@@ -91,15 +91,15 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
         && kept.as_ref().is_some_and(is_unrotated)
         && dir.is_some_and(SqliteStore::knows_no_member)
     {
-        return Ok((keyring::read(given, None)?, kept));
+        return Ok((keyring::read(given, None, keyring::is_related)?, kept));
     }
     Ok((loaded?, None))
 }
 
-/// Returns the keyring, and its [settled key](Loaded::settled_key).
+/// Returns the keyring, and the keys in the key file.
 pub(super) fn load_keys(
     settings: &AgentConfig,
-) -> Result<(Option<Keyring>, Option<KeyId>), RunError> {
+) -> Result<(Option<Keyring>, Option<FileKeys>), RunError> {
     let (ring, obsolete) = choose_keys(settings)?;
     if let Some(file) = obsolete {
         let aside = file.path().with_extension("json.unused");
@@ -109,8 +109,8 @@ pub(super) fn load_keys(
             "the key file replaces the saved keyring, which no known member uses"
         );
     }
-    let first = ring.as_ref().map(Loaded::settled_key);
-    Ok((ring.map(Loaded::announce), first))
+    let file_keys = ring.as_ref().and_then(Loaded::file_keys);
+    Ok((ring.map(Loaded::announce), file_keys))
 }
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the

@@ -16,6 +16,7 @@ mod history;
 mod hostile;
 mod join;
 mod join_command;
+mod key_files;
 mod logging;
 mod membership;
 mod metadata;

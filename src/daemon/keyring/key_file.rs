@@ -46,7 +46,7 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
     };
     let kept = super::RingFile::of(data_dir?).read().ok()??;
     let advice = outdated(path, &given, kept.primary().0)?;
-    match super::knows(&kept, given.primary().0) {
+    match super::is_related(&kept, &given) {
         true => Some(advice),
         false => Some(format!(
             "{advice}. The difference would stop the next start"

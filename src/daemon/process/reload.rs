@@ -18,13 +18,13 @@ use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::{Callers, Recipient};
 use crate::daemon::http::{ConfigState, Reloads};
 use crate::daemon::json::timestamp;
+use crate::daemon::keyring::FileKeys;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds;
 use crate::daemon::settings::{AgentConfig, Settings, SettingsError, without_value};
 use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::{LogLevel, Metrics};
-use crate::member::KeyId;
 use crate::node::Node;
 
 /// A function that loads the settings again from their original sources.
@@ -95,19 +95,23 @@ pub(in crate::daemon) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever `inbox` has a request, starting from the current `settings`. A key file that
-    /// starts with `first_key` causes no rotation.
+    /// Reloads whenever `inbox` has a request, starting from the current `settings`. Between reloads,
+    /// it applies the edits that the key file had at the start.
     pub(in crate::daemon) async fn serve(
         mut self,
         mut settings: AgentConfig,
-        first_key: Option<KeyId>,
+        file_keys: Option<FileKeys>,
         mut inbox: Inbox,
     ) {
-        let mut keys = KeyFile::of(&settings, first_key);
+        let mut keys = KeyFile::of(&settings, file_keys);
         loop {
             let reply = tokio::select! {
                 () = inbox.hangups.notified() => None,
                 Some(reply) = inbox.requests.recv() => Some(reply),
+                () = keys.wait_for_attempt(&self.node) => {
+                    keys.apply_edits(&self.node).await;
+                    continue;
+                }
             };
             self.supervisor.reloading();
             let result = self.reload(&mut settings, &mut keys).await;

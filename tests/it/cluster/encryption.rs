@@ -199,7 +199,7 @@ fn a_key_file_from_before_a_rotation_stops_no_start_and_undoes_nothing() {
     assert_eq!(count(&agent.json("/v1/members"), "alive"), 1);
     agent.kill();
 
-    key_file(&dir, "keys", &[&keygen(), &new]);
+    key_file(&dir, "keys", &[&keygen(), &keygen()]);
     assert!(unstartable(&flags).contains("keyring.json"));
     key_file(&dir, "keys", &[]);
     assert!(unstartable(&flags).contains("contains 0 keys"));

@@ -2,9 +2,26 @@
 
 use support::problems::await_problem;
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, all_alive, key_file, keygen, write_keys};
+use support::{Agent, Cluster, all_alive, key_file, keygen, poll, write_keys};
 
-fn assert_one_key(agents: [&Agent; 2]) {
+/// Frames identify their key by one byte, which differs among these keys.
+const RIGHT: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+const WRONG: &str = "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=";
+const NEXT: &str = "AwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwM=";
+
+fn primary(agent: &Agent) -> serde_json::Value {
+    agent.json("/v1/self")["sealing"]["primary"].take()
+}
+
+/// Starts a member whose own key file has `key`.
+fn launch(cluster: &Cluster, index: usize, key: &str, seeds: &[&Agent]) -> Agent {
+    let file = key_file(&cluster.dir, &format!("keys-{index}"), &[key]);
+    let mut flags = vec!["--key-file", &file];
+    flags.extend(seeds.iter().flat_map(|seed| ["--join", &seed.gossip]));
+    cluster.launch(index, &flags)
+}
+
+fn assert_one_key<const N: usize>(agents: [&Agent; N]) {
     all_alive(agents);
     for agent in agents {
         assert_eq!(agent.json("/v1/keys")["keys"].as_array().unwrap().len(), 1);
@@ -45,7 +62,7 @@ fn a_start_overrules_a_wrong_key_that_was_saved() {
     );
     let file = key_file(&cluster.dir, "own", &[&wrong]);
     let flags = ["--key-file", &file, "--join", &n1.gossip];
-    let n2 = cluster.launch(1, &flags);
+    let n2 = cluster.launch(1, &flags[..2]);
     write_keys(&file, &[&wrong, &right]);
     clean(&n2.command(&["reload"]));
     drop(n2);
@@ -86,4 +103,87 @@ fn a_wrong_key_that_two_agents_share_stays_out_of_the_cluster() {
     assert!(failed(&n3.command(&["reload"]), 1).contains("restart the agent"));
     drop((n2, n3));
     assert_one_key([&n1, &cluster.launch(2, &flags)]);
+}
+
+#[test]
+fn a_seed_with_a_wrong_key_refuses_to_install_the_right_one() {
+    let cluster = Cluster::new(&[]).persistent();
+    let seed = launch(&cluster, 0, WRONG, &[]);
+    let n2 = launch(&cluster, 1, RIGHT, &[&seed]);
+    let n3 = launch(&cluster, 2, RIGHT, &[&seed, &n2]);
+    all_alive([&n2, &n3]);
+    let right = primary(&n2);
+    await_problem(&seed, "key-mismatch", "rejected");
+
+    let file = key_file(&cluster.dir, "keys-0", &[WRONG, RIGHT]);
+    for command in [&["keys", "install", RIGHT][..], &["reload"]] {
+        let error = failed(&seed.command(command), 1);
+        assert!(
+            error.contains("correct the key file") && error.contains("restart the agent"),
+            "{error}"
+        );
+    }
+    assert!(!std::fs::exists(cluster.dir.path("n1/keyring.json")).unwrap());
+
+    let address = seed.gossip.clone();
+    drop(seed);
+    write_keys(&file, &[RIGHT]);
+    let seed = cluster.launch(0, &["--key-file", &file, "--bind", &address]);
+    assert_one_key([&seed, &n2, &n3]);
+    assert_eq!(
+        [&seed, &n2, &n3].map(primary),
+        [(); 3].map(|()| right.clone())
+    );
+}
+
+#[test]
+fn a_seed_with_a_wrong_key_does_not_block_a_rotation() {
+    let cluster = Cluster::new(&[]);
+    let seed = launch(&cluster, 0, WRONG, &[]);
+    let n2 = launch(&cluster, 1, RIGHT, &[&seed]);
+    let n3 = launch(&cluster, 2, RIGHT, &[&seed, &n2]);
+    all_alive([&n2, &n3]);
+    await_problem(&n3, "key-mismatch", "rejected");
+
+    for (step, key) in [("install", NEXT), ("use", NEXT), ("remove", RIGHT)] {
+        clean(&n3.command(&["keys", step, key]));
+    }
+    assert_one_key([&n2, &n3]);
+}
+
+#[test]
+fn a_cluster_installs_the_key_of_a_host_that_got_the_next_one_early() {
+    let cluster = Cluster::new(&[]);
+    let n1 = launch(&cluster, 0, RIGHT, &[]);
+    let n2 = launch(&cluster, 1, RIGHT, &[&n1]);
+    all_alive([&n1, &n2]);
+    let right = primary(&n1);
+    let early = launch(&cluster, 2, NEXT, &[&n1]);
+    await_problem(&n1, "key-mismatch", "rejected");
+
+    clean(&n1.command(&["keys", "install", NEXT]));
+    all_alive([&n1, &n2, &early]);
+    assert_eq!(
+        [&n1, &n2, &early].map(primary),
+        [(); 3].map(|()| right.clone())
+    );
+}
+
+#[test]
+fn a_removed_key_can_be_installed_again_for_a_host_that_missed_the_rotation() {
+    let cluster = Cluster::new(&[]).persistent();
+    let n1 = launch(&cluster, 0, RIGHT, &[]);
+    for (step, key) in [("install", NEXT), ("use", NEXT), ("remove", RIGHT)] {
+        clean(&n1.command(&["keys", step, key]));
+    }
+    let next = primary(&n1);
+    let late = launch(&cluster, 1, RIGHT, &[&n1]);
+    await_problem(&n1, "key-mismatch", "rejected");
+
+    clean(&n1.command(&["keys", "install", RIGHT]));
+    all_alive([&n1, &late]);
+    poll("the applied key file", || {
+        std::fs::metadata(cluster.dir.path("n2/key-file.ids")).ok()
+    });
+    assert_eq!([&n1, &late].map(primary), [next.clone(), next]);
 }
