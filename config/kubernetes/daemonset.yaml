@@ -95,11 +95,14 @@ spec:
             - --cluster=$(POD_NAMESPACE)
             - --bind=$(HOST_IP)
             - --join=rumord-nodes.$(POD_NAMESPACE).svc
-            - --http=$(HOST_IP)
+            # Only loopback accepts writes: from `kubectl exec`, the node and pods with host networking.
+            - --http=$(HOST_IP),127.0.0.1
             - --data-dir=/var/lib/rumord
             # Keeps the member's services in discovery during a rollout.
             - --restart-on-sigterm=on
             - --key-file=/etc/rumord-keys/keys
+            # On autoscaled nodes, this makes the cluster forget a deleted node.
+            # - --ephemeral=5m
           env:
             # Referenced as $(NAME) in args.
             - name: NODE_NAME

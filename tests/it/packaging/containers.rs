@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use support::tools::{clean, repository, require, run};
-use support::{Dir, Starting, binary, key_file, keygen, poll};
+use support::http::Client;
+use support::problems::{await_absence, await_problem};
+use support::tools::{clean, failed, repository, require, run};
+use support::{Agent, Dir, Process, Starting, binary, count, key_file, keygen, namespace, poll};
 
 /// Runs a command as PID 1 of a new namespace, all of whose processes end with `unshare`.
 const AS_INIT: [&str; 5] = [
@@ -16,6 +18,27 @@ const AS_INIT: [&str; 5] = [
 
 fn shipped(path: &str) -> String {
     fs::read_to_string(repository(&format!("config/{path}"))).expect(path)
+}
+
+/// The arguments of a manifest's agent on the node `name`. Agents with the same `dir` share their key.
+fn manifest_flags(manifest: &str, ip: &str, name: &str, dir: &Dir) -> Vec<String> {
+    if !fs::exists(dir.path("keys")).unwrap() {
+        key_file(dir, "keys", &[&keygen()]);
+    }
+    let text = shipped(&format!("kubernetes/{manifest}.yaml"))
+        .replace("$(POD_IP)", ip)
+        .replace("$(HOST_IP)", ip)
+        .replace("$(POD_NAME)", "rumord-0")
+        .replace("$(NODE_NAME)", name)
+        .replace("$(POD_NAMESPACE)", "rumord")
+        .replace("/var/lib/rumord", &dir.path(name))
+        .replace("/etc/rumord-keys/keys", &dir.path("keys"));
+
+    text.lines()
+        .filter_map(|line| line.trim().strip_prefix("- "))
+        .filter(|item| item.starts_with("--"))
+        .map(String::from)
+        .collect()
 }
 
 /// Gives the namespace the address `$1`, starts the command after `$2`, and queries it at `$2`.
@@ -36,29 +59,13 @@ const POD: &str = r#"
 #[ignore = "needs ip and namespaces"]
 fn manifest_arguments_work_on_ipv4_and_ipv6() {
     require("ip");
-    for (manifest, port_forward) in [("statefulset", true), ("daemonset", false)] {
+    for manifest in ["statefulset", "daemonset"] {
         for (ip, host) in [("10.244.0.7", "10.244.0.7"), ("fd00:10::7", "[fd00:10::7]")] {
             let dir = Dir::new();
-            let text = shipped(&format!("kubernetes/{manifest}.yaml"))
-                .replace("$(POD_IP)", ip)
-                .replace("$(HOST_IP)", ip)
-                .replace("$(POD_NAME)", "rumord-0")
-                .replace("$(NODE_NAME)", "node-0")
-                .replace("$(POD_NAMESPACE)", "rumord")
-                .replace("/var/lib/rumord", &dir.path("data"))
-                .replace(
-                    "/etc/rumord-keys/keys",
-                    &key_file(&dir, "keys", &[&keygen()]),
-                );
-            let items = text
-                .lines()
-                .filter_map(|line| line.trim().strip_prefix("- "));
-            let flags: Vec<&str> = items.filter(|item| item.starts_with("--")).collect();
-            // Probes connect to the pod's address, and `kubectl port-forward` to loopback.
-            for client in [host]
-                .into_iter()
-                .chain(port_forward.then_some("127.0.0.1"))
-            {
+            let flags = manifest_flags(manifest, ip, "node-0", &dir);
+            let flags = Vec::from_iter(flags.iter().map(String::as_str));
+            // Probes connect to the pod's address, and `kubectl exec` and `port-forward` to loopback.
+            for client in [host, "127.0.0.1"] {
                 let url = format!("http://{client}:7481");
                 let pod = ["--net", "sh", "-c", POD, "sh", ip, &url];
                 let agent = [binary::path(), "agent"];
@@ -68,6 +75,53 @@ fn manifest_arguments_work_on_ipv4_and_ipv6() {
             }
         }
     }
+}
+
+#[test]
+#[ignore = "needs ip and namespaces"]
+fn a_daemonset_pod_forgets_a_deleted_node_but_other_pods_cannot_write() {
+    const HOST_IP: &str = "10.244.0.7";
+    namespace::isolate(|| {
+        clean(&run("ip", &["address", "add", HOST_IP, "dev", "lo"], ""));
+        let dir = Dir::new();
+        let flags = manifest_flags("daemonset", HOST_IP, "node-0", &dir);
+        let _pod = Process::spawn(binary::command().arg("agent").args(flags));
+
+        let seed = format!("--join={HOST_IP}");
+        let key_file = format!("--key-file={}", dir.path("keys"));
+        let mut others = [1, 2].map(|number| {
+            let bind = format!("{HOST_IP}:{}", 7490 + number);
+            let flags = [
+                "--cluster=rumord",
+                "--profile=lan",
+                "--bind",
+                &bind,
+                &seed,
+                &key_file,
+            ];
+            Agent::start(&format!("node-{number}"), &flags)
+        });
+        let from_pod = Client::new(&format!("{HOST_IP}:7481"));
+        let wait_for = |status, members| {
+            poll(status, || {
+                (count(&from_pod.json("/v1/members")?, status) == members).then_some(())
+            });
+        };
+        wait_for("alive", 3);
+        others[1].kill();
+        wait_for("dead", 1);
+        await_problem(&others[0], "member-dead", "node-2");
+
+        // A pod without host networking reaches only the node's address.
+        let forget = ["forget", "node-2", "--http", &format!("{HOST_IP}:7481")];
+        let error = failed(&binary::run(&forget, &[]), 1);
+        assert!(error.contains("disabled on this address"), "{error}");
+        wait_for("dead", 1);
+
+        clean(&binary::run(&forget[..2], &[]));
+        wait_for("dead", 0);
+        await_absence(&others[..1], "member-dead");
+    });
 }
 
 /// A DaemonSet has no scale subresource, so a budget with `maxUnavailable` blocks every eviction.
