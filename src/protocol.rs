@@ -60,6 +60,8 @@ pub use command::{
     Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery, Renumbering,
 };
 pub use config::{Config, ConfigError, Schedule, Spreading};
+#[cfg(feature = "status")]
+pub(crate) use context::GENERATION_AHEAD_MAX;
 #[cfg(feature = "runtime")]
 pub(crate) use context::TRANSFER_TIME_MAX;
 pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};

@@ -68,7 +68,7 @@ impl Fault {
             Datagrams => &[UnusableAddress, Key],
             FailedSends => &[UnusableAddress],
             PacketLoss => &[UnusableAddress, Key, Datagrams, FailedSends],
-            Unreached => &[UnusableAddress, WrongAddress, Key, PacketLoss],
+            Unreached => &[UnusableAddress, WrongAddress, Refused, Key, PacketLoss],
             Unprobed => &[UnusableAddress, WrongAddress, Unreached],
             Mtu | Streams => &[UnusableAddress, Key, PacketLoss],
             Evicted => &[UnusableAddress, FailedSends, PacketLoss],

@@ -1,11 +1,13 @@
 //! The conditions of a working member, from which `/readyz` and the list of problems are made.
 
 use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
 
 use crate::api::{Finding, FindingKind as Kind};
+use crate::daemon::json::timestamp;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
-use crate::protocol::ClusterView;
+use crate::protocol::{ClusterView, GENERATION_AHEAD_MAX};
 
 const JOINING: &str = "this node has not joined a cluster yet and keeps retrying; check the join \
                        addresses and that an agent is running at one of them, with the same \
@@ -93,7 +95,7 @@ impl Condition {
     pub(crate) fn message(self, snapshot: &Snapshot) -> String {
         match self {
             Self::Join => JOINING.into(),
-            Self::Clock => CLOCK_AHEAD.into(),
+            Self::Clock => clock_ahead(snapshot),
             Self::Name => conflict(snapshot),
             Self::Serving => LEAVING.into(),
             Self::Membership => FORGOTTEN.into(),
@@ -135,6 +137,25 @@ impl Condition {
 pub(in crate::daemon) fn find(snapshot: &Snapshot) -> impl Iterator<Item = Finding> {
     let failed = Condition::ALL.into_iter().filter(|it| it.fails(snapshot));
     failed.filter_map(|it| it.finding(&it.message(snapshot)))
+}
+
+/// Describes a refused generation. Once the clock has been corrected, setting it is no remedy any more.
+fn clock_ahead(snapshot: &Snapshot) -> String {
+    let own = snapshot.members.iter().find(|member| member.local);
+    let accepted_from = own.and_then(|member| {
+        let seconds = member.generation.0.saturating_sub(GENERATION_AHEAD_MAX);
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+    });
+
+    match accepted_from.filter(|&time| time > SystemTime::now()) {
+        Some(time) => format!(
+            "this node's generation is more than a day ahead even of its own clock, so the members \
+             refuse it. The agent probably started once while its clock was wrong; restart it with an \
+             empty data directory, or wait until it rejoins with its data at {}",
+            timestamp(time)
+        ),
+        None => CLOCK_AHEAD.into(),
+    }
 }
 
 /// Describes a name conflict and its remedy.

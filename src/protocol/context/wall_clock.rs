@@ -15,7 +15,7 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 
 /// Seconds that a generation may be ahead of the clock.
-const GENERATION_AHEAD_MAX: u64 = 24 * 3600;
+pub const GENERATION_AHEAD_MAX: u64 = 24 * 3600;
 /// Generations after the year 2106 are never taken as evidence of the time.
 const TRUSTED_MAX: Generation = Generation(u32::MAX as u64);
 /// Caps the quorum, because a majority of a large cluster would take too long to hear from.

@@ -1,7 +1,8 @@
 //! Agents on hosts whose wall clock is wrong.
 
 use support::event_log::user_events;
-use support::{Agent, Dir, Starting, all_alive, poll, tools};
+use support::problems::failed_checks;
+use support::{Agent, Dir, Starting, all_alive, count, poll, tools};
 
 fn start_with_clock(setting: &str, name: &str, flags: &[&str]) -> Agent {
     Starting::spawn_by(&tools::with_fake_clock(setting), name, flags).ready()
@@ -63,6 +64,58 @@ fn the_remedy_for_a_fast_clock_works() {
     std::fs::remove_dir_all(dir.path("data")).unwrap();
     let corrected = Agent::start("fast", &flags);
     all_alive(&[seed, corrected]);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_start_with_a_fast_clock_is_diagnosed_after_the_clock_is_corrected() {
+    let dir = Dir::new();
+    let cluster_clock = tools::AdjustableClock::new("+0");
+    let seed = Starting::spawn_by(&cluster_clock.wrapper(), "seed", &[]).ready();
+
+    let clock = tools::AdjustableClock::new("+0");
+    let data = dir.path("data");
+    let start = |bind: &[&str]| {
+        let flags = [&["--join", &seed.gossip, "--data-dir", &data], bind].concat();
+        Starting::spawn_by(&clock.wrapper(), "fast", &flags).ready()
+    };
+    let restart = |mut agent: Agent| {
+        agent.kill();
+        start(&["--bind", &agent.gossip])
+    };
+
+    let mut agent = start(&[]);
+    all_alive([&seed, &agent]);
+    let accepted = agent.json("/v1/self");
+
+    clock.set("+3d");
+    agent = restart(agent);
+    let remedy = wait_for_refusal(&agent);
+    assert!(remedy.contains("set the clock"), "{remedy}");
+
+    clock.set("+0");
+    for is_restarted in [false, true] {
+        if is_restarted {
+            agent = restart(agent);
+        }
+        wait_for_refusal(&agent);
+        // Only a node that lists its peers tests the paths to them.
+        agent.wait_for("the seed", |table| count(table, "alive") == 2);
+
+        let failed = failed_checks(&agent);
+        assert_eq!(failed.lines().count(), 1, "{failed}");
+        assert!(failed.contains("started once while its clock"), "{failed}");
+    }
+
+    // The remedy that keeps the data is to wait for two days.
+    cluster_clock.set("+49h");
+    clock.set("+49h");
+    all_alive([&seed, &agent]);
+    agent.wait_for_status("/readyz", 200);
+
+    let returned = agent.json("/v1/self");
+    assert_eq!(returned["node_id"], accepted["node_id"]);
+    assert!(returned["generation"].as_u64() > accepted["generation"].as_u64());
 }
 
 #[test]
