@@ -219,17 +219,21 @@ fn loss_everywhere_marks_nobody_and_stays_within_the_reserved_rate() {
 
 #[test]
 fn heavy_or_bursty_loss_everywhere_marks_nobody() {
-    let bursts = Bursts {
-        share: 0.1,
-        bad_mean: seconds(1.0),
+    let bursts = |share, mean| {
+        let bad_mean = seconds(mean);
+        Loss::Bursty(Bursts { share, bad_mean })
     };
-    let heavy = Loss::Independent(0.4);
-    for (count, loss) in [(3, heavy), (6, heavy), (6, Loss::Bursty(bursts))] {
-        for seed in 1..=SEEDS {
-            let (mut world, _) = settled(seed, count);
-            world.set_usual_link(Link { loss, ..Link::LAN });
-            let seen = watch(&mut world, 600.0);
-            assert!(seen.marked.is_empty(), "{count}, {loss:?}, {seed}");
+    let losses = [Loss::Independent(0.4), bursts(0.1, 1.0), bursts(0.2, 3.0)];
+
+    // Among three members, a single path is all that a node can compare its own with.
+    for (count, seeds) in [(3, 20), (6, SEEDS)] {
+        for loss in losses {
+            for seed in 1..=seeds {
+                let (mut world, _) = settled(seed, count);
+                world.set_usual_link(Link { loss, ..Link::LAN });
+                let seen = watch(&mut world, 600.0);
+                assert!(seen.marked.is_empty(), "{count}, {loss:?}, {seed}");
+            }
         }
     }
 }

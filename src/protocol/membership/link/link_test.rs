@@ -15,10 +15,8 @@
 //! network that is lossy everywhere, where all members run it.
 //!
 //! # Limits
-//! - Among three members, bursts that hit both of one node's paths and spare the third for a whole test look
-//!   like a faulty link.
-//! - A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
-//!   It is evicted instead, unless a peer behind the same link protects it. Both then report the loss.
+//! A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
+//! It is evicted instead, unless a peer behind the same link protects it. Both then report the loss.
 
 use std::time::Duration;
 
@@ -44,13 +42,13 @@ const SUGGESTIVE_SHARE: f64 = 0.07;
 const WITNESS_CONTRAST: f64 = 4.0;
 const OTHERS_CONTRAST: f64 = 2.0;
 /// The phi with which each witness must rule out that the two shares are equal.
-const WITNESS_PHI: f64 = 4.0;
+const WITNESS_PHI: f64 = 5.0;
 /// The phi that settles a question about the other peers.
 const OTHERS_PHI: f64 = 3.0;
 /// The part of the witnesses' share that an affected peer is expected to lose. It allows for an overestimate.
 const AFFECTED_PART: f64 = 0.75;
-/// The separate runs of losses that each witness needs.
-const RUNS_MIN: usize = 10;
+/// The runs of losses that each witness needs, relative to independent losses. Bursts make fewer and longer runs.
+const RUNS_PART_MIN: f64 = 0.5;
 /// The number of losses, nacks or slow TCP pings that is not put down to chance.
 const SEVERAL: usize = 3;
 /// The number of probes of one kind within which several must fail.
@@ -210,7 +208,8 @@ impl LinkTest {
         let nacks = results.nacks(Kind::Witness);
         let is_affected = |&witness: &NameHash| {
             let losses = results.losses_of(Kind::Witness, witness);
-            losses.phi_of_exceeding(nacks) >= WITNESS_PHI && losses.runs >= RUNS_MIN
+            let alternates = losses.runs as f64 >= RUNS_PART_MIN * losses.independent_runs();
+            alternates && losses.phi_of_exceeding(nacks) >= WITNESS_PHI
         };
 
         let share = results.losses(Kind::Witness).share();

@@ -127,11 +127,23 @@ impl Tally {
         self.failed as f64 / self.tried.max(1) as f64
     }
 
-    /// The phi against this series failing no more often than the `other`. If both had the same rate, the
-    /// failures would be divided in proportion to the tries.
+    /// The phi against this series starting to fail no more often than the `other`.
+    ///
+    /// The failures of one burst are not independent, so each run counts once. A run can start after any
+    /// success, so at equal rates the runs would be divided in proportion to the successes.
     pub fn phi_of_exceeding(self, other: Tally) -> f64 {
-        let other_part = other.tried as f64 / (self.tried + other.tried).max(1) as f64;
-        binomial_phi(self.failed + other.failed, other.failed, other_part)
+        let successes = self.successes() + other.successes();
+        let other_part = other.successes() as f64 / successes.max(1) as f64;
+        binomial_phi(self.runs + other.runs, other.runs, other_part)
+    }
+
+    /// The expected number of runs if the failures were independent.
+    pub fn independent_runs(self) -> f64 {
+        self.successes() as f64 * self.share()
+    }
+
+    fn successes(self) -> usize {
+        self.tried - self.failed
     }
 }
 
