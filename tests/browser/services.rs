@@ -59,6 +59,39 @@ fn slow_a_last_resort_is_not_shown_as_without_traffic() {
 
 #[test]
 #[ignore = "slow, and needs chromium"]
+fn slow_a_faulty_link_is_shown_on_its_instances_and_its_member() {
+    let api = MockApi::serve(vec![
+        mock::member("n1", "alive"),
+        mock::member("n2", "alive"),
+    ]);
+    let mut only = mock::instance("db", "n2", "passing");
+    only["link_fault"] = "loss".into();
+    let mut avoided = mock::instance("web", "n2", "passing");
+    avoided["link_fault"] = "loss".into();
+    avoided["avoided"] = true.into();
+    api.change(|answers| {
+        answers.instances = vec![only, mock::instance("web", "n1", "passing"), avoided];
+        answers.explanation["link_fault"] = "loss".into();
+    });
+
+    let browser = Browser::open_at(&api.address, "#/services");
+    browser.wait_for_texts(
+        "#instances .reason",
+        &[
+            "the member's link loses packets (receives traffic)",
+            "the member's link loses packets (no traffic)",
+        ],
+    );
+    browser.screenshot("faulty-link-instances");
+
+    browser.visit("#/members/n2");
+    browser.wait_for_text("#panel-sections", "so lookups prefer other instances");
+    browser.screenshot("faulty-link-member");
+    browser.assert_clean(false);
+}
+
+#[test]
+#[ignore = "slow, and needs chromium"]
 fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
     let agent = Agent::start("n1", &["--service", "web=5001"]);
     let browser = Browser::open_at(&agent.http, "#/services");

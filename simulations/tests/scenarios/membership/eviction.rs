@@ -88,6 +88,66 @@ fn heavy_outgoing_loss_is_detected_quickly() {
     );
 }
 
+/// What competes with the agents for CPU time.
+#[derive(Clone, Copy, Debug)]
+enum Load {
+    None,
+    /// The lossy host runs for only a ninth of the time.
+    StarvedVictim,
+    /// Every host stalls for 10 to 50 ms once a second.
+    BusyHosts,
+}
+
+/// The seconds, rounded up to a half, until a member that loses 80 % of its packets is evicted.
+fn eviction_time(seed: u64, count: usize, load: Load) -> f64 {
+    const STEP: f64 = 0.5;
+    let (mut world, nodes) = settled(seed, count);
+    let victim = nodes[2];
+    if let Load::StarvedVictim = load {
+        world.starve(victim, seconds(400.0));
+    }
+
+    let mut steps = 0;
+    let mut run_step = |world: &mut World| {
+        for (turn, &id) in (steps..).zip(&nodes) {
+            if matches!(load, Load::BusyHosts) && turn % 2 == 0 {
+                world.pause(id, Duration::from_millis(10 + 10 * (turn % 5)));
+            }
+        }
+        steps += 1;
+        world.run_for(seconds(STEP));
+    };
+    for _ in 0..40 {
+        run_step(&mut world);
+    }
+
+    world.lose(victim, 0.8);
+    let mut elapsed = 0.0;
+    while elapsed < 60.0 && !world.everyone_buries(victim) {
+        run_step(&mut world);
+        elapsed += STEP;
+    }
+    elapsed
+}
+
+/// The lossy member tests its own link meanwhile. The limits are the medians of 0.8.0, which has no such test,
+/// plus a second.
+#[test]
+fn link_tests_do_not_delay_an_eviction_on_idle_or_busy_hosts() {
+    for (count, load, median_max) in [
+        (8, Load::None, 8.5),
+        (8, Load::StarvedVictim, 12.5),
+        (8, Load::BusyHosts, 9.5),
+        (20, Load::None, 6.0),
+        (20, Load::StarvedVictim, 7.0),
+        (20, Load::BusyHosts, 6.5),
+    ] {
+        let times = (1..=30).map(|seed| eviction_time(seed, count, load));
+        let median = Sample::new(times.collect()).quantile(0.5);
+        assert!(median <= median_max, "{count}, {load:?}: {median} s");
+    }
+}
+
 /// Only one healthy and one evicted member survive. The healthy one is not isolated, since it hears
 /// the other, so its verdicts are final and the evicted member returns.
 #[test]
