@@ -77,10 +77,11 @@ pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Opt
     repeat_positions(count, is_lossy).map(peer).collect()
 }
 
-/// The opposite one of `count` successors, and also the first two under packet loss.
+/// The one of `count` successors that is a third of the way round, and also the first two under packet loss.
+/// Opposite members would repeat to each other, so neither would get a change that both have missed.
 fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize> {
     let next = (0..2).filter(|_| is_lossy);
-    BTreeSet::from_iter(next.chain([count / 2])).into_iter()
+    BTreeSet::from_iter(next.chain([count.saturating_sub(1) / 3])).into_iter()
 }
 
 /// Divides `count` positions among children. A member that may be down gets no other position than its own.
@@ -129,4 +130,23 @@ fn successor(cx: &Context, skipped: usize) -> Option<NameHash> {
     let ring = cx.table.active();
     let position = cx.table.ring_after(cx.local.hash) + skipped;
     Some(ring[position.checked_rem(ring.len())?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_members_depend_on_each_other_for_their_repeats() {
+        for members in 3..=10_000 {
+            let distances = repeat_positions(members - 1, false).map(|position| position + 1);
+            let [distance] = Vec::from_iter(distances)[..] else {
+                panic!("expected one repeat among {members} members");
+            };
+
+            assert_ne!(2 * distance % members, 0, "{members} members");
+            let branch = (members - 1).div_ceil(FANOUT);
+            assert!(distance >= branch, "{members} members");
+        }
+    }
 }
