@@ -4,6 +4,9 @@
 //! node's primary key. They cannot guard against that, because a host that joins with the next key in the
 //! middle of a rotation receives the same kind of keyring, and must adopt it. So the installing node refuses,
 //! unless its side is clearly the cluster: it has more members, and none of those peers is its seed.
+//!
+//! The first change replicates this node's key file, including its primary key. It is therefore refused if a
+//! member lacks that key.
 
 use std::time::Duration;
 
@@ -41,13 +44,13 @@ pub enum KeysError {
         /// The members without the key, sorted.
         members: Vec<NodeName>,
     },
-    /// A key can be removed only when no alive member encrypts with it. It cannot be installed by a node
-    /// whose own key may be wrong, because the peers that encrypt with it could switch to that key.
+    /// A key can be removed only when no alive member encrypts with it. A node whose own key may be
+    /// wrong also refuses a change that could switch the users of this key to its own.
     #[error("{}", usage(*.key, .members))]
     InUse {
         /// The key.
         key: KeyId,
-        /// The members that encrypt with the key, sorted. It is empty if an installation was refused.
+        /// The members that encrypt with the key, sorted. It is empty if this node's key may be wrong.
         members: Vec<NodeName>,
     },
     /// Some members did not report their keys.
@@ -76,9 +79,8 @@ fn names(members: &[NodeName]) -> String {
 fn usage(key: KeyId, members: &[NodeName]) -> String {
     if members.is_empty() {
         return format!(
-            "peers whose gossip is rejected seem to use key {key}, and installing it could switch \
-             them to this node's key; correct the key file here, or there if theirs is wrong, and \
-             restart the agent"
+            "peers seem to use key {key}, and this change could switch them to this node's key; \
+             correct the key file here, or there if theirs is wrong, and restart the agent"
         );
     }
     let names = names(members);
@@ -142,6 +144,7 @@ impl Node {
         let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
         check(&change, &before, has_joined)?;
+        check_first_change(&change, &before)?;
         if let KeyringChange::Install(key) = &change {
             self.check_rejected_peers(key.id(), &before).await?;
         }
@@ -267,6 +270,24 @@ fn check(
             true => Ok(()),
             false => Err(KeysError::InUse { key, members }),
         }
+    }
+}
+
+/// Fails if `change` would replicate a key file whose first key a member in `report` lacks.
+fn check_first_change(change: &KeyringChange, report: &KeyringReport) -> Result<(), KeysError> {
+    // `Use` names the primary key itself, and every member has that one.
+    if !report.ring.is_of_file() || matches!(change, KeyringChange::Use(_)) {
+        return Ok(());
+    }
+
+    let primary = report.ring.primary().0;
+    let mut members = report.held.iter();
+    match members.find(|(_, held)| !held.keys.contains(&primary)) {
+        Some((_, held)) => Err(KeysError::InUse {
+            key: held.primary,
+            members: Vec::new(),
+        }),
+        None => Ok(()),
     }
 }
 

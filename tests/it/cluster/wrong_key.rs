@@ -137,6 +137,36 @@ fn a_seed_with_a_wrong_key_refuses_to_install_the_right_one() {
 }
 
 #[test]
+fn a_member_with_a_wrong_first_key_cannot_make_the_first_change() {
+    let cluster = Cluster::new(&[]).persistent();
+    let file = key_file(&cluster.dir, "own", &[WRONG, RIGHT, NEXT]);
+    let seed = cluster.launch(0, &["--key-file", &file]);
+    let n2 = launch(&cluster, 1, RIGHT, &[&seed]);
+    all_alive([&seed, &n2]);
+    let right = primary(&n2);
+    poll("the keys of both members", || {
+        seed.command(&["keys", "list"])
+            .status
+            .success()
+            .then_some(())
+    });
+
+    for (step, key) in [("install", RIGHT), ("install", NEXT), ("remove", NEXT)] {
+        let error = failed(&seed.command(&["keys", step, key]), 1);
+        assert!(error.contains("correct the key file"), "{error}");
+    }
+    assert_eq!(primary(&n2), right);
+    assert!(!std::fs::exists(cluster.dir.path("n1/keyring.json")).unwrap());
+
+    // That member has the cluster's key, so it does not block the others.
+    clean(&n2.command(&["keys", "install", NEXT]));
+    poll("the cluster's key", || {
+        (primary(&seed) == right).then_some(())
+    });
+    assert_eq!(primary(&n2), right);
+}
+
+#[test]
 fn a_seed_with_a_wrong_key_does_not_block_a_rotation() {
     let cluster = Cluster::new(&[]);
     let seed = launch(&cluster, 0, WRONG, &[]);
