@@ -65,7 +65,8 @@ pub enum KeyringError {
         /// The reason why it is invalid.
         reason: String,
     },
-    /// The saved keyring has never had the first key of the key file.
+    /// The saved keyring has never had the first key of the key file. An agent accepts that if they share
+    /// another key.
     #[error(
         "{}: the first key is {given}, but the primary key in {} is {kept}; put that key first, \
          or move the saved keyring away to start from the key file",
@@ -112,6 +113,8 @@ pub(super) struct FileKeys {
     /// The first key, unless that is newer than the primary key. A reload rotates to any other first key, so
     /// it can finish an interrupted rotation but does not undo one.
     pub(super) settled: KeyId,
+    /// Whether the agent started with a saved keyring instead of these keys.
+    pub(super) is_superseded: bool,
 }
 
 impl Loaded {
@@ -131,7 +134,11 @@ impl Loaded {
             true => self.ring.primary().0,
             false => first,
         };
-        Some(FileKeys { given, settled })
+        Some(FileKeys {
+            given,
+            settled,
+            is_superseded: !self.ring.is_of_file(),
+        })
     }
 
     /// Logs that the keyring is taken into use.

@@ -50,6 +50,10 @@ impl Listing {
         write_atomically(&data_dir.join(FILE), text.as_bytes(), PRIVATE)
     }
 
+    pub(in crate::daemon) fn starts_with(&self, id: KeyId) -> bool {
+        self.0.first() == Some(&id)
+    }
+
     fn lists(&self, id: KeyId) -> bool {
         self.0.contains(&id)
     }
@@ -78,7 +82,7 @@ pub(in crate::daemon) fn changes(
     let first = given.primary().0;
     let primary = ring.primary().0;
     let was_promoted = match previous {
-        Some(previous) => previous.0.first() != Some(&first),
+        Some(previous) => !previous.starts_with(first),
         None => is_newer_than_primary(ring, first),
     };
     let overlaps = given.key(primary).is_some()

@@ -156,6 +156,64 @@ fn a_member_without_a_data_directory_installs_and_uses_the_keys_of_its_file() {
 }
 
 #[test]
+fn the_file_of_a_new_host_installs_no_key() {
+    let cluster = Cluster::new(&[]).persistent().encrypted();
+    let [n1] = cluster.start();
+    let current = rotate_by_commands(&cluster, &n1);
+
+    // The keyring has no record of a key that a rotation by file dropped before the first command.
+    let retired = keygen();
+    key_file(&cluster.dir, "keys", &[&current, &retired]);
+    let n2 = cluster.launch(1, &["--join", &n1.gossip]);
+    await_applied(&cluster, 1, &[&current, &retired]);
+    await_keys(&[n1, n2], &[&current]);
+}
+
+/// Starts a member whose file has the cluster's key after a wrong one. The cluster must accept
+/// plaintext, so that the member joins at once instead of when a peer contacts it.
+fn start_with_a_wrong_first_key(cluster: &Cluster) -> ([Agent; 2], [String; 2]) {
+    let [n1] = cluster.start();
+    let right = rotate_by_commands(cluster, &n1);
+    let wrong = keygen();
+    key_file(&cluster.dir, "keys", &[&wrong, &right]);
+
+    let n2 = cluster.launch(1, &["--join", &n1.gossip]);
+    all_alive([&n1, &n2]);
+    ([n1, n2], [wrong, right])
+}
+
+#[test]
+fn a_wrong_first_key_does_not_become_primary_at_a_start_or_reload() {
+    let cluster = Cluster::new(&["--sealing=accept"]).persistent().encrypted();
+    let (mut agents, [wrong, right]) = start_with_a_wrong_first_key(&cluster);
+    await_applied(&cluster, 1, &[&wrong, &right]);
+    await_keys(&agents, &[&right]);
+
+    // The added key shows when the start has applied the file.
+    let spare = keygen();
+    key_file(&cluster.dir, "keys", &[&wrong, &right, &spare]);
+    stop(&mut agents[1]);
+    cluster.restart(&mut agents, 1);
+    await_applied(&cluster, 1, &[&wrong, &right, &spare]);
+    await_keys(&agents, &[&right, &spare]);
+
+    assert!(agents[1].command(&["reload"]).status.success());
+    assert_eq!(agents[0].json("/v1/keys")["primary"], id(&right));
+}
+
+#[test]
+fn a_wrong_first_key_does_not_become_primary_without_a_data_directory() {
+    let cluster = Cluster::new(&["--sealing=accept"]).encrypted();
+    let (agents, [_, right]) = start_with_a_wrong_first_key(&cluster);
+
+    // A reload waits for the start's changes, and removes no key that those have installed.
+    key_file(&cluster.dir, "keys", &[&right]);
+    agents[1].wait_for_status("/readyz", 200);
+    assert!(agents[1].command(&["reload"]).status.success());
+    await_keys(&agents, &[&right]);
+}
+
+#[test]
 fn a_returning_member_does_not_revive_a_key_that_came_and_went() {
     let cluster = Cluster::new(&[]).persistent().encrypted();
     let mut agents: [Agent; 2] = cluster.start();

@@ -42,6 +42,7 @@ pub(super) struct KeyFile {
 /// The file's keys at the start, until the keyring reflects their edits.
 struct Pending {
     given: Keyring,
+    is_superseded: bool,
     due: Instant,
     delay: Duration,
 }
@@ -54,6 +55,7 @@ impl KeyFile {
             data_dir: settings.data_dir.clone(),
             pending: keys.map(|keys| Pending {
                 given: keys.given,
+                is_superseded: keys.is_superseded,
                 due: Instant::now(),
                 delay: RETRY_MIN,
             }),
@@ -76,7 +78,7 @@ impl KeyFile {
         let Some(mut pending) = self.pending.take() else {
             return;
         };
-        let Err(error) = self.distribute_edits(node, &pending.given).await else {
+        let Err(error) = self.distribute_edits(node, &pending).await else {
             return self.record(node, &pending.given).await;
         };
 
@@ -90,13 +92,27 @@ impl KeyFile {
     }
 
     /// Makes every change that is possible now, and returns the first error.
-    async fn distribute_edits(&mut self, node: &Node, given: &Keyring) -> Result<(), String> {
+    async fn distribute_edits(&mut self, node: &Node, pending: &Pending) -> Result<(), String> {
         let data_dir = self.data_dir.clone();
         let read = move || Listing::read(&data_dir?);
         let previous = read_files("the data directory", read).await?;
         let ring = node.keyring().await.map_err(|error| error.to_string())?;
 
+        let given = &pending.given;
         let first = given.primary().0;
+        match &previous {
+            // The first key is unchanged, so a reload must not rotate to it either.
+            Some(previous) if previous.starts_with(first) => self.first = Some(first),
+            // The file of a new host is no edit, and may be wrong or stale. Without a data directory every
+            // start looks like that, so the file counts if the cluster has its first key.
+            None if !pending.is_superseded
+                && (self.data_dir.is_some() || ring.key(first).is_none()) =>
+            {
+                return Ok(());
+            }
+            _ => {}
+        }
+
         let mut outcome = Ok(());
         for change in edits::changes(&ring, previous.as_ref(), given) {
             // This node may only now learn that the cluster has removed a key of the file.
