@@ -182,6 +182,23 @@ pub fn a_seed_that_lists_itself_advertises_that_network() {
     }
 }
 
+/// A cloud host has a `/32` of its own, which DHCP may add after the floating address.
+pub fn a_floating_address_gives_way_to_the_source_of_the_default_route() {
+    let mut lab = Lab::new(1);
+    lab.add_segment("eth1");
+    let host = &mut lab.hosts[0];
+    host.ip(
+        "addr add 192.168.7.100/32 dev eth1\naddr add 192.168.7.1/32 dev eth1\n\
+         route add default via 192.168.7.254 dev eth1 onlink src 192.168.7.1\n",
+    );
+
+    for join in ["192.168.7.1", "192.168.7.100"] {
+        host.start("n1", &["--join", join]);
+        assert_eq!(own(host)["advertised"], "192.168.7.1:7480", "{join}");
+        host.kill();
+    }
+}
+
 fn with_two_networks() -> Lab {
     let lab = Lab::new(2);
     lab.add_segment("eth1");

@@ -162,6 +162,7 @@ fn quick_cases() -> Vec<Case> {
         addresses::bind_and_advertise_accept_every_usual_spelling,
         addresses::an_explicit_wildcard_listens_on_its_own_family_only,
         addresses::a_floating_join_address_is_not_advertised,
+        addresses::a_floating_address_gives_way_to_the_source_of_the_default_route,
         addresses::a_seed_that_lists_itself_advertises_that_network,
         addresses::replies_leave_from_the_address_that_was_contacted,
         doctor::a_shared_address_is_found,

@@ -9,21 +9,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::address::{AddressSpec, Host};
-use super::interfaces::{self, is_of_this_host, own_source};
+use super::interfaces::{self, DEFAULT_ROUTE_TARGETS, is_of_this_host, own_source};
 use super::sockets::Listening;
 use crate::node::error::{AddressError, StartError};
 use crate::time::Instant;
 
-/// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route. They
-/// are looked up in the routing table and never contacted.
-const DEFAULT_ROUTE_TARGETS: [IpAddr; 2] = [
-    IpAddr::V4(Ipv4Addr::new(203, 0, 113, 254)),
-    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
-];
 /// Maximum number of peers whose routes are looked up, and of alternative addresses counted.
 const CANDIDATES_MAX: usize = 16;
 /// Probe periods without traffic to an address that no peer has used, before it is replaced.

@@ -5,6 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use super::network::Network;
 
+/// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route. They
+/// are looked up in the routing table and never contacted.
+pub(super) const DEFAULT_ROUTE_TARGETS: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(203, 0, 113, 254)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
+];
 /// Name prefixes of bridges for local containers and virtual machines. Their addresses are usually
 /// the same on every host.
 const LOCAL_BRIDGES: [&str; 9] = [
@@ -27,14 +33,15 @@ impl Interface {
         self.name.split(':').next().unwrap_or_default()
     }
 
+    fn is_local_bridge(&self) -> bool {
+        LOCAL_BRIDGES
+            .iter()
+            .any(|prefix| self.name.starts_with(prefix))
+    }
+
     /// Whether the prefix covers more than this one address.
     fn has_network(&self) -> bool {
         self.network.only_address().is_none()
-    }
-
-    /// Whether `ip` is another address in this one's network.
-    fn is_neighbour(&self, ip: IpAddr) -> bool {
-        self.ip != ip && self.network.contains(ip)
     }
 }
 
@@ -83,31 +90,48 @@ pub(super) fn own_source(target: SocketAddr) -> Option<IpAddr> {
         return Some(source);
     }
 
+    let default_source = DEFAULT_ROUTE_TARGETS
+        .into_iter()
+        .find(|ip| ip.is_ipv4() == source.is_ipv4())
+        .and_then(|ip| route_source(SocketAddr::new(ip, 1)));
     let interfaces = list().unwrap_or_default();
-    Some(primary_address(&interfaces, source).unwrap_or(source))
+    Some(primary_address(&interfaces, source, default_source).unwrap_or(source))
 }
 
 /// The address to which `ip` was added, if it looks like a floating one.
 ///
-/// A floating address has no network of its own. It belongs to the network that contains it, or else to its
-/// interface, whose only address it may be. The address of a tunnel lies in another network only by chance.
+/// An address is the host's own if it has a network or is the source of the default route. Any other gives way
+/// to an own address whose network contains it, or else to one on its interface. The order of the addresses
+/// proves nothing, because a floating one may be listed first.
+///
 /// Linux itself routes a second IPv4 address of one network from the first. Nothing distinguishes two such
 /// IPv6 addresses.
-fn primary_address(interfaces: &[Interface], ip: IpAddr) -> Option<IpAddr> {
+fn primary_address(
+    interfaces: &[Interface],
+    ip: IpAddr,
+    default_source: Option<IpAddr>,
+) -> Option<IpAddr> {
+    let is_default = |address: &Interface| Some(address.ip) == default_source;
+    let is_own = |address: &Interface| address.has_network() || is_default(address);
     let held = interfaces
         .iter()
-        .find(|held| held.ip == ip && !held.has_network())?;
+        .find(|held| held.ip == ip && !is_own(held))?;
 
-    let is_usable = |other: &&Interface| {
+    let is_usable = |other: &Interface| {
         other.ip.is_ipv4() == ip.is_ipv4()
             && !other.ip.is_loopback()
             && scope_rank(other.ip).is_some()
     };
-    let is_related = |other: &&Interface| {
-        other.device() == held.device() || (other.is_neighbour(ip) && !held.is_tunnel)
+    // The addresses of tunnels and container bridges overlap with other networks only by chance.
+    let shares_network = |other: &Interface| {
+        other.network.contains(ip) && !held.is_tunnel && !other.is_local_bridge()
     };
-    let candidates = interfaces.iter().filter(is_usable).filter(is_related);
-    let primary = candidates.min_by_key(|other| (!other.is_neighbour(ip), !other.has_network()))?;
+
+    let primary = interfaces
+        .iter()
+        .filter(|other| is_own(other) && is_usable(other))
+        .filter(|other| other.device() == held.device() || shares_network(other))
+        .min_by_key(|other| (!other.network.contains(ip), !is_default(other)))?;
     Some(primary.ip)
 }
 
@@ -121,21 +145,17 @@ pub(in crate::node) fn wildcard_like(ip: IpAddr) -> IpAddr {
 
 /// The address that other hosts are most likely to reach. Ties go to the first one listed.
 pub(super) fn best<'a>(interfaces: impl IntoIterator<Item = &'a Interface>) -> Option<IpAddr> {
-    let ranked = interfaces.into_iter().filter_map(
-        |Interface {
-             name, ip, is_up, ..
-         }| {
-            let is_bridge = LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
-            let rank = (
-                ip.is_loopback(),
-                is_bridge,
-                !is_up,
-                ip.is_ipv6(),
-                scope_rank(*ip)?,
-            );
-            Some((rank, *ip))
-        },
-    );
+    let ranked = interfaces.into_iter().filter_map(|interface| {
+        let ip = interface.ip;
+        let rank = (
+            ip.is_loopback(),
+            interface.is_local_bridge(),
+            !interface.is_up,
+            ip.is_ipv6(),
+            scope_rank(ip)?,
+        );
+        Some((rank, ip))
+    });
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, ip)| ip)
 }
 
@@ -173,7 +193,7 @@ mod tests {
 
     #[test]
     fn only_an_added_address_without_a_network_is_replaced() {
-        // The last address of each host is the one in its join list.
+        // The first address of each host is the source of its default route, and the last is in its join list.
         for (host, expected) in [
             ("eth0 10.0.0.1/24, eth0 10.0.0.9/32", "10.0.0.1"),
             ("eth0 10.0.0.1/24, eth0:1 192.0.2.9/32", "10.0.0.1"),
@@ -193,6 +213,14 @@ mod tests {
             ("eth0 10.0.0.1/24, eth1 10.0.1.1/24", "10.0.1.1"),
             ("eth0 10.0.0.1/24, eth0 10.0.1.1/24", "10.0.1.1"),
             ("eth0 10.0.0.1/24, eth1 10.0.1.1/32", "10.0.1.1"),
+            (
+                "eth0 10.0.0.1/24, docker0 172.17.0.1/16, eth1 172.17.5.1/32",
+                "172.17.5.1",
+            ),
+            (
+                "eth0 10.0.0.1/31, lo 10.9.9.9/32, lo 10.0.1.1/32",
+                "10.0.1.1",
+            ),
             ("eth0 10.0.0.1/8, wg0 10.0.1.1/32", "10.0.1.1"),
             (
                 "eth0 10.0.0.1/31, lo 127.0.0.1/8, lo 10.0.1.1/32",
@@ -201,9 +229,25 @@ mod tests {
         ] {
             let interfaces = Vec::from_iter(host.split(", ").map(interface));
             let listed = interfaces.last().unwrap().ip;
+            let default_source = Some(interfaces[0].ip);
 
-            let chosen = primary_address(&interfaces, listed).unwrap_or(listed);
+            let chosen = primary_address(&interfaces, listed, default_source).unwrap_or(listed);
             assert_eq!(chosen.to_string(), expected, "{host}");
+        }
+    }
+
+    #[test]
+    fn the_source_of_the_default_route_is_never_replaced() {
+        for host in [
+            "eth0 192.0.2.9/32, eth0 10.0.0.1/32",
+            "eth0 192.168.5.1/24, eth0 10.0.0.1/32",
+            "eth1 10.1.0.1/8, eth0 10.0.0.1/32",
+            "eth0 fd00::9/128, eth0 fd00::1/128",
+        ] {
+            let interfaces = Vec::from_iter(host.split(", ").map(interface));
+            let own = interfaces.last().unwrap().ip;
+
+            assert_eq!(primary_address(&interfaces, own, Some(own)), None, "{host}");
         }
     }
 
