@@ -102,10 +102,12 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through `address`, if the node that has returned there left together with this one.
+    /// Joins through `address`, if this node has saved the one that has returned there.
     pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
+        // A node that missed the sender's leave has saved it as a member, but cannot ping it under a new name.
+        let is_member = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
         let mut peers = self.left_together.peers.iter();
-        let is_saved = peers.any(|peer| peer.node_id == node_id);
+        let is_saved = is_member || peers.any(|peer| peer.node_id == node_id);
         // After a change of address, a node may receive its own announcement.
         let is_other = cx.address_of(cx.local.hash) != Some(address);
 

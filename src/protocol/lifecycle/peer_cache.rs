@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::member::{NameHash, NodeName, Remembered};
+use crate::member::{NameHash, NodeId, NodeName, Remembered};
 use crate::time::Instant;
 
 /// The maximum number of peers kept only for their address. The most recently seen stay.
@@ -85,6 +85,12 @@ impl PeerCache {
     pub fn renamed(&self) -> Vec<NodeName> {
         let renamed = self.held.values().filter(|held| held.was_renamed);
         renamed.map(|held| held.member.name.clone()).collect()
+    }
+
+    /// Whether a peer of an earlier run that is still shown has `node_id`.
+    pub fn has_stored(&self, node_id: NodeId) -> bool {
+        let mut peers = self.held.values().map(|held| &held.member);
+        peers.any(|peer| peer.stored && peer.node_id == node_id)
     }
 
     pub fn was_forgotten(&self, member: NameHash) -> bool {
@@ -205,7 +211,7 @@ impl Held {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::{Generation, NodeId};
+    use crate::member::Generation;
 
     const HOUR: Duration = Duration::from_secs(3600);
 

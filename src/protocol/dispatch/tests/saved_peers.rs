@@ -218,6 +218,34 @@ fn peers_that_left_together_meet_without_their_seed() {
 }
 
 #[test]
+fn renamed_peers_meet_without_their_seed_if_only_one_saw_the_other_leave() {
+    let mut cluster = running(3, own_id);
+    let timeout = Duration::from_secs(5);
+    let saved = [2, 1].map(|index| {
+        cluster.feed(index, Input::Leave { timeout });
+        cluster.run(1);
+        (index, cluster.hosts[index].node.saved_state(cluster.now))
+    });
+    stop_all(&mut cluster);
+
+    for (index, saved) in saved {
+        start(
+            &mut cluster,
+            index,
+            later_run(index, 20 + index, 2),
+            saved,
+            SEED,
+        );
+    }
+    cluster.run(4);
+
+    // Both still await the seed, which has not left.
+    for index in [1, 2] {
+        assert_eq!(listed(&cluster, index), "n0 n21 n22");
+    }
+}
+
+#[test]
 fn a_start_that_meets_nobody_keeps_the_peers_that_left_together() {
     let mut cluster = running(3, own_id);
     let saved = leave_together(&mut cluster, 3);
