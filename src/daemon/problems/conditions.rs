@@ -149,9 +149,10 @@ fn clock_ahead(snapshot: &Snapshot) -> String {
 
     match accepted_from.filter(|&time| time > SystemTime::now()) {
         Some(time) => format!(
-            "this node's generation is more than a day ahead even of its own clock, so the members \
-             refuse it. The agent probably started once while its clock was wrong; restart it with an \
-             empty data directory, or wait until it rejoins with its data at {}",
+            "this node's generation is more than a day ahead of its own clock and its seed's, so the join \
+             was refused. Unless both clocks are behind, the agent started once while its clock was \
+             wrong; if the clocks are right, restart the agent with an empty data directory, or wait \
+             until it rejoins with its data at {}",
             timestamp(time)
         ),
         None => CLOCK_AHEAD.into(),

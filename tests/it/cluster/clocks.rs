@@ -105,6 +105,8 @@ fn a_start_with_a_fast_clock_is_diagnosed_after_the_clock_is_corrected() {
         let failed = failed_checks(&agent);
         assert_eq!(failed.lines().count(), 1, "{failed}");
         assert!(failed.contains("started once while its clock"), "{failed}");
+        // Two clocks that were reset look the same, and need no empty directory.
+        assert!(failed.contains("Unless both clocks are behind"), "{failed}");
     }
 
     // The remedy that keeps the data is to wait for two days.
