@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
+use rumord::member::{Attribute, Health, NodeId, Remembered, ServiceChange, ServiceInstance};
 use rumord::protocol::{Command, ExchangeId, Input, LastView, MetadataChange, Peers, WatchEnd};
 
 use super::choices::{Choices, put_piece};
-use super::cluster::{address, event, name};
+use super::cluster::{GENERATION, address, event, name};
 
 /// A command, chosen by a byte modulo the number of commands.
 #[derive(Clone, Copy)]
@@ -186,9 +186,31 @@ fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
     view.restarting
         .push((name(9), Duration::from_secs(number.into())));
     view.in_maintenance.clone_from(&view.restarting);
+    // The golden announcement of a return has this id.
+    view.left_together
+        .push(saved_peer(6, NodeId(0x0102_0304_0506_0708)));
+    view.renamed.push(name(7));
+
+    // A small number gives the second peer the id of a running member.
+    let saved = [
+        saved_peer(7, NodeId(7)),
+        saved_peer(8, NodeId(number.into())),
+    ];
+    let members = if number == 0 { &[] } else { &saved[..] };
     execute(Command::ExpectScaleDowns);
     execute(Command::RestoreView(&view));
-    execute(Input::Remember { members: &[] }.into());
+    execute(Input::Remember { members }.into());
+}
+
+fn saved_peer(number: u16, node_id: NodeId) -> Remembered {
+    Remembered {
+        name: name(number),
+        address: address(number),
+        node_id,
+        generation: GENERATION,
+        silence: Duration::ZERO,
+        stored: true,
+    }
 }
 
 /// Encodes a command for [`read`].

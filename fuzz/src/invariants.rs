@@ -1,13 +1,15 @@
 //! Invariants checked after every input.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use rumord::protocol::{
     Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, Transmit, WatchAction,
 };
 use rumord::time::Instant;
-use rumord::wire::{self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update};
+use rumord::wire::{
+    self, Carrier, Gossip, HEADER_BYTES, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update,
+};
 
 use super::cluster::tag;
 
@@ -19,6 +21,8 @@ const EVENTS_MAX: usize = 4096;
 const CASES_MAX: usize = 64 + 1024;
 /// Maximum user events buffered out of order.
 const HELD_EVENTS_MAX: usize = 8192 + 64 * 64;
+/// The type byte of the announcement of a return.
+const RETURNED: u8 = 53;
 
 /// The kind of an input.
 enum InputKind {
@@ -48,7 +52,7 @@ struct Before {
 /// Checks the invariants of one node.
 #[derive(Clone, Default)]
 pub struct Checker {
-    /// Addresses learned from the operator or from valid messages. The node may contact these.
+    /// Addresses learned from the operator, the saved state or valid messages. The node may contact these.
     known: BTreeSet<SocketAddr>,
     /// UDP traffic to and from each unknown address.
     balance: BTreeMap<SocketAddr, Balance>,
@@ -79,8 +83,19 @@ impl Checker {
         if let Some(message) = &before.message {
             self.known.extend(addresses_in(message));
         }
-        if let Command::Input(Input::Join { addresses }) = command {
-            self.known.extend(addresses);
+        match command {
+            Command::Input(Input::Join { addresses }) => self.known.extend(addresses),
+            Command::Input(Input::Remember { members }) => {
+                self.known.extend(members.iter().map(|peer| peer.address));
+            }
+            Command::RestoreView(view) => {
+                self.known
+                    .extend(view.left_together.iter().map(|peer| peer.address));
+            }
+            Command::Input(Input::Datagram { payload, .. }) if !before.undecodable => {
+                self.known.extend(returned_address(payload));
+            }
+            _ => {}
         }
         if let Command::Input(Input::Datagram { from, .. }) = command
             && !node.state().ready
@@ -353,6 +368,34 @@ fn addresses_in(message: &Message) -> Vec<SocketAddr> {
         Message::Refused(refused) => records(&refused.holder),
         Message::Values(values) => records(&values.records),
         _ => Vec::new(),
+    }
+}
+
+/// The address in a valid announcement of a return. The crate does not export that message.
+fn returned_address(frame: &[u8]) -> Option<SocketAddr> {
+    let [RETURNED, body @ ..] = frame.get(HEADER_BYTES - 1..)? else {
+        return None;
+    };
+
+    let (family, rest) = split_varint(body.get(size_of::<u64>()..)?)?;
+    let (ip, rest) = if family == 0 {
+        let (ip, rest) = rest.split_first_chunk::<4>()?;
+        (IpAddr::from(*ip), rest)
+    } else {
+        let (ip, rest) = rest.split_first_chunk::<16>()?;
+        (IpAddr::from(*ip), rest)
+    };
+    Some(SocketAddr::new(ip, split_varint(rest)?.0))
+}
+
+/// Splits off an integer below 65,536, in any of the forms that bincode accepts for up to 32 bits.
+fn split_varint(bytes: &[u8]) -> Option<(u16, &[u8])> {
+    match bytes {
+        [251, low, high, rest @ ..] | [252, low, high, 0, 0, rest @ ..] => {
+            Some((u16::from_le_bytes([*low, *high]), rest))
+        }
+        [small, rest @ ..] => Some(((*small).into(), rest)),
+        [] => None,
     }
 }
 

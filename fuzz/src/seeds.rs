@@ -147,6 +147,19 @@ pub fn streams() -> Vec<Vec<u8>> {
     each.chain(all).collect()
 }
 
+/// The golden frames at a node that has saved peers, one of which announces its return.
+fn after_restored_view() -> Vec<u8> {
+    let mut script = vec![0, Step::Command as u8];
+    script.extend(commands::encode(commands::Opcode::RestoreView, 2, b""));
+
+    // The announcement is among the last frames, and earlier ones may start a join that would suppress it.
+    for frame in golden().iter().rev() {
+        put_frame(&mut script, Step::Datagram, 200, frame);
+    }
+    script.extend([Step::Run as u8, 255]);
+    script
+}
+
 /// For the target `core`: node 1's recorded input, and every frame through every opcode.
 pub fn scripts() -> Vec<Vec<u8>> {
     let traffic = talk();
@@ -166,6 +179,7 @@ pub fn scripts() -> Vec<Vec<u8>> {
         scripts.push(script);
     }
     scripts.push(operations());
+    scripts.push(after_restored_view());
     for opcode in OPCODES {
         let command = commands::encode(opcode, 2, b"error");
         scripts.push([vec![0, Step::Run as u8, 100, Step::Command as u8], command].concat());
