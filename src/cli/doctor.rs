@@ -88,7 +88,7 @@ fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(settings::checks(facts));
     all.extend(distance::check(facts));
     all.extend(paths::checks(facts));
-    all.extend(problems::checks(facts));
+    all.extend(problems::checks(facts, &all));
     all
 }
 

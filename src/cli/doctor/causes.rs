@@ -23,7 +23,6 @@ pub(super) enum Fault {
     /// The cluster refuses this node's name or generation, or has forgotten the node.
     Refused,
     Key,
-    Clock,
     Reload,
     /// A join address has not admitted this node.
     Join,
@@ -47,8 +46,6 @@ pub(super) enum Fault {
     NoPath,
     Suspect,
     Flapping,
-    /// The agent's own estimate of its clock's offset.
-    ClockSkew,
     NextStart,
     /// Reports or events do not pass between this node and a member.
     Silence,
@@ -63,13 +60,13 @@ impl Fault {
     fn causes(self) -> &'static [Fault] {
         use Fault::*;
         match self {
-            UnusableAddress | WrongAddress | Refused | Key | Clock | Reload => &[],
+            UnusableAddress | WrongAddress | Refused | Key | Reload => &[],
             Join => &[UnusableAddress, Refused, Key],
             Datagrams => &[UnusableAddress, Key],
             FailedSends => &[UnusableAddress],
             PacketLoss => &[UnusableAddress, Key, Datagrams, FailedSends],
             Unreached => &[UnusableAddress, WrongAddress, Refused, Key, PacketLoss],
-            Unprobed => &[UnusableAddress, WrongAddress, Unreached],
+            Unprobed => &[UnusableAddress, WrongAddress],
             Mtu | Streams => &[UnusableAddress, Key, PacketLoss],
             Evicted => &[UnusableAddress, FailedSends, PacketLoss],
             NotJoined => &[UnusableAddress, Refused, Key, Join],
@@ -86,7 +83,6 @@ impl Fault {
                 NoPath,
             ],
             Flapping => &[UnusableAddress, Datagrams, PacketLoss],
-            ClockSkew => &[Clock],
             NextStart => &[Reload],
             Silence => &[
                 UnusableAddress,

@@ -160,11 +160,6 @@ fn clocks(facts: &Facts) -> Vec<Check> {
     let wrong: Vec<&(&Path, i32)> = known.iter().filter(off).collect();
     let skew = facts.own.clock_skew_s;
 
-    let failure = |detail: String, remedy: &str| {
-        let role = Role::of(Fault::Clock, Subject::ThisNode);
-        Check::fail("clock", "clock", detail, remedy).with_role(role)
-    };
-
     match (&known[..], &wrong[..]) {
         ([], _) => {
             let check = Check::note("clock", "no member has reported its time yet", "");
@@ -178,7 +173,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
         ([(peer, ahead)], [_]) => {
             let detail = format!("its clock is {} this node's", differs(*ahead));
             let remedy = format!("check which of the two is wrong and {CLOCK_REMEDY}");
-            vec![failure(detail, &remedy).about(&peer.member)]
+            vec![Check::fail("clock", "clock", detail, remedy).about(&peer.member)]
         }
         _ if skew.unsigned_abs() >= CLOCK_OFF_FROM => {
             let names: Vec<&str> = wrong.iter().map(|(path, _)| path.member.as_str()).collect();
@@ -187,13 +182,13 @@ fn clocks(facts: &Facts) -> Vec<Check> {
                 differs(skew),
                 named(&names)
             );
-            vec![failure(detail, CLOCK_REMEDY)]
+            vec![Check::fail("clock", "clock", detail, CLOCK_REMEDY)]
         }
         _ => wrong
             .into_iter()
             .map(|(path, ahead)| {
                 let detail = format!("its clock is {} this node's", differs(*ahead));
-                failure(detail, CLOCK_REMEDY).about(&path.member)
+                Check::fail("clock", "clock", detail, CLOCK_REMEDY).about(&path.member)
             })
             .collect(),
     }

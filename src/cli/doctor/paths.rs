@@ -4,7 +4,7 @@ use super::super::api::{Member, link_fault};
 use super::causes::{Fault, Role, Subject};
 use super::facts::Facts;
 use super::report::Check;
-use crate::api::{FindingKind, Path};
+use crate::api::{Finding, FindingKind, Path};
 use crate::member::Attribute;
 
 pub(super) const NAT_REMEDY: &str =
@@ -19,7 +19,14 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         .filter_map(member_state)
         .collect();
     for path in &facts.paths.paths {
-        all.extend(check_path(path, facts));
+        // A test of a loopback address reaches this host instead of the member.
+        let is_cause = |problem: &Finding| {
+            problem.kind() == Some(FindingKind::LoopbackAddress)
+                && problem.members.contains(&path.member)
+        };
+        if !facts.problems.iter().any(is_cause) {
+            all.extend(check_path(path, facts));
+        }
     }
     if facts.paths.paths.is_empty() {
         let detail = "there is no other alive member";

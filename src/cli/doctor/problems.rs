@@ -6,7 +6,7 @@ use super::address::is_own_loopback;
 use super::causes::{Fault, Role, Subject};
 use super::facts::{Facts, is_out_of_sight};
 use super::paths::NAT_REMEDY;
-use super::report::Check;
+use super::report::{Check, Outcome};
 use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::problems::members::partition_summary;
 use crate::node::LOOPBACK_REMEDY;
@@ -15,10 +15,19 @@ const DEAD_MEMBERS_REMEDY: &str = "check their hosts and the network, and `rumor
                                    that are gone for good; start hosts that never return with \
                                    --ephemeral";
 
-/// Omits the problems that the checks of keys and addresses report with more detail.
-pub(super) fn checks(facts: &Facts) -> Vec<Check> {
-    let is_reported = |problem: &Finding| {
-        problem.kind() == Some(Kind::KeyMismatch) || is_own_loopback(problem, facts)
+/// Omits the problems that one of the `tests` of this run has found, with more detail. They are no
+/// consequences but duplicates, so the JSON must not count them either.
+pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
+    let failed = Vec::from_iter(tests.iter().filter(|test| test.outcome == Outcome::Fail));
+    let is_reported = |problem: &Finding| match problem.kind() {
+        Some(Kind::KeyMismatch) => true,
+        Some(Kind::ClockSkew) => failed.iter().any(|test| test.check == "clock"),
+        Some(Kind::AddressUnreachable) => failed.iter().any(|test| test.check == "advertise"),
+        Some(Kind::PathBroken) if problem.members.contains(&facts.own.name) => failed
+            .iter()
+            .filter_map(|test| test.peer.as_ref())
+            .any(|peer| problem.members.contains(peer)),
+        _ => is_own_loopback(problem, facts),
     };
 
     let problems = facts.problems.iter();
@@ -100,7 +109,6 @@ fn role(problem: &Finding, facts: &Facts) -> Option<Role> {
                 .map(|path| Subject::member(&path.member)))
             .affecting([Subject::ThisNode])
             .affecting(everybody()),
-        Kind::ClockSkew => this_node(Fault::ClockSkew),
         Kind::ReloadFailed => this_node(Fault::Reload),
         Kind::StartBlocked if is_reload_error(problem, facts) => this_node(Fault::NextStart),
         Kind::MemberDead => of_members(Fault::Dead),

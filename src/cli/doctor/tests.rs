@@ -105,13 +105,13 @@ fn copy<T: Serialize + DeserializeOwned>(value: &T) -> T {
     serde_json::from_value(json!(value)).expect("a copy")
 }
 
-/// The check, peer and cause of each failure that follows from no other, and the text report.
+/// The check, peer and cause of each failure, and the text report.
 fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
     let report = report(facts);
     let failed = report
         .checks
         .iter()
-        .filter(|check| check.outcome == Outcome::Fail && check.follows_from.is_none())
+        .filter(|check| check.outcome == Outcome::Fail)
         .map(|check| {
             assert!(check.remedy.is_some(), "{check:?}");
             let text = |text: Option<&str>| text.unwrap_or("-").to_owned();

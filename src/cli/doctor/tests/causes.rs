@@ -337,3 +337,19 @@ fn the_json_keeps_the_failures_that_follow_and_names_their_cause() {
         ["fail", "suspect", "no-path"]
     );
 }
+
+#[test]
+fn the_json_counts_a_fault_once_if_both_a_test_and_the_agent_find_it() {
+    for (changes, kind, members) in [
+        (json!({"back": false}), Kind::AddressUnreachable, &[][..]),
+        (json!({"clock_ahead_s": 30}), Kind::ClockSkew, &[]),
+        (silent(), Kind::LoopbackAddress, &["n2"]),
+    ] {
+        let mut facts = healthy();
+        facts.paths.paths = vec![path(changes)];
+        add_problem(&mut facts, kind, members);
+
+        let body: Value = serde_json::from_str(&report(&facts).json()).unwrap();
+        assert_eq!(body["failed"], 1, "{body:#}");
+    }
+}
