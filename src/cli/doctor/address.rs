@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::causes::{Fault, Role, Subject};
-use super::facts::{Facts, should_answer};
+use super::facts::{Facts, is_out_of_sight, should_answer};
 use super::report::Check;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::problems::named;
@@ -101,6 +101,11 @@ fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
         true => (Fault::UnusableAddress, "--bind"),
         false => (Fault::WrongAddress, "--advertise"),
     };
+    // A death that the cluster has reported to this node has another cause.
+    let cut_off = facts.others(|member| {
+        member.address.is_some_and(is_remote)
+            && (member.status != "dead" || is_out_of_sight(member))
+    });
     let role = Role::new(fault)
         .affecting([Subject::ThisNode])
         .affecting(
@@ -110,7 +115,7 @@ fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
                 .iter()
                 .map(|path| Subject::member(&path.member)),
         )
-        .affecting(facts.others(|member| member.address.is_some_and(is_remote)))
+        .affecting(cut_off)
         .affecting(facts.seeds(|attempt| attempt.resolved.is_some_and(is_remote)));
 
     let detail = format!(

@@ -10,11 +10,13 @@ use super::super::colours::{self, Colour};
 use super::super::output::{count, escape};
 use super::super::table::align;
 use super::causes::{self, Fault, Role};
+use crate::api::FindingKind;
 
 /// The number of similar checks from which the text shows them as one line.
 const SIMILAR_MIN: usize = 3;
 /// The maximum number of members that such a line names.
 const NAMES_MAX: usize = 10;
+const PERHAPS_LOSS: &str = "perhaps because of packet loss, ";
 
 /// The result of a check.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -143,6 +145,18 @@ impl Check {
                 peer: self.peer.clone(),
                 ..Check::note(self.check, format!("as a result: {}", self.detail), "")
             }),
+            // Loss fails these tests at random, but so would a second fault.
+            (Some(cause), Some(Fault::Mtu | Fault::Streams))
+                if cause == FindingKind::PacketLoss.as_str() =>
+            {
+                let mut note = self.clone();
+                note.outcome = Outcome::Note;
+                note.detail.insert_str(0, PERHAPS_LOSS);
+                if let Some(group) = &mut note.group {
+                    group.detail.insert_str(0, PERHAPS_LOSS);
+                }
+                Some(note)
+            }
             (Some(_), _) => None,
         }
     }
@@ -187,7 +201,7 @@ impl Report {
         format!("{body:#}\n")
     }
 
-    /// One check for each line of the text: the faults, the outages that they cause, and the rest.
+    /// One check for each line of the text: the faults, the notes on their consequences, and the rest.
     fn lines(&self) -> Vec<Check> {
         let mut checks = Vec::from_iter(&self.checks);
         checks.sort_by_key(|check| match check.outcome {

@@ -353,3 +353,34 @@ fn the_json_counts_a_fault_once_if_both_a_test_and_the_agent_find_it() {
         assert_eq!(body["failed"], 1, "{body:#}");
     }
 }
+
+#[test]
+fn packet_loss_does_not_hide_a_firewall() {
+    let mut facts = healthy();
+    add_member(&mut facts, 2, json!({}));
+    facts.paths.paths = vec![path(json!({"stream_ms": null}))];
+    add_problem(&mut facts, Kind::PacketLoss, &[]);
+    assert_faults(&facts, &["packet-loss"]);
+
+    let text = report(&facts).text();
+    let note = "perhaps because of packet loss, TCP connections to 10.0.0.2:7480 fail";
+    assert!(text.contains(note), "{text}");
+}
+
+#[test]
+fn a_loopback_address_explains_no_death_that_the_cluster_has_reported() {
+    let mut facts = healthy();
+    facts.own.bound = "127.0.1.1:7480".parse().unwrap();
+    facts.paths.advertised = Some(facts.own.bound);
+    add_member(
+        &mut facts,
+        3,
+        json!({"status": "dead", "isolated_verdict": true}),
+    );
+    add_member(&mut facts, 4, json!({"status": "dead", "rule": "stored"}));
+    assert_faults(&facts, &["set --bind"]);
+
+    let earlier = json!({"status": "dead", "since": "2025-12-31T00:00:00.000Z"});
+    add_member(&mut facts, 5, earlier);
+    assert_faults(&facts, &["set --bind", "rumord forget n5"]);
+}
