@@ -87,7 +87,7 @@ pub(crate) use snapshot::{
     doubts::Doubts,
     faulty_links::{Contender, avoid_faulty_links},
     interests::{Interest, InterestGuard, Interests, ServiceKey},
-    loopback::LOOPBACK_REMEDY,
+    loopback::{LOOPBACK_REMEDY, has_remote_seed},
     outages::Loss,
     row_history::RowCursor,
 };

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::user_events;
 use support::netns::{Host, Lab, v4};
@@ -230,6 +231,32 @@ pub fn a_loopback_address_is_not_mistaken_for_a_firewall() {
         failed.lines().count() == 1 && failed.contains("set --bind"),
         "{failed}"
     );
+}
+
+/// A laptop's agents may have moved to loopback from an address that it no longer has.
+pub fn a_saved_peer_makes_a_loopback_address_wrong_only_once_it_answers() {
+    let mut lab = Lab::new(2);
+    let dir = Dir::new();
+    let data = dir.path("n2");
+    lab.hosts[0].start("n1", &[]);
+    lab.hosts[1].start("n2", &["--data-dir", &data, "--join", &v4(1).to_string()]);
+    lab.hosts[1].wait_for("the peer", |table| count(table, "alive") == 2);
+    lab.hosts[1].ask(|agent| agent.signal(Signal::TERM));
+    lab.hosts[0].wait_for("the leave", |table| count(table, "alive") == 1);
+    lab.hosts[0].filter(&format!("ip saddr {} drop", v4(2)));
+    poll("the agent's exit", || {
+        (lab.hosts[1].client(&["info"]).status.code() == Some(69)).then_some(())
+    });
+
+    lab.hosts[1].kill();
+    lab.hosts[1].start("n2", &["--data-dir", &data, "--bind", "127.0.0.1:7480"]);
+    lab.hosts[1].wait_for("the saved peer", |table| {
+        table.to_string().contains("stored")
+    });
+    assert!(!lab.hosts[1].ask(|agent| has_problem(agent, "loopback-address")));
+
+    lab.hosts[0].clear_filter();
+    lab.hosts[1].ask(|agent| await_problem(agent, "loopback-address", "n2"));
 }
 
 pub fn neither_half_of_an_even_split_is_the_smaller_side() {

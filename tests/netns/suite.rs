@@ -168,6 +168,7 @@ fn quick_cases() -> Vec<Case> {
         doctor::a_shared_address_is_found,
         doctor::a_loopback_address_is_the_cause_only_beside_seeds_on_other_hosts,
         doctor::a_loopback_address_is_not_mistaken_for_a_firewall,
+        doctor::a_saved_peer_makes_a_loopback_address_wrong_only_once_it_answers,
         doctor::neither_half_of_an_even_split_is_the_smaller_side,
         names::a_scoped_name_server_and_unroutable_records_work_with_default_flags,
         doctor::blocked_datagrams_are_found_at_once_with_their_direction,

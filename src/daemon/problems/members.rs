@@ -11,7 +11,7 @@ use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
 use crate::daemon::catalog::View;
 use crate::daemon::telemetry::incidents::Incidents;
 use crate::member::{NodeName, Site, Status};
-use crate::node::{LOOPBACK_REMEDY, Snapshot};
+use crate::node::{LOOPBACK_REMEDY, Snapshot, has_remote_seed};
 
 /// Deaths with at most this time between them are taken to have one cause.
 const TOGETHER: Duration = Duration::from_secs(10);
@@ -252,8 +252,7 @@ pub(in crate::daemon) fn blame_loopback_addresses(
         member.status.is_active().then_some((&member.name, address))
     }));
     if !on_loopback.is_empty() && !snapshot.spans_hosts() {
-        on_loopback
-            .retain(|&(name, _)| *name == snapshot.local && snapshot.seeks_other_hosts(seeds));
+        on_loopback.retain(|&(name, _)| *name == snapshot.local && has_remote_seed(seeds));
     }
 
     for (name, address) in on_loopback {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use crate::member::Status;
 use crate::node::discovery::attempt::JOURNAL;
-use crate::node::snapshot::loopback::LOOPBACK_REMEDY;
+use crate::node::snapshot::loopback::{LOOPBACK_REMEDY, has_remote_seed};
 use crate::node::snapshot::{MemberView, Readiness, Snapshot};
 use crate::protocol::{EventKind, MemberEvent};
 
@@ -62,7 +62,7 @@ impl ConditionLog {
     pub(super) fn review_loopback(&mut self, snapshot: &Snapshot, seeds: &[SocketAddr]) {
         if !self.has_warned_of_loopback
             && let Some(address) = snapshot.own_address().filter(|own| own.ip().is_loopback())
-            && (snapshot.spans_hosts() || snapshot.seeks_other_hosts(seeds))
+            && (snapshot.spans_hosts() || has_remote_seed(seeds))
         {
             self.has_warned_of_loopback = true;
             tracing::warn!(

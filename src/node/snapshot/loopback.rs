@@ -24,14 +24,11 @@ impl Snapshot {
         let mut ips = listed.filter_map(|member| Some(member.address?.ip()));
         ips.any(|ip| Some(ip) != own && is_of_this_host(ip) == Some(false))
     }
+}
 
-    /// Whether one of the `seeds`, or a member from the last run, is on another host. This consults the
-    /// routing table.
-    pub(crate) fn seeks_other_hosts(&self, seeds: &[SocketAddr]) -> bool {
-        let stored = self.members.iter().filter(|member| member.stored);
-        let addresses = stored.filter_map(|member| member.address);
-        addresses
-            .chain(seeds.iter().copied())
-            .any(|address| is_of_this_host(address.ip()) == Some(false))
-    }
+/// Whether one of the `seeds` is on another host. This consults the routing table.
+pub(crate) fn has_remote_seed(seeds: &[SocketAddr]) -> bool {
+    seeds
+        .iter()
+        .any(|seed| is_of_this_host(seed.ip()) == Some(false))
 }
