@@ -3,7 +3,7 @@
 mod reread;
 mod tls;
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -582,11 +582,9 @@ impl Endpoint {
                 .sudo_hint
                 .as_deref()
                 .unwrap_or("if it uses TLS, pass --http https://HOST:PORT"),
-            ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => {
-                hint.as_deref().unwrap_or(
-                    "check --http, and that the host is up and its firewall admits this port",
-                )
-            }
+            error if is_host_unreachable(error) => hint.as_deref().unwrap_or(
+                "check --http, and that the host is up and its firewall admits this port",
+            ),
             ureq::Error::Timeout(_) => {
                 "it accepted the connection, so it may be overloaded or paused"
             }
@@ -631,6 +629,18 @@ impl Answer {
             }
         };
         super::output::escape(&message)
+    }
+}
+
+/// Whether the host has not answered, so that nothing is known about its agent.
+fn is_host_unreachable(error: &ureq::Error) -> bool {
+    match error {
+        ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => true,
+        ureq::Error::Io(error) => matches!(
+            error.kind(),
+            ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
+        ),
+        _ => false,
     }
 }
 
@@ -734,6 +744,21 @@ mod tests {
                 fallback: Some(fallback.clone()),
             });
             assert_eq!(selected == fallback, falls_back);
+        }
+    }
+
+    #[test]
+    fn only_a_host_that_answers_is_said_to_lack_an_agent() {
+        let client = Client::new("http://192.0.2.1:7481".to_owned());
+        let io = |kind: ErrorKind| ureq::Error::Io(kind.into());
+        for (error, remedy) in [
+            (ureq::Error::Timeout(ureq::Timeout::Connect), "host is up"),
+            (io(ErrorKind::HostUnreachable), "host is up"),
+            (io(ErrorKind::NetworkUnreachable), "host is up"),
+            (io(ErrorKind::ConnectionRefused), "start one"),
+        ] {
+            let message = client.endpoint.load().unreachable(&error).message;
+            assert!(message.contains(remedy), "{message}");
         }
     }
 
