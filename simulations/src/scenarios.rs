@@ -3,7 +3,7 @@
 //! Plain timelines are files in `simulations/scenarios`. The others are written in Rust.
 
 mod clock_step;
-mod cold_start;
+pub(crate) mod cold_start;
 mod convergence;
 mod dead_origin;
 mod delivered;

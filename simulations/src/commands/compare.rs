@@ -30,8 +30,8 @@ memberlist's settings and SWIM follows its paper; both omit TCP pings, and their
 The last column is computed from the SWIM paper's formulas, with Lifeguard's timeout.
 A change is a refutation (in foca, a new identity). Bytes include IP and UDP headers, but not TCP
 headers. Never means not within 2 minutes (3 after a mass failure, 5 after a partition).
-Hosts fail silently. False verdicts and traffic are counted over 3 idle minutes. foca does not
-report suspicions.
+Hosts fail silently. False verdicts and traffic are counted over 3 idle minutes. A dash means
+that there is no figure: foca does not report suspicions, and the formulas cover only some rows.
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]

@@ -74,6 +74,15 @@ impl Flags {
         distinct(self.loss.iter().copied())
     }
 
+    pub fn has_only_sizes_and_losses(&self) -> bool {
+        let bare = Flags {
+            nodes: self.nodes.clone(),
+            loss: self.loss.clone(),
+            ..Flags::default()
+        };
+        *self == bare
+    }
+
     /// Reads the input files and applies the other flags on top.
     pub fn spec(&self) -> Result<Spec, String> {
         let mut spec = match &self.from {

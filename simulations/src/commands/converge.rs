@@ -2,6 +2,7 @@
 
 pub(super) mod chart;
 pub(super) mod conclusion;
+mod growth;
 pub(super) mod summary;
 mod table;
 pub(super) mod workload;
@@ -165,8 +166,7 @@ impl Measurement for ConvergeArguments {
 
     fn conclusion(&self, results: &[(Trial, Dissemination)]) -> Vec<String> {
         let groups = groups(&self.conditions, self.change(), results);
-        let adaptive = self.conditions.environment.spec.fanout.is_none();
-        let mut sentences = conclusion::notes(&groups, adaptive);
+        let mut sentences = conclusion::notes(&groups);
         if self.change() == Change::Refutation && !self.infection {
             sentences.push(HEALTH_HINT.to_owned());
         }

@@ -82,10 +82,10 @@ impl Measurement for EventsArguments {
                 "failed"
             )?;
             for cell in cells {
-                let [half, most] = [0.5, 1.0].map(|share| cell.times.quantile(share));
+                let [median, max] = [0.5, 1.0].map(|share| cell.times.format_quantile(share, 1));
                 writeln!(
                     output.text,
-                    "{:>5}% {:>5} {half:>10.1} {most:>9.1} {:>7.1} {:>12.1} {:>16.0} {:>14} {:>6}",
+                    "{:>5}% {:>5} {median:>10} {max:>9} {:>7.1} {:>12.1} {:>16.0} {:>14} {:>6}",
                     short(cell.loss * 100.0),
                     cell.runs,
                     cell.asked,
@@ -168,8 +168,8 @@ impl EventsArguments {
             "seed": self.seeded.seed,
             "runs": cell.runs,
             "failed": cell.failed,
-            "p50_ms": cell.times.quantile(0.5),
-            "max_ms": cell.times.quantile(1.0),
+            "p50_ms": cell.times.quantile_or_nan(0.5),
+            "max_ms": cell.times.quantile_or_nan(1.0),
             "asked": cell.asked,
             "acks": cell.acks,
             "bytes_mean": cell.bytes_mean,

@@ -15,6 +15,7 @@ use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
+use crate::report::number::fixed;
 use crate::report::svg::{Chart, Series, Shape, short};
 
 /// The default numbers of slow members. The paper stalls at most a quarter of its cluster.
@@ -274,9 +275,14 @@ impl Cell<'_> {
         let datagrams = self.sum(|finding| finding.datagrams) as f64;
         let bytes = self.sum(|finding| finding.bytes) as f64 + HEADER_BYTES * datagrams;
         let declared = self.declared();
+        let suspicions = match self.experiment.protocol.reports_suspicions() {
+            true => self.sum(|finding| finding.suspected_healthy).to_string(),
+            false => "-".to_owned(),
+        };
+
         writeln!(
             out,
-            "{:<8} {:<11} {:>4} {:>5} {:>6} {:>8} {:>12} {:>8} {:>8.3} {:>7.3} {:>7} {:>6} \
+            "{:<8} {:<11} {:>4} {:>5} {:>6} {:>8} {:>12} {:>8} {:>8} {:>7} {:>7} {:>6} \
              {:>12.2} {:>6.0}",
             self.experiment.anomaly.as_str(),
             self.detector(),
@@ -285,9 +291,9 @@ impl Cell<'_> {
             self.sum(|finding| finding.wrong),
             self.sum(|finding| finding.wrong_healthy),
             self.sum(|finding| finding.held_healthy),
-            self.sum(|finding| finding.suspected_healthy),
-            declared.mean(),
-            declared.quantile(0.5),
+            suspicions,
+            fixed(declared.mean_or_nan(), 3),
+            declared.format_quantile(0.5, 3),
             declared.format_tail(0.99, 3),
             self.missed(),
             datagrams / seconds,
@@ -349,7 +355,7 @@ fn record(((experiment, loss), finding): &Run) -> Value {
         "wrong": finding.wrong,
         "wrong_healthy": finding.wrong_healthy,
         "held_healthy": finding.held_healthy,
-        "suspected_healthy": finding.suspected_healthy,
+        "suspected_healthy": experiment.protocol.reports_suspicions().then_some(finding.suspected_healthy),
         "declared_seconds": finding.declared,
         "datagrams": finding.datagrams,
         "bytes": finding.bytes,

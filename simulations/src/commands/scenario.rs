@@ -12,6 +12,7 @@ use super::measurement::Output;
 use super::progress::Progress;
 use super::{Trouble, files};
 use crate::environment::Environment;
+use crate::scenarios::cold_start::{self, ColdStart};
 use crate::scenarios::file::{Overrides, Script};
 use crate::scenarios::labels::reword;
 use crate::scenarios::{SCENARIOS, Scenario, Stage, source};
@@ -37,6 +38,7 @@ pub struct ScenarioArguments {
 enum Selected {
     File(Box<Script>),
     Coded(Scenario),
+    ColdStart(ColdStart),
 }
 
 /// Runs one scenario, or all.
@@ -65,6 +67,11 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
                 scenario.story,
                 Environment::default(),
                 (scenario.play)(&mut stage),
+            ),
+            Selected::ColdStart(scenario) => (
+                "all members start within 1 s, with different join lists",
+                Environment::default(),
+                scenario.play(&mut stage),
             ),
         };
         let violation = stage.world.violations().first().map(ToString::to_string);
@@ -134,6 +141,7 @@ fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, 
         selected.push(match source(name) {
             Some(input) => (name, parse(input)?),
             None if *flags == Flags::default() => (name, Selected::Coded(scenario)),
+            None if name == cold_start::SCENARIO.name => (name, select_cold_start(flags)?),
             None => {
                 return Err(format!(
                     "{name} has a fixed cluster and network; give only --seed and --out"
@@ -155,4 +163,12 @@ fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, 
         selected.push((stem, parse(Input::read(path)?)?));
     }
     Ok(selected)
+}
+
+fn select_cold_start(flags: &Flags) -> Result<Selected, String> {
+    if !flags.has_only_sizes_and_losses() {
+        let text = "cold-start has a fixed network; give only --nodes, --loss, --seed and --out";
+        return Err(text.to_owned());
+    }
+    ColdStart::new(flags.sizes(), flags.losses()).map(Selected::ColdStart)
 }

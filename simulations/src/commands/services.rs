@@ -12,6 +12,7 @@ use super::measurement::{Measurement, Output};
 use super::{Trouble, files, zones};
 use crate::experiments::services::{INSTANCES_MAX, Outcome, Trial, measure};
 use crate::report::fit::Sample;
+use crate::report::number::fixed;
 use crate::report::svg::short;
 
 /// The latency of every change is held in memory until the report.
@@ -94,7 +95,7 @@ impl Measurement for ServicesArguments {
     fn report(&self, found: &[(Trial, Outcome)], output: &mut Output) -> Result<(), Trouble> {
         writeln!(
             output.text,
-            "time for a health change to reach all members, in ms; traffic per member and second\n\
+            "network time for a health change to reach all members, in ms; traffic per member and second\n\
              {} instances per member, {} changes per second for {} s, {} % of hosts failed\n\
              members  loss  median     p99     max in 0.5 s  lost    bytes  busiest datagrams fetches  \
              syncs deaths",
@@ -107,13 +108,13 @@ impl Measurement for ServicesArguments {
         for row in &rows {
             writeln!(
                 output.text,
-                "{:>7} {:>4}% {:>7.1} {:>7} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
+                "{:>7} {:>4}% {:>7} {:>7} {:>7} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
                  {:>6} {:>6}",
                 row.nodes,
                 short(row.loss * 100.0),
-                row.p50_ms,
+                fixed(row.p50_ms, 1),
                 row.times.format_tail(0.99, 1),
-                row.max_ms,
+                fixed(row.max_ms, 1),
                 row.within_500_ms * 100.0,
                 row.lost,
                 row.bytes_mean,
@@ -205,9 +206,9 @@ fn row(runs: &[(Trial, Outcome)]) -> Row {
         seed: trial.seed,
         runs: runs.len(),
         changes,
-        p50_ms: times.quantile(0.5),
-        p99_ms: times.quantile(0.99),
-        max_ms: times.quantile(1.0),
+        p50_ms: times.quantile_or_nan(0.5),
+        p99_ms: times.quantile_or_nan(0.99),
+        max_ms: times.quantile_or_nan(1.0),
         within_500_ms: times.sorted().partition_point(|&ms| ms <= 500.0) as f64 / changes as f64,
         lost: outcomes().map(|it| it.lost).sum(),
         bytes_mean: mean(|it| it.bytes),

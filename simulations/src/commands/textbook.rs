@@ -1,5 +1,7 @@
 //! The `textbook` command.
 
+use std::io::{self, Write};
+
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -8,7 +10,7 @@ use super::arguments::{Running, Seeded, Span, clusters};
 use super::conditions::sizes;
 use super::measurement::{Found, Measurement, Output};
 use super::{Trouble, files};
-use crate::experiments::textbook::{predicted_rounds, rounds};
+use crate::experiments::textbook::{informed_per_round, predicted_rounds};
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape};
 
@@ -33,30 +35,70 @@ pub struct TextbookArguments {
 }
 
 /// The runs of one size.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Row {
     nodes: usize,
     runs: u64,
     mean_rounds: f64,
     max_rounds: f64,
     predicted_rounds: f64,
+    /// The median number of informed members after each round, until that is all of them. It is empty in the
+    /// shards of older releases.
+    #[serde(default)]
+    informed: Vec<usize>,
 }
 
 impl Row {
     pub fn measure(nodes: usize, runs: u64, first_seed: u64) -> Self {
-        let run = |index| f64::from(rounds(nodes, first_seed.wrapping_add(index)));
-        let sample = Sample::new((0..runs).map(run).collect());
+        let run = |index| informed_per_round(nodes, first_seed.wrapping_add(index));
+        let counts = Vec::from_iter((0..runs).map(run));
+        let sample = Sample::new(counts.iter().map(|run| (run.len() - 1) as f64).collect());
+
+        let mut informed = Vec::new();
+        while informed.last() != Some(&nodes) {
+            let count = |run: &Vec<usize>| *run.get(informed.len()).unwrap_or(&nodes) as f64;
+            let median = Sample::new(counts.iter().map(count).collect()).quantile(0.5);
+            informed.push(median as usize);
+        }
+
         Row {
             nodes,
             runs,
             mean_rounds: sample.mean(),
             max_rounds: sample.quantile(1.0),
             predicted_rounds: predicted_rounds(nodes),
+            informed,
         }
     }
 
     fn difference(&self) -> f64 {
         self.mean_rounds - self.predicted_rounds
+    }
+
+    fn record(&self) -> Value {
+        json!({
+            "nodes": self.nodes,
+            "runs": self.runs,
+            "mean_rounds": self.mean_rounds,
+            "max_rounds": self.max_rounds,
+            "predicted_rounds": self.predicted_rounds,
+        })
+    }
+
+    fn round_records(&self) -> impl Iterator<Item = Value> {
+        self.informed.iter().enumerate().map(|(round, informed)| {
+            json!({
+                "nodes": self.nodes,
+                "round": round,
+                "p50_informed": informed,
+                "doubling": self.doubling(round),
+            })
+        })
+    }
+
+    /// The informed members if they double in every round: 2^k, up to the cluster size.
+    fn doubling(&self, round: usize) -> usize {
+        self.nodes.min(2_usize.saturating_pow(round as u32))
     }
 }
 
@@ -105,13 +147,19 @@ impl Measurement for TextbookArguments {
     }
 
     fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
-        let records: Vec<Value> = found.iter().map(|(_, row)| json!(row)).collect();
+        let rows = rows(found);
+        let records = Vec::from_iter(rows.iter().map(Row::record));
         files::export(output.directory, "textbook", &records)?;
-        files::write(
-            output.directory,
-            "textbook.svg",
-            &chart(&rows(found)).draw(),
-        )
+        files::write(output.directory, "textbook.svg", &chart(&rows).draw())?;
+
+        let Some(largest) = rows.iter().rfind(|row| !row.informed.is_empty()) else {
+            return Ok(());
+        };
+        print_rounds(largest, output.text)?;
+        let records = Vec::from_iter(rows.iter().flat_map(Row::round_records));
+        files::export(output.directory, "textbook-rounds", &records)?;
+        let picture = doubling_chart(largest).draw_logarithmic();
+        files::write(output.directory, "textbook-rounds.svg", &picture)
     }
 
     fn conclusion(&self, found: &[Found<Self>]) -> Vec<String> {
@@ -125,7 +173,55 @@ impl Measurement for TextbookArguments {
 }
 
 fn rows(found: &[(usize, Row)]) -> Vec<Row> {
-    found.iter().map(|&(_, row)| row).collect()
+    found.iter().map(|(_, row)| row.clone()).collect()
+}
+
+fn print_rounds(row: &Row, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "\nmedian number of informed members after round k, of {}\n  k informed      2^k",
+        row.nodes
+    )?;
+    for (round, informed) in row.informed.iter().enumerate() {
+        let doubling = match round <= row.nodes.ilog2() as usize {
+            true => row.doubling(round).to_string(),
+            false => "-".to_owned(),
+        };
+        writeln!(out, "{round:>3} {informed:>8} {doubling:>8}")?;
+    }
+    Ok(())
+}
+
+/// The informed members per round beside 2^k, as base 2 logarithms.
+fn doubling_chart(row: &Row) -> Chart {
+    let rounds = 0..row.informed.len();
+    let point = |round: usize| (round as f64, libm::log2(row.informed[round] as f64));
+    let last_doubling = libm::log2(row.nodes as f64);
+
+    let series = [
+        (
+            "2^k",
+            1,
+            Shape::Line(vec![(0.0, 0.0), (last_doubling, last_doubling)]),
+        ),
+        (
+            "median",
+            0,
+            Shape::Points(rounds.clone().map(point).collect()),
+        ),
+    ];
+    let series = series.map(|(name, colour, shape)| Series {
+        name: name.to_owned(),
+        colour,
+        shape,
+    });
+    Chart {
+        title: format!("Textbook push gossip among {} members", row.nodes),
+        across: "round k".to_owned(),
+        up: "informed members (logarithmic)".to_owned(),
+        marks: rounds.map(|k| (k as f64, k.to_string())).collect(),
+        series: series.into(),
+    }
 }
 
 /// States whether the means agree with the formula.
@@ -150,11 +246,11 @@ pub fn chart(rows: &[Row]) -> Chart {
         rows.iter().map(point).collect()
     };
     let series = [
-        ("mean", 0, Shape::Points(points(|it| it.mean_rounds))),
+        ("mean", 0, Shape::Points(points(|row| row.mean_rounds))),
         (
             "log2 N + ln N",
             1,
-            Shape::Line(points(|it| it.predicted_rounds)),
+            Shape::Line(points(|row| row.predicted_rounds)),
         ),
     ];
     let series = series.map(|(name, colour, shape)| Series {

@@ -13,20 +13,22 @@ pub fn predicted_rounds(nodes: usize) -> f64 {
     libm::log2(nodes as f64) + libm::log(nodes as f64)
 }
 
-/// Spreads one change, and returns the rounds until all members have it.
-pub fn rounds(nodes: usize, seed: u64) -> u32 {
+/// Spreads one change, and returns the number of informed members at the start and after each round.
+pub fn informed_per_round(nodes: usize, seed: u64) -> Vec<usize> {
     let mut rng = fork(seed ^ (nodes as u64).rotate_left(32), Consumer::Scenario);
     let mut knows = vec![false; nodes];
     knows[0] = true;
-    let (mut informed, mut rounds) = (vec![0], 0);
+    let mut informed = vec![0];
+
+    let mut counts = vec![1];
     while informed.len() < nodes {
-        rounds += 1;
         for sender in 0..informed.len() {
             let peer = (informed[sender] + rng.random_range(1..nodes)) % nodes;
             if !std::mem::replace(&mut knows[peer], true) {
                 informed.push(peer);
             }
         }
+        counts.push(informed.len());
     }
-    rounds
+    counts
 }

@@ -1,5 +1,7 @@
 //! Means, quantiles and linear regression.
 
+use super::number::fixed;
+
 /// Mean and quantiles of a sample.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
@@ -46,6 +48,34 @@ impl Sample {
         let rank = libm::ceil(share * self.sorted.len() as f64) as usize;
         let place = rank.clamp(1, self.sorted.len().max(1)) - 1;
         self.sorted.get(place).copied().unwrap_or(0.0)
+    }
+
+    /// The mean, or NaN without data, which is exported as null.
+    pub(crate) fn mean_or_nan(&self) -> f64 {
+        match self.is_empty() {
+            true => f64::NAN,
+            false => self.mean(),
+        }
+    }
+
+    /// The quantile, or NaN without data.
+    pub(crate) fn quantile_or_nan(&self, share: f64) -> f64 {
+        match self.is_empty() {
+            true => f64::NAN,
+            false => self.quantile(share),
+        }
+    }
+
+    /// The 95 % confidence interval of the median, whatever the distribution. The number of values below the
+    /// true median is binomial, with a standard deviation of √n / 2.
+    pub(crate) fn median_interval(&self) -> (f64, f64) {
+        let margin = 1.96 / 2.0 / libm::sqrt(self.len().max(1) as f64);
+        (self.quantile(0.5 - margin), self.quantile(0.5 + margin))
+    }
+
+    /// Formats a quantile, or a dash without data.
+    pub(crate) fn format_quantile(&self, share: f64, decimals: usize) -> String {
+        fixed(self.quantile_or_nan(share), decimals)
     }
 
     /// Formats a high quantile, or a dash if the sample is so small that it would be the maximum.
@@ -148,6 +178,21 @@ mod tests {
             ["-", "-", "99"]
         );
         assert_eq!([999, 1000].map(|count| tail(count, 0.999)), ["-", "999"]);
+    }
+
+    #[test]
+    fn an_empty_sample_shows_no_figure() {
+        let empty = Sample::new(Vec::new());
+        assert_eq!(empty.format_quantile(0.5, 1), "-");
+        assert_eq!(fixed(empty.mean_or_nan(), 1), "-");
+        assert_eq!(Sample::new(vec![0.0]).format_quantile(0.5, 1), "0.0");
+    }
+
+    #[test]
+    fn the_interval_of_a_median_spans_a_fifth_of_a_hundred_values() {
+        let sample = Sample::new((1..=100).map(f64::from).collect());
+        assert_eq!(sample.median_interval(), (41.0, 60.0));
+        assert_eq!(Sample::new(vec![3.0]).median_interval(), (3.0, 3.0));
     }
 
     #[test]

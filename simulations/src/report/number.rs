@@ -10,6 +10,14 @@ pub fn significant(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
+/// Formats `value` with these `decimals`, or as a dash if it is missing (NaN).
+pub fn fixed(value: f64, decimals: usize) -> String {
+    match value.is_nan() {
+        true => "-".to_owned(),
+        false => format!("{value:.decimals$}"),
+    }
+}
+
 /// Formats a share from 0 to 1 as a percentage.
 pub fn percent(share: f64) -> String {
     format!("{} %", significant(share * 100.0))

@@ -27,6 +27,9 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0x56, 0xb4, 0xe9),
 ];
 
+/// The index of the palette's neutral colour.
+pub(crate) const GREY: usize = 4;
+
 type Pixel = (i32, i32);
 type Plot<'a> = DrawingArea<SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
 
@@ -100,8 +103,17 @@ impl Chart {
     }
 
     pub(crate) fn draw_labelled(&self, labels: &[Label]) -> String {
+        self.draw_with(labels, short)
+    }
+
+    /// Renders a chart whose y values are base 2 logarithms.
+    pub(crate) fn draw_logarithmic(&self) -> String {
+        self.draw_with(&[], |y| short(libm::exp2(y)))
+    }
+
+    fn draw_with(&self, labels: &[Label], y_tick: fn(f64) -> String) -> String {
         let mut svg = String::new();
-        self.render(labels, &mut svg)
+        self.render(labels, y_tick, &mut svg)
             .expect("drawing into a string cannot fail");
         svg
     }
@@ -123,7 +135,12 @@ impl Chart {
         )
     }
 
-    fn render(&self, labels: &[Label], svg: &mut String) -> Result<(), Box<dyn Error>> {
+    fn render(
+        &self,
+        labels: &[Label],
+        y_tick: fn(f64) -> String,
+        svg: &mut String,
+    ) -> Result<(), Box<dyn Error>> {
         let named: Vec<&Series> = self
             .series
             .iter()
@@ -146,7 +163,7 @@ impl Chart {
             .configure_mesh()
             .x_labels(0)
             .y_labels(8)
-            .y_label_formatter(&|y| short(*y))
+            .y_label_formatter(&|y| y_tick(*y))
             .max_light_lines(0)
             .bold_line_style(BLACK.mix(0.12))
             .label_style(FONT)

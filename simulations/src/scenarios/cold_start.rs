@@ -7,46 +7,107 @@ use super::Scenario;
 use super::large::{MEMBERS, apart, percent, until_equal, world};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Start;
+use crate::environment::memory::Footprint;
 
-/// The interval between starts.
-const GAP: Duration = Duration::from_millis(1);
-/// Join addresses of each, its own among them or not.
+/// The time over which the starts are spread.
+const WINDOW: Duration = Duration::from_secs(1);
+/// The length of each member's join list, which may include its own address.
 const ADDRESSES: usize = 3;
 /// The convergence deadline, counted from the last start.
 const EQUAL_LATEST: Duration = Duration::from_secs(5);
 
-pub(super) const SCENARIO: Scenario = Scenario {
+pub(crate) const SCENARIO: Scenario = Scenario {
     name: "cold-start",
     story: "1000 members with different join lists start within 1 s: one cluster 5 s later",
-    play,
+    play: |stage| ColdStart::default().play(stage),
 };
 
-fn play(stage: &mut Stage) -> Result<(), String> {
-    for loss in [0.0, 0.1] {
-        stage.replace_world(world(stage.seed(), loss));
-        for number in 0..MEMBERS {
-            let address = address(number);
-            let others = (1..=ADDRESSES).map(|n| self::address(number * 7 + n * 331 + 1));
-            let start = Start {
-                address: Some(address),
-                ..Start::named(&format!("n{number}"))
-            };
-            stage.world.start(start.joining(others));
-            stage.world.run_for(GAP);
-        }
-        let equal = until_equal(&mut stage.world, seconds(60));
-        let equal = equal.ok_or_else(|| apart(&stage.world))?;
-        let what = format!("one cluster after, {}", percent(loss));
-        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
-        stage.record_exchanges();
-        if equal > EQUAL_LATEST {
-            return Err(format!("{what}: {equal:?}, more than {EQUAL_LATEST:?}"));
+/// The cluster sizes and loss rates with which the scenario runs.
+pub(crate) struct ColdStart {
+    sizes: Vec<usize>,
+    losses: Vec<f64>,
+}
+
+impl Default for ColdStart {
+    fn default() -> Self {
+        ColdStart {
+            sizes: vec![MEMBERS],
+            losses: vec![0.0, 0.1],
         }
     }
-    Ok(())
+}
+
+impl ColdStart {
+    /// An empty list stands for the default. The error names a size that cannot run.
+    pub(crate) fn new(sizes: Vec<usize>, losses: Vec<f64>) -> Result<Self, String> {
+        for &nodes in &sizes {
+            if nodes < 2 {
+                return Err("a cluster needs two members to form; give --nodes 2 or more".into());
+            }
+            let footprint = Footprint {
+                nodes,
+                changing: nodes,
+                ..Footprint::default()
+            };
+            footprint.concurrency()?;
+        }
+
+        let default = ColdStart::default();
+        Ok(ColdStart {
+            sizes: if sizes.is_empty() {
+                default.sizes
+            } else {
+                sizes
+            },
+            losses: if losses.is_empty() {
+                default.losses
+            } else {
+                losses
+            },
+        })
+    }
+
+    pub(crate) fn play(&self, stage: &mut Stage) -> Result<(), String> {
+        for &nodes in &self.sizes {
+            for &loss in &self.losses {
+                let prefix = match self.sizes.len() {
+                    1 => String::new(),
+                    _ => format!("{nodes} members, "),
+                };
+                let label = format!("{prefix}one cluster after, {}", percent(loss));
+
+                let length = start_all(stage, nodes, loss)?;
+                stage.record(&label, format!("{:.2} s", length.as_secs_f64()));
+                stage.record_exchanges();
+                if length > EQUAL_LATEST {
+                    return Err(format!("{label}: {length:?}, more than {EQUAL_LATEST:?}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the time from the last start until all tables are equal.
+fn start_all(stage: &mut Stage, nodes: usize, loss: f64) -> Result<Duration, String> {
+    stage.replace_world(world(stage.seed(), loss));
+
+    // The join lists connect all members if this prime does not divide their number.
+    let stride = if nodes.is_multiple_of(331) { 337 } else { 331 };
+    for number in 0..nodes {
+        let seed = |index| address((number * 7 + index * stride + 1) % nodes);
+        let start = Start {
+            address: Some(address(number)),
+            ..Start::named(&format!("n{number}"))
+        };
+        stage.world.start(start.joining((1..=ADDRESSES).map(seed)));
+        stage.world.run_for(WINDOW / nodes as u32);
+    }
+
+    until_equal(&mut stage.world, seconds(60)).ok_or_else(|| apart(&stage.world))
 }
 
 fn address(number: usize) -> SocketAddr {
-    let [high, low] = ((number % MEMBERS) as u16).to_be_bytes();
+    let [high, low] = (number as u16).to_be_bytes();
     ([10, 200, high, low], 7480).into()
 }

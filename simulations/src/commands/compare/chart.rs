@@ -1,15 +1,14 @@
 //! The chart of crash detection time by cluster size.
 
-use super::outcome::{Outcome, values_of};
+use super::outcome::{Outcome, median_of_unbounded, values_of};
 use crate::experiments::compare::measure::{Measure, Protocol};
 use crate::experiments::compare::measures;
-use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape};
 
 /// The figure of the measure `crash` that is drawn.
 const ALL_KNOW: usize = 1;
 
-/// Medians of both protocols, and the formula.
+/// The medians of all protocols, and the formula.
 pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
     let mut series = Vec::new();
     for measure in measures::ALL.iter().filter(|each| each.word == "crash") {
@@ -56,8 +55,7 @@ fn medians(
 ) -> Vec<(f64, f64)> {
     let median = |&nodes: &usize| {
         let values = values_of(outcomes, protocol, nodes, loss, measure, ALL_KNOW);
-        let times = Sample::new(values.into_iter().flatten().collect());
-        (!times.is_empty()).then(|| (across(nodes), times.quantile(0.5)))
+        Some((across(nodes), median_of_unbounded(&values)?))
     };
     sizes.iter().filter_map(median).collect()
 }

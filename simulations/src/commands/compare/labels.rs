@@ -1,4 +1,16 @@
-//! Row labels. A figure's own name is its key in exported data.
+//! The label of each row, and what a missing value means in it. A figure's own name is its key in exported
+//! data.
+
+/// The meaning of a run without a value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Missing {
+    /// The awaited state did not arise in time, which is the worst result.
+    Timeout,
+    /// There was no mistake, so the interval between mistakes is infinite, which is the best result.
+    NoRecurrence,
+    /// There was no mistake to measure.
+    NoMistake,
+}
 
 /// The key and the label of every figure.
 const LABELS: &[(&str, &str)] = &[
@@ -77,6 +89,18 @@ pub fn label(key: &'static str) -> &'static str {
     found.map_or(key, |(_, label)| label)
 }
 
+pub fn missing(key: &str) -> Missing {
+    match key.split_once(", ") {
+        Some(("T_MR", _)) => Missing::NoRecurrence,
+        Some(("T_M", _)) => Missing::NoMistake,
+        _ => Missing::Timeout,
+    }
+}
+
+pub fn is_about_suspicions(key: &str) -> bool {
+    key.contains(", suspicions")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,5 +112,21 @@ mod tests {
         let keys: Vec<&str> = figures.map(|figure| figure.what).collect();
         let labelled: Vec<&str> = LABELS.iter().map(|(key, _)| *key).collect();
         assert_eq!(keys, labelled);
+    }
+
+    #[test]
+    fn the_keys_are_classified_like_their_labels() {
+        for (key, label) in LABELS {
+            let expected = match label.rsplit_once(": ") {
+                Some((_, "interval per member, s")) => Missing::NoRecurrence,
+                Some((_, "duration, s")) => Missing::NoMistake,
+                _ => Missing::Timeout,
+            };
+            assert_eq!(missing(key), expected, "{key}");
+            assert_eq!(
+                is_about_suspicions(key),
+                label.starts_with("false suspicions")
+            );
+        }
     }
 }

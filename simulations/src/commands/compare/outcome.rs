@@ -2,7 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::experiments::compare::measure::{Measure, Protocol, Trial, Values};
+use super::labels::is_about_suspicions;
+use crate::experiments::compare::measure::{Figure, Measure, Protocol, Trial, Values};
+use crate::report::fit::Sample;
 
 /// One measure, taken once.
 pub struct Outcome {
@@ -17,7 +19,10 @@ impl Outcome {
     pub fn record(&self) -> Value {
         let figures = self.measure.figures.iter().zip(&self.values);
         let figures: Map<String, Value> = figures
-            .map(|(figure, value)| (figure.what.to_owned(), json!(value)))
+            .map(|(figure, value)| {
+                let value = value.filter(|_| is_observable(self.protocol, figure));
+                (figure.what.to_owned(), json!(value))
+            })
             .collect();
         json!({
             "nodes": self.trial.nodes,
@@ -28,6 +33,17 @@ impl Outcome {
             "figures": figures,
         })
     }
+}
+
+pub fn is_observable(protocol: Protocol, figure: &Figure) -> bool {
+    protocol.reports_suspicions() || !is_about_suspicions(figure.what)
+}
+
+/// The median of `values`, where `None` stands for infinity.
+pub fn median_of_unbounded(values: &[Option<f64>]) -> Option<f64> {
+    let finite = Sample::new(values.iter().copied().flatten().collect());
+    let middle = values.len().checked_sub(1)? / 2;
+    finite.sorted().get(middle).copied()
 }
 
 /// The values of a measure's figure in all runs of `protocol` at this size and share of loss.

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use super::labels::label;
-use super::outcome::{Outcome, values_of};
+use super::labels::{Missing, label, missing};
+use super::outcome::{Outcome, is_observable, median_of_unbounded, values_of};
 use crate::commands::Trouble;
 use crate::experiments::compare::measure::{Measure, Protocol, Unit};
 use crate::experiments::compare::swim;
@@ -33,7 +33,10 @@ pub fn print(
         for (index, figure) in measure.figures.iter().enumerate() {
             let cells = Protocol::ALL.map(|protocol| {
                 let values = values_of(outcomes, protocol, nodes, loss, measure, index);
-                cell(figure.unit, &values)
+                match is_observable(protocol, figure) {
+                    true => cell(figure.unit, missing(figure.what), &values),
+                    false => "-".to_owned(),
+                }
             });
             let predicted = formula.get(index).copied().flatten();
             let predicted =
@@ -58,26 +61,38 @@ fn print_row(
 ) -> Result<(), Trouble> {
     write!(out, "{label:<42}")?;
     for cell in cells {
-        write!(out, " {cell:>18}")?;
+        write!(out, " {cell:>21}")?;
     }
     writeln!(out, " {formula:>13}")?;
     Ok(())
 }
 
-/// Summarises several runs in one cell.
-fn cell(unit: Unit, values: &[Option<f64>]) -> String {
+/// Summarises several runs in one cell, as the median and the worst.
+fn cell(unit: Unit, missing: Missing, values: &[Option<f64>]) -> String {
     let sample = Sample::new(values.iter().copied().flatten().collect());
+    let figure = |value| format_value(unit, value);
     if unit == Unit::Count {
-        return format_value(unit, sample.sorted().iter().sum());
+        return figure(sample.sorted().iter().sum());
     }
 
     let timeouts = values.len() - sample.len();
-    let median = format_value(unit, sample.quantile(0.5));
-    match (timeouts, sample.is_empty()) {
-        (_, true) => "never".to_owned(),
-        (0, _) => format!("{median} ({})", format_value(unit, sample.quantile(1.0))),
-        _ => format!("{median} ({timeouts} never)"),
-    }
+    let (median, worst) = match missing {
+        Missing::Timeout if sample.is_empty() => return "never".to_owned(),
+        _ if sample.is_empty() => return "no mistakes".to_owned(),
+        Missing::Timeout => (
+            median_of_unbounded(values).map_or("never".to_owned(), figure),
+            match timeouts {
+                0 => figure(sample.quantile(1.0)),
+                _ => format!("{timeouts} never"),
+            },
+        ),
+        Missing::NoRecurrence => (
+            median_of_unbounded(values).map_or("infinite".to_owned(), figure),
+            figure(sample.quantile(0.0)),
+        ),
+        Missing::NoMistake => (figure(sample.quantile(0.5)), figure(sample.quantile(1.0))),
+    };
+    format!("{median} ({worst})")
 }
 
 fn format_value(unit: Unit, value: f64) -> String {
@@ -94,11 +109,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_are_shown_beside_results() {
-        let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, values);
+    fn timeouts_are_shown_beside_results_and_count_in_the_median() {
+        let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, Missing::Timeout, values);
         assert_eq!(seconds(&[Some(1.0), Some(3.0), Some(2.0)]), "2.000 (3.000)");
-        assert_eq!(seconds(&[Some(1.0), None, None]), "1.000 (2 never)");
+        assert_eq!(seconds(&[Some(1.0), Some(3.0), None]), "3.000 (1 never)");
+        assert_eq!(seconds(&[Some(1.0), None, None]), "never (2 never)");
         assert_eq!(seconds(&[None, None]), "never");
-        assert_eq!(cell(Unit::Count, &[Some(2.0), Some(3.0)]), "5");
+        assert_eq!(
+            cell(Unit::Count, Missing::Timeout, &[Some(2.0), Some(3.0)]),
+            "5"
+        );
+    }
+
+    #[test]
+    fn the_worst_interval_between_mistakes_is_the_shortest() {
+        let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, Missing::NoRecurrence, values);
+        assert_eq!(seconds(&[Some(1.0), Some(3.0), Some(2.0)]), "2.000 (1.000)");
+        assert_eq!(seconds(&[Some(1.0), None, None]), "infinite (1.000)");
+        assert_eq!(seconds(&[None, None]), "no mistakes");
+    }
+
+    #[test]
+    fn a_run_without_mistakes_does_not_count_in_their_duration() {
+        let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, Missing::NoMistake, values);
+        assert_eq!(seconds(&[Some(1.0), None, None]), "1.000 (1.000)");
+        assert_eq!(seconds(&[None]), "no mistakes");
     }
 }

@@ -1,74 +1,93 @@
 //! Charts of dissemination.
 
+use super::growth::Growth;
 use super::summary::{Group, Metric};
+use crate::experiments::converge::{Change, NARROW_MAX};
 use crate::report::fit::{Line, Sample};
-use crate::report::svg::{Chart, Series, Shape, short};
+use crate::report::svg::{Chart, GREY, Series, Shape, short};
 
-/// Segments of a smooth curve.
-const SEGMENTS: u32 = 60;
+/// The factor by which an interval may exceed the highest median. Beyond that it is cut off, so that a few
+/// retransmissions do not flatten the chart.
+const HEADROOM: f64 = 1.25;
 
-fn curve_positions(low: f64, high: f64) -> impl Iterator<Item = f64> {
-    (0..=SEGMENTS).map(move |step| low + (high - low) * f64::from(step) / f64::from(SEGMENTS))
-}
-
-/// The means by cluster size, with the fit against log2 N and its 95 % confidence band.
+/// The typical values by cluster size, with a fit through the sizes that the conclusion calls logarithmic.
 pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
+    // Hops are small integers without outliers, so their median would rise in steps.
+    let statistic: fn(&Sample) -> f64 = match metric {
+        Metric::Hops => Sample::mean,
+        Metric::Time | Metric::Rounds => |sample| sample.quantile(0.5),
+    };
+    let curves = Vec::from_iter(groups.iter().map(|group| group.points(metric, statistic)));
+    let highest = curves.iter().flatten().map(|&(_, y)| y).fold(0.0, f64::max);
+
     let mut series = Vec::new();
-    let mut add = |name, colour, shape| {
-        series.push(Series {
+    for (colour, (group, points)) in groups.iter().zip(curves).enumerate() {
+        let mut lines = Vec::from_iter(fit(group, &points));
+        if metric != Metric::Hops {
+            lines.extend(intervals(group, metric, HEADROOM * highest));
+        }
+
+        let unnamed = lines.into_iter().map(|line| (String::new(), line));
+        let shapes = unnamed.chain([(group.label(), Shape::Points(points))]);
+        series.extend(shapes.map(|(name, shape)| Series {
             name,
             colour,
             shape,
-        })
-    };
-
-    for (colour, group) in groups.iter().enumerate() {
-        let means = group.points(metric, Sample::mean);
-        if let Some(line) = Line::through(&means) {
-            let low = means[0].0;
-            let high = means[means.len() - 1].0;
-            let band = curve_positions(low, high)
-                .map(|x| (x, line.at(x) - line.margin(x), line.at(x) + line.margin(x)));
-            add(String::new(), colour, Shape::Band(band.collect()));
-            add(
-                String::new(),
-                colour,
-                Shape::Line(vec![(low, line.at(low)), (high, line.at(high))]),
-            );
-        }
-        add(
-            format!("{}: mean", group.label()),
-            colour,
-            Shape::Points(means),
-        );
-
-        if metric == Metric::Time {
-            let maxima = group.points(metric, |sample| sample.quantile(1.0));
-            add(
-                format!("{}: max", group.label()),
-                groups.len() + colour + 1,
-                Shape::Points(maxima),
-            );
-        }
+        }));
     }
+    series.extend(fanout_step(groups, highest));
 
-    let title = match metric {
-        Metric::Time => "Time for a change to reach all members",
-        Metric::Hops => "Hops in the longest forwarding chain",
-        Metric::Rounds => "Rounds for a change to reach all members",
+    let rows = groups.iter().take(1).flat_map(|group| &group.rows);
+    let sizes = Vec::from_iter(rows.map(|row| row.nodes));
+    let unit = groups.first().map_or("", |group| group.unit(metric));
+    let (title, axis) = match metric {
+        Metric::Time => (
+            "Network time for a change to reach all members",
+            format!("{unit} (median, 95 % interval)"),
+        ),
+        Metric::Rounds => (
+            "Rounds for a change to reach all members",
+            format!("{unit} (median, 95 % interval)"),
+        ),
+        Metric::Hops => (
+            "Hops in the longest forwarding chain",
+            format!("{unit} (mean)"),
+        ),
     };
-    let sizes: Vec<usize> = groups
-        .iter()
-        .take(1)
-        .flat_map(|group| &group.rows)
-        .map(|row| row.nodes)
-        .collect();
-    Chart::by_size(
-        title,
-        groups.first().map_or("", |group| group.unit(metric)),
-        &sizes,
-        series,
-    )
+    Chart::by_size(title, &axis, &sizes, series)
+}
+
+/// The line through those `points` whose sizes grow logarithmically, if any do.
+fn fit(group: &Group, points: &[(f64, f64)]) -> Option<Shape> {
+    let growth = Growth::of(group).filter(Growth::is_logarithmic)?;
+    let ends = [growth.smallest, growth.largest].map(|end| libm::log2(end.nodes as f64));
+
+    let fitted = points.partition_point(|&(x, _)| x <= ends[1]);
+    let line = Line::through(&points[..fitted])?;
+    Some(Shape::Line(ends.map(|x| (x, line.at(x))).into()))
+}
+
+/// A vertical line for the confidence interval of each median, up to the height `limit`.
+fn intervals(group: &Group, metric: Metric, limit: f64) -> impl Iterator<Item = Shape> {
+    group.samples(metric).map(move |(x, sample)| {
+        let (low, high) = sample.median_interval();
+        Shape::Line(vec![(x, low), (x, high.min(limit))])
+    })
+}
+
+/// A vertical line at the size above which the fanout grows, if there are sizes on both sides.
+fn fanout_step(groups: &[Group], height: f64) -> Option<Series> {
+    // A health change takes a tree, whose fanout is constant.
+    let pushes = |group: &&Group| group.has_adaptive_fanout && group.change != Change::Health;
+    let rows = &groups.iter().find(pushes)?.rows;
+    let is_crossed = rows.first()?.nodes <= NARROW_MAX && NARROW_MAX < rows.last()?.nodes;
+
+    let x = libm::log2(NARROW_MAX as f64);
+    is_crossed.then(|| Series {
+        name: format!("rumord's fanout grows above {NARROW_MAX}"),
+        colour: GREY,
+        shape: Shape::Line(vec![(x, 0.0), (x, height)]),
+    })
 }
 
 /// The median time by cluster size, with one curve per kind of change and loss rate.
@@ -86,7 +105,7 @@ pub fn medians<'a>(groups: impl Iterator<Item = &'a Group>, sizes: &[usize]) -> 
         )
     });
     Chart::by_size(
-        "rumord: median time by kind of change",
+        "rumord: median network time by kind of change",
         "ms",
         sizes,
         curves.collect(),

@@ -9,6 +9,7 @@ use crate::commands::conditions::Conditions;
 use crate::environment::Environment;
 use crate::experiments::converge::{Change, Dissemination, NARROW_MAX, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
+use crate::report::number::fixed;
 use crate::report::svg::short;
 
 /// The factor by which a median may exceed its prediction by chance.
@@ -45,6 +46,8 @@ pub struct Group {
     pub change: Change,
     pub loss: f64,
     pub round: Duration,
+    /// Whether members push to more peers under loss and in large clusters.
+    pub has_adaptive_fanout: bool,
     /// One row per size, smallest first.
     pub rows: Vec<Row>,
 }
@@ -95,6 +98,8 @@ pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Grou
                 change,
                 loss,
                 round,
+                has_adaptive_fanout: spreader == Spreader::Product
+                    && conditions.environment.spec.fanout.is_none(),
                 rows,
             });
         }
@@ -211,7 +216,7 @@ impl Row {
     pub fn rounds(&self) -> String {
         match self.wait {
             Some(_) => "-".to_owned(),
-            None => format!("{:.1}", self.mean(Metric::Rounds)),
+            None => fixed(self.mean(Metric::Rounds), 1),
         }
     }
 
@@ -221,12 +226,7 @@ impl Row {
 
     /// The mean, or NaN without data.
     pub fn mean(&self, metric: Metric) -> f64 {
-        let sample = self.sample(metric);
-        if sample.is_empty() {
-            f64::NAN
-        } else {
-            sample.mean()
-        }
+        self.sample(metric).mean_or_nan()
     }
 }
 
@@ -280,15 +280,20 @@ impl Group {
         )
     }
 
-    /// A statistic against the base 2 logarithm of the size.
-    pub fn points(&self, metric: Metric, statistic: fn(&Sample) -> f64) -> Vec<(f64, f64)> {
+    /// The samples that have a meaning, each with the base 2 logarithm of its size.
+    pub fn samples(&self, metric: Metric) -> impl Iterator<Item = (f64, &Sample)> {
         let rows = self
             .rows
             .iter()
-            .filter(|row| !row.sample(metric).is_empty())
-            .filter(|row| metric != Metric::Rounds || row.wait.is_none());
-        rows.map(|row| (libm::log2(row.nodes as f64), statistic(row.sample(metric))))
-            .collect()
+            .filter(move |row| !row.sample(metric).is_empty())
+            .filter(move |row| metric != Metric::Rounds || row.wait.is_none());
+        rows.map(move |row| (libm::log2(row.nodes as f64), row.sample(metric)))
+    }
+
+    /// A statistic against the base 2 logarithm of the size.
+    pub fn points(&self, metric: Metric, statistic: fn(&Sample) -> f64) -> Vec<(f64, f64)> {
+        let samples = self.samples(metric);
+        samples.map(|(x, sample)| (x, statistic(sample))).collect()
     }
 
     /// Fits the mean. Time is also fitted below the size where fanout increases, and by its median,
@@ -331,8 +336,7 @@ impl Group {
                 let unit = self.unit(metric);
                 let sample = row.sample(metric);
                 for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
-                    record[format!("{name}_{unit}")] =
-                        (!sample.is_empty()).then(|| sample.quantile(share)).into();
+                    record[format!("{name}_{unit}")] = sample.quantile_or_nan(share).into();
                 }
                 record[format!("mean_{unit}")] = row.mean(metric).into();
             }

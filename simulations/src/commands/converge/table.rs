@@ -3,12 +3,13 @@
 use std::io::{Result, Write};
 
 use super::summary::{Group, Metric, Row};
+use crate::report::number::fixed;
 
 /// Prints the heading. `together` is the concurrency of the changes in the largest cluster.
 pub fn head(group: &Group, together: usize, out: &mut dyn Write) -> Result<()> {
     writeln!(
         out,
-        "time for a change to reach all members, in {}: {}\n\
+        "network time for a change to reach all members, in {}: {}\n\
          members changes      mean    median     p99.9       max  lost datagrams  bytes  hops  \
          rounds predicted",
         group.unit(Metric::Time),
@@ -26,9 +27,9 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
         ..
     } = row;
     let p999 = row.sample(Metric::Time).format_tail(0.999, 3);
-    let [p50, max] = [0.5, 1.0].map(|share| row.sample(Metric::Time).quantile(share));
-    let mean = row.mean(Metric::Time);
-    let hops = row.mean(Metric::Hops);
+    let [p50, max] = [0.5, 1.0].map(|share| row.sample(Metric::Time).format_quantile(share, 3));
+    let mean = fixed(row.mean(Metric::Time), 3);
+    let hops = fixed(row.mean(Metric::Hops), 1);
     let rounds = row.rounds();
     let predicted = row
         .predicted_median
@@ -36,8 +37,8 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
 
     writeln!(
         out,
-        "{nodes:>7} {changes:>7} {mean:>9.3} {p50:>9.3} {p999:>9} {max:>9.3} {lost:>5} \
-         {datagrams:>9.1} {bytes:>6.0} {hops:>5.1} {rounds:>7} {predicted:>9}"
+        "{nodes:>7} {changes:>7} {mean:>9} {p50:>9} {p999:>9} {max:>9} {lost:>5} \
+         {datagrams:>9.1} {bytes:>6.0} {hops:>5} {rounds:>7} {predicted:>9}"
     )
 }
 

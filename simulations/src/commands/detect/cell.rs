@@ -136,6 +136,10 @@ impl<'a> Cell<'a> {
         (datagrams / seconds, bytes / seconds)
     }
 
+    pub fn reports_suspicions(&self) -> bool {
+        self.trial.protocol.reports_suspicions()
+    }
+
     /// The detector's display name.
     pub fn detector(&self) -> &'static str {
         self.trial.protocol.as_str()
@@ -173,6 +177,13 @@ impl<'a> Cell<'a> {
         if let Some(stalling) = self.stalling() {
             record["stalling"] = json!(stalling);
             record["stalling"]["false_suspicions_per_member_hour"] = json!(stalling.per_hour());
+        }
+        if !self.reports_suspicions() {
+            for key in ["suspected_seconds", "suspicions", "stalling"] {
+                if let Some(figure) = record.get_mut(key) {
+                    *figure = Value::Null;
+                }
+            }
         }
         record
     }

@@ -131,7 +131,10 @@ fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
         };
         let suspicions = points(|cell| cell.quality(|finding| &finding.suspicions).per_hour());
         let deaths = points(|cell| cell.quality(|finding| &finding.deaths).per_hour());
-        for (offset, kind, points) in [(0, "suspicions", suspicions), (1, "deaths", deaths)] {
+        let suspicions = group[0]
+            .reports_suspicions()
+            .then_some((0, "suspicions", suspicions));
+        for (offset, kind, points) in suspicions.into_iter().chain([(1, "deaths", deaths)]) {
             let colour = 2 * index + offset;
             let dots = Shape::Points(points.clone());
             series.push(Series {

@@ -8,7 +8,7 @@ use super::cell::{Cell, Quality};
 use crate::commands::Trouble;
 use crate::experiments::detect::{Course, Failure, Method, Victim, Wrong};
 use crate::report::fit::Sample;
-use crate::report::number::{percent, significant};
+use crate::report::number::{fixed, percent, significant};
 use crate::report::svg::short;
 
 /// Maximum false positives listed individually, deaths first.
@@ -35,7 +35,7 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Tro
         print_crashes(cell, out)?;
     }
     print_mistakes(cell, out)?;
-    if let Some(stalling) = cell.stalling() {
+    if let Some(stalling) = cell.stalling().filter(|_| cell.reports_suspicions()) {
         let rate = significant(stalling.per_hour());
         writeln!(out, "false suspicions per stalling member and hour: {rate}")?;
     }
@@ -71,7 +71,9 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
         out,
         "seconds until       failures     mean   median      p99    p99.9      max"
     )?;
-    print_times("first suspicion", &cell.times(|crash| crash.suspected), out)?;
+    if cell.reports_suspicions() {
+        print_times("first suspicion", &cell.times(|crash| crash.suspected), out)?;
+    }
     print_times(
         "first dead verdict",
         &cell.times(|crash| crash.declared),
@@ -82,22 +84,14 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
 
 fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
     let [p99, p999] = [0.99, 0.999].map(|share| times.format_tail(share, 3));
-    let [mean, p50, max] =
-        [times.mean(), times.quantile(0.5), times.quantile(1.0)].map(|value| seconds(times, value));
+    let [p50, max] = [0.5, 1.0].map(|share| times.format_quantile(share, 3));
+    let mean = fixed(times.mean_or_nan(), 3);
     let count = times.len();
     writeln!(
         out,
         "{label:<19} {count:>8} {mean:>8} {p50:>8} {p99:>8} {p999:>8} {max:>8}"
     )?;
     Ok(())
-}
-
-/// Formats a statistic of `sample`, or a dash if there is no data.
-fn seconds(sample: &Sample, statistic: f64) -> String {
-    match sample.is_empty() {
-        true => "-".to_owned(),
-        false => format!("{statistic:.3}"),
-    }
 }
 
 fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
@@ -109,7 +103,9 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     )?;
     let suspicions = cell.quality(|finding| &finding.suspicions);
     let deaths = cell.quality(|finding| &finding.deaths);
-    print_quality("false suspicions", &suspicions, out)?;
+    if cell.reports_suspicions() {
+        print_quality("false suspicions", &suspicions, out)?;
+    }
     print_quality("false deaths", &deaths, out)
 }
 
@@ -119,7 +115,8 @@ fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
     let lengths = &quality.lengths;
     let p99 = lengths.format_tail(0.99, 3);
-    let [mean, max] = [lengths.mean(), lengths.quantile(1.0)].map(|value| seconds(lengths, value));
+    let mean = fixed(lengths.mean_or_nan(), 3);
+    let max = lengths.format_quantile(1.0, 3);
     let rate = significant(quality.per_hour());
     let error = percent(quality.error);
 

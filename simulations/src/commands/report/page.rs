@@ -8,11 +8,12 @@ use crate::commands::converge::{chart, conclusion};
 use crate::commands::textbook;
 use crate::report::fit::Sample;
 use crate::report::html::Page;
+use crate::report::number::fixed;
 use crate::report::svg::{Chart, Series, short};
 
 const CONVERGENCE: &str = "A random member changes its record. rumord pushes the change at once, \
-    while plain SWIM only piggybacks it on probes. Straight lines are fits against log2 N, with \
-    95 % confidence bands. The predicted fractions come from a model of each protocol's rules \
+    while plain SWIM only piggybacks it on probes. Sloping lines are fits against log2 N, through \
+    the sizes named above. The predicted fractions come from a model of each protocol's rules \
     alone: whom a member tells and when, with this network's latency and loss. A health change \
     takes a tree, which costs fewer datagrams but has to wait for the repair of a lost one.";
 const TEXTBOOK: &str = "In the textbook case, each informed member tells one random member per \
@@ -60,14 +61,17 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
     let Some((change, row, cell)) = largest else {
         return Vec::new();
     };
-    let [time, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
+    let [time, hops, rounds] = Metric::ALL.map(|metric| fixed(row.mean(metric), 1));
     let rounds = match row.wait {
         Some(_) => "mostly waiting".to_owned(),
-        None => format!("{rounds:.1} rounds"),
+        None => format!("{rounds} rounds"),
     };
     let health = summary.health.first().and_then(|group| group.rows.last());
     let health = health.map_or(String::new(), |row| {
-        format!(", and {:.1} ms for a health change", row.mean(Metric::Time))
+        format!(
+            ", and {} ms for a health change",
+            fixed(row.mean(Metric::Time), 1)
+        )
     });
 
     vec![
@@ -82,14 +86,15 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
         (
             "convergence",
             format!(
-                "{time:.1} ms on average for a {change} to reach all members ({hops:.1} hops, {rounds}){health}"
+                "{hops} hops on average for a {change} to reach all members ({rounds}); the network \
+                 alone takes {time} ms{health}"
             ),
         ),
         (
             "detection",
             format!(
-                "{:.2} s until all members list a failed host as dead",
-                cell.known_mean_seconds
+                "{} s until all members list a failed host as dead",
+                fixed(cell.known_mean_seconds, 2)
             ),
         ),
         (
@@ -108,8 +113,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
     let mut sentences = conclusion::conclusions(groups);
     sentences.reverse();
     sentences.extend(conclusion::conclusions(&summary.health));
-    let adaptive = conditions.environment.spec.fanout.is_none();
-    sentences.extend(conclusion::notes(groups, adaptive));
+    sentences.extend(conclusion::notes(groups));
     for sentence in sentences {
         page.element("p", &sentence);
     }
@@ -155,13 +159,13 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
 fn convergence_table(page: &mut Page, group: &Group) {
     let rows = group.rows.iter().map(|row| {
         let rounds = row.mean(Metric::Rounds);
-        let median = row.sample(Metric::Rounds).quantile(0.5);
+        let median = row.sample(Metric::Rounds).quantile_or_nan(0.5);
         [
             row.nodes.to_string(),
             row.changes.to_string(),
-            format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
-            format!("{:.1}", median * group.round.as_secs_f64() * 1000.0),
-            format!("{:.1}", row.mean(Metric::Hops)),
+            fixed(rounds * group.round.as_secs_f64() * 1000.0, 1),
+            fixed(median * group.round.as_secs_f64() * 1000.0, 1),
+            fixed(row.mean(Metric::Hops), 1),
             row.rounds(),
             format!("{:.1}", row.datagrams),
             format!("{:.0}", row.bytes),
@@ -230,8 +234,8 @@ fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
             cell.nodes.to_string(),
             short(cell.loss * 100.0),
             cell.crashes.to_string(),
-            format!("{:.2}", cell.known_mean_seconds),
-            format!("{:.2}", cell.known_max_seconds),
+            fixed(cell.known_mean_seconds, 2),
+            fixed(cell.known_max_seconds, 2),
             cell.missed.to_string(),
             cell.false_deaths.to_string(),
         ]

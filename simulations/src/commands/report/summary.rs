@@ -119,13 +119,6 @@ impl Cell {
         let crashes = || detections.iter().flat_map(|finding| &finding.crashes);
         let suspected = Sample::new(crashes().filter_map(|crash| crash.suspected).collect());
         let known = Sample::new(crashes().filter_map(|crash| crash.known).collect());
-        let seconds = |sample: &Sample, statistic: fn(&Sample) -> f64| {
-            if sample.is_empty() {
-                f64::NAN
-            } else {
-                statistic(sample)
-            }
-        };
         Cell {
             nodes,
             loss,
@@ -135,9 +128,9 @@ impl Cell {
                 .iter()
                 .map(|finding| finding.deaths.lengths.len())
                 .sum(),
-            suspected_mean_seconds: seconds(&suspected, Sample::mean),
-            known_mean_seconds: seconds(&known, Sample::mean),
-            known_max_seconds: seconds(&known, |sample| sample.quantile(1.0)),
+            suspected_mean_seconds: suspected.mean_or_nan(),
+            known_mean_seconds: known.mean_or_nan(),
+            known_max_seconds: known.quantile_or_nan(1.0),
             idle,
             suspected,
             known,

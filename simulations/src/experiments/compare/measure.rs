@@ -74,6 +74,11 @@ impl Protocol {
         found.map_or("", |(word, _)| word)
     }
 
+    /// Whether suspicions can be observed. If not, the figures about them only repeat the deaths.
+    pub(crate) fn reports_suspicions(self) -> bool {
+        self != Protocol::Foca
+    }
+
     /// Creates an empty world for this protocol.
     #[must_use]
     pub fn empty(self, setting: &Setting) -> Box<dyn Contender> {

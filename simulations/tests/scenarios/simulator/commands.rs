@@ -101,7 +101,7 @@ fn converge_writes_the_same_bytes_on_any_number_of_threads() {
     let (table, lines, picture) = written("1");
     assert!(table.contains("ms per doubling"), "{table}");
     assert_eq!(lines.lines().count(), 6 + 4, "{lines}");
-    assert!(picture.contains("<polygon"), "a band");
+    assert_eq!(picture.matches("<circle").count(), 6, "a dot per row");
     assert!((table, lines, picture) == written("2"));
 }
 

@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use fixtures::{Lines, Process};
+use serde_json::Value;
 
 use super::workspace::{Workspace, assert_contains, figure, repository, shell};
 
@@ -11,6 +12,56 @@ use super::workspace::{Workspace, assert_contains, figure, repository, shell};
 fn conclusion(text: &str) -> String {
     let last = text.trim_end().rsplit("\n\n").next().unwrap_or_default();
     last.replace('\n', " ")
+}
+
+/// The attribute `name` of each `element` in `svg` that has the colour of the first series.
+fn attributes<'a>(svg: &'a str, element: &str, name: &str) -> Vec<&'a str> {
+    let is_wanted = |line: &&str| line.starts_with(element) && line.contains("#0072B2");
+    let value = |line: &'a str| line.split_once(&format!(" {name}=\""))?.1.split('"').next();
+    svg.lines().filter(is_wanted).filter_map(value).collect()
+}
+
+/// The horizontal pixels of the ends of each sloping line of the first series.
+fn fitted_spans(svg: &str) -> Vec<Vec<&str>> {
+    let lines = attributes(svg, "<polyline", "points").into_iter();
+    let spans = lines.map(|points| {
+        let ends = points.split_whitespace();
+        Vec::from_iter(ends.filter_map(|end| end.split(',').next()))
+    });
+    spans.filter(|span| span[0] != span[1]).collect()
+}
+
+#[test]
+fn the_default_chart_rises_visibly_despite_an_outlier() {
+    const PLOT_HEIGHT: f64 = 300.0;
+    let space = Workspace::new("outlier");
+    space.run("converge --nodes 16..256 --loss 0,25% --runs 6 --out .");
+
+    let rows = space.records("converge.jsonl");
+    let is_outlier = |row: &Value| row["max_ms"].as_f64().is_some_and(|ms| ms > 100.0);
+    assert!(rows.iter().any(is_outlier), "{rows:?}");
+
+    let svg = space.read("converge.svg");
+    let heights = attributes(&svg, "<circle", "cy").into_iter();
+    let heights = Vec::from_iter(heights.map(|y| -y.parse::<f64>().unwrap() / PLOT_HEIGHT));
+    assert!(
+        heights.is_sorted() && heights[4] - heights[0] > 0.3,
+        "{heights:?}"
+    );
+
+    let sizes = attributes(&svg, "<circle", "cx");
+    assert_eq!(fitted_spans(&svg), [[sizes[0], sizes[4]]]);
+}
+
+#[test]
+fn no_fit_is_drawn_through_sizes_that_the_conclusion_excludes() {
+    let space = Workspace::new("excluded");
+    let text = space.run("converge --health --nodes 16..256 --loss 1% --runs 2 --out .");
+    assert_contains(&conclusion(&text), "256 members at 1 % loss (median up to");
+
+    let svg = space.read("converge.svg");
+    let largest = attributes(&svg, "<circle", "cx")[4];
+    assert!(fitted_spans(&svg).iter().all(|span| span[1] != largest));
 }
 
 #[test]
@@ -27,7 +78,8 @@ fn converge_and_report_agree_with_default_options() {
     assert_contains(&converge, "one change at a time");
     let reported = conclusion(&report);
     let shared = reported.trim_end_matches('.');
-    assert_contains(shared, "With rumord, convergence takes O(log N) time");
+    assert_contains(shared, "With rumord, convergence takes O(log N) rounds");
+    assert_contains(shared, "ms on the network alone");
     assert_contains(&conclusion(&converge), shared);
 }
 
@@ -186,6 +238,36 @@ fn textbook_gossip_takes_log2_n_plus_ln_n_rounds_and_a_constant() {
         };
         assert!((mean - expected).abs() <= margin, "{text}");
     }
+}
+
+#[test]
+fn textbook_gossip_doubles_the_informed_members_while_they_are_few() {
+    let space = Workspace::new("doubling");
+    let text = space.run("textbook --nodes 16,1024 --runs 51 --out .");
+    assert_contains(&text, "  3        8        8\n");
+
+    let mut rounds = space.records("textbook-rounds.jsonl");
+    rounds.retain(|round| round["nodes"] == 1024);
+    let informed = Vec::from_iter(
+        rounds
+            .iter()
+            .map(|round| round["p50_informed"].as_u64().unwrap()),
+    );
+    assert_eq!(informed[..5], [1, 2, 4, 8, 16]);
+    assert!(
+        informed[10] < 1024 && informed.ends_with(&[1024]),
+        "{informed:?}"
+    );
+
+    // The axis is logarithmic, so each doubling is the same step, to within a pixel.
+    let svg = space.read("textbook-rounds.svg");
+    let heights = attributes(&svg, "<circle", "cy").into_iter();
+    let heights = Vec::from_iter(heights.map(|y| y.parse::<i32>().unwrap()));
+    let step = |round: usize| heights[round] - heights[round + 1];
+    assert!(
+        step(0) > 20 && step(0).abs_diff(step(3)) <= 1,
+        "{heights:?}"
+    );
 }
 
 /// The larger size takes many times longer than the test waits.

@@ -261,3 +261,53 @@ fn a_member_list_supplies_size_zones_latency_names_and_metadata() {
     let [small, large] = [small, large].map(|text| figure(&text, "bytes per member and second"));
     assert!(large > 5.0 * small, "{small}, {large}");
 }
+
+#[test]
+fn a_cold_start_takes_any_size_that_fits_in_memory() {
+    let space = Workspace::new("cold-start");
+    let text = space.run("scenario cold-start --nodes 2,7,49,331 --loss 0");
+    for nodes in [2, 7, 49, 331] {
+        assert_contains(&text, &format!("{nodes} members, one cluster after"));
+    }
+
+    for (flags, remedy) in [
+        ("--nodes 1", "give --nodes 2 or more"),
+        ("--latency 1ms", "give only --nodes, --loss"),
+    ] {
+        assert_contains(
+            &space.exits(2, &format!("scenario cold-start {flags}")),
+            remedy,
+        );
+    }
+}
+
+#[test]
+fn foca_has_no_figure_for_suspicions() {
+    let space = Workspace::new("unobservable");
+    let text = space.run("compare --nodes 10 --loss 0.3 --runs 1 --measures quiet --out .");
+    let rows = Vec::from_iter(
+        text.lines()
+            .filter(|row| row.starts_with("false suspicions")),
+    );
+    assert_eq!(rows.len(), 3, "{text}");
+    for row in rows {
+        let cells = row.split("  ").map(str::trim);
+        let foca = cells.filter(|cell| !cell.is_empty()).nth(2);
+        assert_eq!(foca, Some("-"), "{text}");
+    }
+    assert!(!text.contains(" never"), "{text}");
+
+    for record in space.records("compare.jsonl") {
+        let is_missing = record["figures"]["1 - P_A, suspicions"].is_null();
+        assert_eq!(is_missing, record["protocol"] == "foca", "{record}");
+    }
+
+    for (detector, has_suspicions) in [("foca", false), ("swim", true)] {
+        let text = space.run(&format!(
+            "detect --nodes 10 --loss 0 --runs 1 --detector {detector} --out ."
+        ));
+        let cell = space.records("detect-cells.jsonl").remove(0);
+        assert_eq!(text.contains("suspicion"), has_suspicions, "{text}");
+        assert_eq!(cell["suspected_seconds"].is_object(), has_suspicions);
+    }
+}
