@@ -141,6 +141,7 @@ impl Coverage {
             ("fault", "firewall"),
             ("situation", "metadata-arrives-in-fragments"),
             ("situation", "refusal-without-an-exit"),
+            ("situation", "peers-that-left-together-meet"),
         ]);
         listed.push(("situation", "unsynced-writes-are-lost"));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
