@@ -31,6 +31,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
+pub use crate::compat::commands::*;
 pub use arguments::Span;
 use measurement::perform;
 
@@ -94,7 +95,7 @@ enum Command {
 
 /// A command's error.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum CommandError {
     /// An invariant or bound was violated.
     Broken(String),
     /// The arguments are invalid. The message gives the cause and remedy.
@@ -105,21 +106,21 @@ pub enum Trouble {
     Output(std::io::Error),
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Broken(text) | Trouble::Usage(text) => f.write_str(text),
-            Trouble::File(path, error) => write!(f, "{}: {error}", path.display()),
-            Trouble::Output(error) => write!(f, "cannot write the output: {error}"),
+            CommandError::Broken(text) | CommandError::Usage(text) => f.write_str(text),
+            CommandError::File(path, error) => write!(f, "{}: {error}", path.display()),
+            CommandError::Output(error) => write!(f, "cannot write the output: {error}"),
         }
     }
 }
 
-impl std::error::Error for Trouble {}
+impl std::error::Error for CommandError {}
 
-impl From<std::io::Error> for Trouble {
+impl From<std::io::Error> for CommandError {
     fn from(error: std::io::Error) -> Self {
-        Trouble::Output(error)
+        CommandError::Output(error)
     }
 }
 
@@ -127,7 +128,7 @@ impl From<std::io::Error> for Trouble {
 ///
 /// # Errors
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
-pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), CommandError> {
     match &command_line.command {
         Command::Report(arguments) => perform(arguments, out),
         Command::Swarm(arguments) => perform(arguments, out),

@@ -27,11 +27,12 @@
 //! let mut world = World::new(Options::seeded(7));
 //! let nodes = world.start_cluster(5);
 //! world.crash(nodes[2]);
-//! let found = world.run_until(Duration::from_secs(20), |world| world.everyone_buries(nodes[2]));
+//! let found = world.run_until(Duration::from_secs(20), |world| world.everyone_marks_dead(nodes[2]));
 //! assert!(found.is_some());
 //! ```
 
 pub mod commands;
+mod compat;
 pub mod engine;
 mod environment;
 pub mod experiments;
@@ -43,10 +44,11 @@ pub mod rng;
 pub mod scenarios;
 pub mod swarm;
 
+pub use compat::root::*;
 pub use engine::process::{Condition, Lateness, ProcessId};
 pub use engine::world::{Options, Restart, Start, World};
 pub use net::link::{Bursts, Latency, Link, Loss};
-pub use net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+pub use net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 // Module paths of version 0.1.0.
 pub use engine::{deadlines, invariants as checker, process, queue, store, streams, trace, world};

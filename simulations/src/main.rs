@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Parser;
-use rumord_sim::commands::{CommandLine, Trouble, run};
+use rumord_sim::commands::{CommandError, CommandLine, run};
 
 fn main() -> ExitCode {
     let command_line = CommandLine::parse();
@@ -12,7 +12,7 @@ fn main() -> ExitCode {
     let result = run(&command_line, &mut out).and_then(|()| Ok(out.flush()?));
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Trouble::Broken(what)) => {
+        Err(CommandError::Broken(what)) => {
             eprintln!("rumord-sim: {what}");
             ExitCode::FAILURE
         }

@@ -3,7 +3,7 @@
 //! The nodes are real cores that exchange encoded messages. From each state the search tries every
 //! step that the [`Budget`] allows: deliver, drop or duplicate any message; fire the next deadline;
 //! crash, restart, leave, forget a member or change a tag. It runs to a fixed depth from several
-//! initial states ([`openings`]), such as one with a suspicion in flight.
+//! initial states ([`initial_states`]), such as one with a suspicion in flight.
 //!
 //! The [`invariants`] are checked after every step. Liveness is checked by
 //! [healing](cluster::Cluster::heal) states: once all messages are delivered, the live nodes must
@@ -19,17 +19,18 @@ mod accusations;
 pub mod cluster;
 mod delivery;
 pub mod explore;
-pub mod flights;
 pub mod healing;
+pub mod in_flight;
+pub mod initial_states;
 pub mod invariants;
 pub mod merge;
-pub mod openings;
 mod snapshot;
 pub mod steps;
 mod transitions;
 mod violation;
 
+pub use crate::compat::model_check::*;
 pub use explore::{Found, Search, search};
+pub use initial_states::{INITIAL_STATES, InitialState};
 pub use invariants::{INVARIANTS, Violation};
-pub use openings::{OPENINGS, Opening};
 pub use steps::{Budget, Step};

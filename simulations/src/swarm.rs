@@ -51,11 +51,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rumord::situation;
 use rumord::time::Instant;
 
+pub use crate::compat::swarm::*;
 pub use coverage::Coverage;
 pub use failure::Failure;
 pub use fault::{Fault, Planned, Slot};
 pub use plan::{Plan, StartPlan};
-pub use run::{Manner, Outcome, digest};
+pub use run::{Outcome, RunOptions, digest};
 pub use script::Script;
 pub use shrink::shrink;
 
@@ -64,7 +65,7 @@ pub const COVERING_SEEDS: usize = 60;
 
 /// Runs a plan and the commands drawn from its seed. A panic of the core counts as a failure.
 #[must_use]
-pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
+pub fn attempt(plan: &Plan, manner: RunOptions) -> Outcome {
     plan.script().run(manner)
 }
 
@@ -72,14 +73,14 @@ pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
 /// address changes, forced removals, clones, reverts or load on the stores, and no queries during the
 /// faults.
 #[must_use]
-pub fn attempt_without_commands(plan: &Plan, manner: Manner) -> Outcome {
+pub fn attempt_without_commands(plan: &Plan, manner: RunOptions) -> Outcome {
     plan.script_without_commands().run(manner)
 }
 
 impl Script {
     /// Runs the script. A panic of the core counts as a failure.
     #[must_use]
-    pub fn run(&self, manner: Manner) -> Outcome {
+    pub fn run(&self, manner: RunOptions) -> Outcome {
         let (mut outcome, situations) = situation::record(|| run_caught(self, manner));
         for label in situations {
             outcome.coverage.count("situation", label);
@@ -95,7 +96,7 @@ impl Script {
     }
 }
 
-fn run_caught(script: &Script, manner: Manner) -> Outcome {
+fn run_caught(script: &Script, manner: RunOptions) -> Outcome {
     let outcome = catch_unwind(AssertUnwindSafe(|| run::run(script, manner)));
     outcome.unwrap_or_else(|payload| Outcome {
         failure: Some(Failure {
@@ -130,7 +131,7 @@ pub struct Report {
 
 /// Draws, runs, and shrinks on failure.
 #[must_use]
-pub fn try_seed(seed: u64, manner: Manner) -> Report {
+pub fn try_seed(seed: u64, manner: RunOptions) -> Report {
     let plan = Plan::draw(seed);
     let outcome = attempt(&plan, manner);
     let enough = outcome

@@ -9,9 +9,9 @@ use clap::Args;
 use rumord::protocol::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::Trouble;
-use crate::engine::world::{TAMPERING_WORDS, Tampering};
-use crate::experiments::compare::contender::Profile;
+use super::CommandError;
+use crate::engine::world::{INJECTED_BUG_NAMES, InjectedBug};
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::compare::measures;
 use crate::experiments::interval::Anomaly;
@@ -43,19 +43,19 @@ impl Seeded {
     ///
     /// # Errors
     /// The total exceeds the run limit, or the seeds overflow.
-    pub fn seeds(&self, runs: u64, times: usize) -> Result<Vec<u64>, Trouble> {
+    pub fn seeds(&self, runs: u64, times: usize) -> Result<Vec<u64>, CommandError> {
         let first = self.seed;
         if runs.saturating_mul(times as u64) > RUNS_MAX {
             let text = format!(
                 "{runs} runs of {times} configurations exceed the limit of {RUNS_MAX} runs"
             );
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
         let Some(last) = first.checked_add(runs.max(1) - 1) else {
             let text = format!(
                 "{runs} runs from seed {first} overflow the seed range; give a smaller --seed"
             );
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         };
         Span { first, last }.seeds()
     }
@@ -82,10 +82,10 @@ impl Span {
     ///
     /// # Errors
     /// The range exceeds the run limit.
-    pub fn seeds(&self) -> Result<Vec<u64>, Trouble> {
+    pub fn seeds(&self) -> Result<Vec<u64>, CommandError> {
         if self.last - self.first >= RUNS_MAX {
             let text = format!("the range {self} is too large; give at most {RUNS_MAX} runs");
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
         Ok((self.first..=self.last).collect())
     }
@@ -174,9 +174,9 @@ pub fn fault_numbers(text: &str) -> Result<BTreeSet<usize>, String> {
 }
 
 /// Parses the name of an injected bug.
-pub fn tampering(word: &str) -> Result<Tampering, String> {
-    Tampering::from_word(word)
-        .ok_or_else(|| format!("unknown bug {word:?}: expected one of {TAMPERING_WORDS:?}"))
+pub fn tampering(word: &str) -> Result<InjectedBug, String> {
+    InjectedBug::from_word(word)
+        .ok_or_else(|| format!("unknown bug {word:?}: expected one of {INJECTED_BUG_NAMES:?}"))
 }
 
 /// Validates a detector name. `rumord` stands for its default schedule.

@@ -4,13 +4,13 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::Trouble;
+use super::CommandError;
 use super::arguments::tampering;
 use super::progress::Progress;
-use crate::engine::world::Tampering;
+use crate::engine::world::InjectedBug;
 use crate::model_check::explore::{self, Path};
 use crate::model_check::merge::{self, Merged};
-use crate::model_check::{Budget, Found, INVARIANTS, OPENINGS, Opening, Search, search};
+use crate::model_check::{Budget, Found, INITIAL_STATES, INVARIANTS, InitialState, Search, search};
 
 #[derive(Debug, Args)]
 pub struct CheckArguments {
@@ -37,16 +37,16 @@ pub struct CheckArguments {
     trace: Option<Path>,
     /// Inject a known bug, to verify that it is caught
     #[arg(long, value_parser = tampering, default_value = "none")]
-    broken: Tampering,
+    broken: InjectedBug,
 }
 
 /// Runs the model checker. Only the reported seconds vary between runs.
-pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), CommandError> {
     if let Some(path) = &arguments.trace {
         return trace(arguments, path, out);
     }
     if arguments.openings.iter().any(|name| name == "list") {
-        for Opening { name, story, .. } in &OPENINGS {
+        for InitialState { name, story, .. } in &INITIAL_STATES {
             writeln!(out, "{name:<10} {story}")?;
         }
         return Ok(());
@@ -78,35 +78,35 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Tro
 const HEAD: &str =
     "start      depth      states  transitions    revisited  converged   slowest  run time";
 
-fn openings(arguments: &CheckArguments) -> Result<Vec<Opening>, Trouble> {
+fn openings(arguments: &CheckArguments) -> Result<Vec<InitialState>, CommandError> {
     if arguments.openings.is_empty() {
-        return Ok(OPENINGS.to_vec());
+        return Ok(INITIAL_STATES.to_vec());
     }
     let named = |name: &String| {
         let text = format!("unknown initial state {name:?}; see --openings list");
-        Opening::named(name).ok_or(Trouble::Usage(text))
+        InitialState::named(name).ok_or(CommandError::Usage(text))
     };
     arguments.openings.iter().map(named).collect()
 }
 
 fn search_from(
-    opening: Opening,
+    opening: InitialState,
     arguments: &CheckArguments,
     progress: &Progress,
     out: &mut impl Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let searched = searched(opening, arguments);
     for depth in 1..=arguments.depth as usize {
         match search(&searched, depth) {
             Ok(found) => progress.aside(|| print(&opening, &found, out))?,
-            Err(broken) => return Err(Trouble::Broken(broken.to_string())),
+            Err(broken) => return Err(CommandError::Broken(broken.to_string())),
         }
         out.flush()?;
     }
     Ok(())
 }
 
-fn searched(opening: Opening, arguments: &CheckArguments) -> Search {
+fn searched(opening: InitialState, arguments: &CheckArguments) -> Search {
     Search {
         opening,
         nodes: arguments.nodes as usize,
@@ -116,7 +116,7 @@ fn searched(opening: Opening, arguments: &CheckArguments) -> Search {
     }
 }
 
-fn print(opening: &Opening, found: &Found, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(opening: &InitialState, found: &Found, out: &mut impl Write) -> Result<(), CommandError> {
     writeln!(
         out,
         "{:<10} {:>5} {:>11} {:>12} {:>12} {:>10} {:>7.2} s {:>7.1} s",
@@ -132,18 +132,18 @@ fn print(opening: &Opening, found: &Found, out: &mut impl Write) -> Result<(), T
     Ok(())
 }
 
-fn check_merge(length: u32, out: &mut impl Write) -> Result<(), Trouble> {
+fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
     if length == 0 {
         return Ok(());
     }
     let Merged {
         records, states, ..
-    } = merge::replicas(&merge::bare()).map_err(Trouble::Broken)?;
+    } = merge::replicas(&merge::bare()).map_err(CommandError::Broken)?;
     writeln!(
         out,
         "merge: {states} states of three replicas over {records} claims converge in every order"
     )?;
-    let described = merge::sequences(&merge::described(), length).map_err(Trouble::Broken)?;
+    let described = merge::sequences(&merge::described(), length).map_err(CommandError::Broken)?;
     let Merged {
         updates,
         sequences,
@@ -159,9 +159,13 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), Trouble> {
 }
 
 /// Shows a path step by step.
-fn trace(arguments: &CheckArguments, path: &Path, out: &mut impl Write) -> Result<(), Trouble> {
-    let Some(opening) = Opening::named(&path.opening) else {
-        return Err(Trouble::Usage(format!(
+fn trace(
+    arguments: &CheckArguments,
+    path: &Path,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
+    let Some(opening) = InitialState::named(&path.opening) else {
+        return Err(CommandError::Usage(format!(
             "unknown initial state {:?}",
             path.opening
         )));
@@ -180,5 +184,5 @@ fn trace(arguments: &CheckArguments, path: &Path, out: &mut impl Write) -> Resul
     for line in lines {
         writeln!(out, "{line}")?;
     }
-    outcome.map_err(|violation| Trouble::Broken(violation.to_string()))
+    outcome.map_err(|violation| CommandError::Broken(violation.to_string()))
 }

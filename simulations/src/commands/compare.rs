@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::arguments::{Running, Seeded, measure};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output, perform};
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::experiments::compare::measure::{Measure, Protocol, Stage, Trial, Values};
 use crate::experiments::compare::measures;
 use outcome::Outcome;
@@ -56,12 +56,12 @@ pub struct CompareArguments {
 }
 
 /// Measures every protocol and prints the results side by side.
-pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(), CommandError> {
     if arguments.speed {
         let conditions = &arguments.conditions;
         if !conditions.environment.is_default() {
             let text = "--speed simulates the default LAN; give only --nodes, --runs and --seed";
-            return Err(Trouble::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         }
         conditions.require_nodes(4, TOO_FEW)?;
         conditions.concurrency(0)?;
@@ -100,7 +100,7 @@ impl Measurement for CompareArguments {
         usize::MAX
     }
 
-    fn runs(&self) -> Result<Vec<Job>, Trouble> {
+    fn runs(&self) -> Result<Vec<Job>, CommandError> {
         self.conditions.require_nodes(4, TOO_FEW)?;
         let kinds = self.conditions.nodes.len()
             * self.conditions.loss.len()
@@ -130,7 +130,7 @@ impl Measurement for CompareArguments {
     }
 
     /// A table for each size and loss.
-    fn report(&self, found: &[(Job, Values)], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[(Job, Values)], output: &mut Output) -> Result<(), CommandError> {
         let outcome = |(job, values): &(Job, Values)| Outcome {
             measure: job.measure,
             protocol: job.protocol,
@@ -169,10 +169,10 @@ impl CompareArguments {
     ///
     /// # Errors
     /// `--speed` was given.
-    pub fn refuse_speed(&self) -> Result<(), Trouble> {
+    pub fn refuse_speed(&self) -> Result<(), CommandError> {
         if self.speed {
             let text = "--speed measures one machine and cannot be swept; leave it out".to_owned();
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
         Ok(())
     }

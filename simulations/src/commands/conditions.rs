@@ -9,7 +9,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use serde::{Deserialize, Serialize};
 
-use super::Trouble;
+use super::CommandError;
 use super::arguments::{Span, cluster, clusters, loss, profile};
 use crate::environment::memory::Footprint;
 use crate::environment::spec::{Jitter, Spec, Zone, ZoneLatency, latency};
@@ -189,9 +189,9 @@ impl Conditions {
     }
 
     /// Rejects sizes below `least`.
-    pub fn require_nodes(&self, least: usize, reason: &str) -> Result<(), Trouble> {
+    pub fn require_nodes(&self, least: usize, reason: &str) -> Result<(), CommandError> {
         if self.nodes.iter().any(|&nodes| nodes < least) {
-            return Err(Trouble::Usage(format!(
+            return Err(CommandError::Usage(format!(
                 "{reason}; give --nodes {least} or more"
             )));
         }
@@ -199,14 +199,14 @@ impl Conditions {
     }
 
     /// The number of runs of the largest size that fit in memory if `changing` members change.
-    pub fn concurrency(&self, changing: usize) -> Result<usize, Trouble> {
+    pub fn concurrency(&self, changing: usize) -> Result<usize, CommandError> {
         let footprint = Footprint {
             nodes: self.nodes.iter().copied().max().unwrap_or(0),
             changing,
             metadata_bytes: self.environment.metadata_bytes(),
             has_zone_tags: self.environment.spec.zone_tags,
         };
-        footprint.concurrency().map_err(Trouble::Usage)
+        footprint.concurrency().map_err(CommandError::Usage)
     }
 
     /// Flags and values that reproduce these conditions without the configuration files.

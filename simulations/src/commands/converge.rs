@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::summary::{Group, Metric, groups};
-use self::workload::Workload;
+use self::workload::ChangeWorkload;
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files, zones};
+use super::{CommandError, files, zones};
 use crate::experiments::converge::{Change, Dissemination, Spreader, Trial, converge_in, timeout};
 
 const HEALTH_HINT: &str = "A health change takes a cheaper path than a refutation, and is much slower \
@@ -72,7 +72,7 @@ impl Measurement for ConvergeArguments {
         self.workload().changes()
     }
 
-    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+    fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
         let spreaders: &[Spreader] = match (self.both, self.infection) {
@@ -113,7 +113,11 @@ impl Measurement for ConvergeArguments {
         converge_in(&self.conditions.environment, trial, self.change())
     }
 
-    fn show(&self, results: &[(Trial, Dissemination)], output: &mut Output) -> Result<(), Trouble> {
+    fn show(
+        &self,
+        results: &[(Trial, Dissemination)],
+        output: &mut Output,
+    ) -> Result<(), CommandError> {
         let groups = groups(&self.conditions, self.change(), results);
         let group = &groups[groups.len() - 1];
         let (trial, _) = &results[results.len() - 1];
@@ -133,7 +137,7 @@ impl Measurement for ConvergeArguments {
         &self,
         results: &[(Trial, Dissemination)],
         output: &mut Output,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CommandError> {
         let groups = groups(&self.conditions, self.change(), results);
         export(Self::NAME, &groups, output)?;
 
@@ -193,8 +197,8 @@ impl ConvergeArguments {
         }
     }
 
-    fn workload(&self) -> Workload {
-        Workload {
+    fn workload(&self) -> ChangeWorkload {
+        ChangeWorkload {
             changes: self.changes.map(|count| count as usize),
             together: self.together.map(|count| count as usize),
             runs: self.runs,
@@ -203,7 +207,7 @@ impl ConvergeArguments {
 }
 
 /// Writes the rows, the fits and the informed fraction per round.
-pub(super) fn export(name: &str, groups: &[Group], output: &Output) -> Result<(), Trouble> {
+pub(super) fn export(name: &str, groups: &[Group], output: &Output) -> Result<(), CommandError> {
     let fits = |metrics: &[Metric]| -> Vec<Value> {
         groups
             .iter()

@@ -16,10 +16,10 @@ use super::arguments::{Running, Seeded, detector, detectors, positive_seconds, s
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::stalls::StallArguments;
-use super::{Trouble, files};
-use crate::experiments::compare::contender::Profile;
+use super::{CommandError, files};
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::detect::{
-    Course, Failure, Method, Observation, Victim, Watchfulness, detect_in,
+    DetectionTrial, Failure, Method, Observation, Victim, Workload, detect_in,
 };
 use crate::net::link::LOSS_GOOD;
 
@@ -73,7 +73,7 @@ pub(crate) struct DetectArguments {
 
 impl Measurement for DetectArguments {
     const NAME: &'static str = "detect";
-    type Run = Watchfulness;
+    type Run = DetectionTrial;
     type Finding = Observation;
 
     fn running(&self) -> &Running {
@@ -88,7 +88,7 @@ impl Measurement for DetectArguments {
         (self.crashes as usize).saturating_mul(self.together as usize)
     }
 
-    fn runs(&self) -> Result<Vec<Watchfulness>, Trouble> {
+    fn runs(&self) -> Result<Vec<DetectionTrial>, CommandError> {
         self.check()?;
         let cell_count =
             self.conditions.nodes.len() * self.conditions.loss.len() * self.detector.len();
@@ -98,7 +98,7 @@ impl Measurement for DetectArguments {
         for &nodes in &self.conditions.nodes {
             for &loss in &self.conditions.loss {
                 for protocol in detectors(&self.detector) {
-                    runs.extend(seeds.iter().map(|&seed| Watchfulness {
+                    runs.extend(seeds.iter().map(|&seed| DetectionTrial {
                         protocol,
                         profile: Profile::of(&self.conditions.environment),
                         nodes,
@@ -113,15 +113,15 @@ impl Measurement for DetectArguments {
         Ok(runs)
     }
 
-    fn cost(&self, trial: &Watchfulness) -> u64 {
+    fn cost(&self, trial: &DetectionTrial) -> u64 {
         trial.nodes as u64
     }
 
-    fn measure(&self, trial: &Watchfulness) -> Observation {
+    fn measure(&self, trial: &DetectionTrial) -> Observation {
         detect_in(&self.conditions.environment, trial, self.method())
     }
 
-    fn report(&self, results: &[Run], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, results: &[Run], output: &mut Output) -> Result<(), CommandError> {
         let cells = Cell::all(results);
         let method = self.method();
         for cell in &cells {
@@ -168,10 +168,10 @@ impl Measurement for DetectArguments {
 }
 
 /// A run and its result.
-pub type Run = (Watchfulness, Observation);
+pub type Run = (DetectionTrial, Observation);
 
 impl DetectArguments {
-    fn check(&self) -> Result<(), Trouble> {
+    fn check(&self) -> Result<(), CommandError> {
         let reason = "no member would survive to detect the crash";
         self.conditions
             .require_nodes(self.together as usize + 1, reason)?;
@@ -180,7 +180,7 @@ impl DetectArguments {
         for &nodes in &self.conditions.nodes {
             let candidates = self.victim.candidates(nodes, self.stalls.get());
             if candidates < self.together as usize {
-                return Err(Trouble::Usage(format!(
+                return Err(CommandError::Usage(format!(
                     "{candidates} of {nodes} members match --victim, but {} must fail; change \
                      --stalling or --victim",
                     self.together
@@ -197,7 +197,7 @@ impl DetectArguments {
                 "loss {loss} is too low for bursts, which lose {LOSS_GOOD} in between; give \
                  a higher --loss, or no --burst"
             );
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
         Ok(())
     }
@@ -216,10 +216,10 @@ impl DetectArguments {
         }
     }
 
-    fn course(&self) -> Course {
+    fn course(&self) -> Workload {
         match self.healthy {
-            Some(seconds) => Course::Healthy(Duration::from_secs_f64(seconds)),
-            None => Course::Crashes {
+            Some(seconds) => Workload::Healthy(Duration::from_secs_f64(seconds)),
+            None => Workload::Crashes {
                 times: self.crashes as usize,
                 together: self.together as usize,
             },

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread_in};
 use crate::report::fit::Sample;
 use crate::report::svg::short;
@@ -46,7 +46,7 @@ impl Measurement for EventsArguments {
         Some(&self.conditions)
     }
 
-    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+    fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         self.conditions
             .require_nodes(2, "an event needs a receiver")?;
         let seeds = self
@@ -63,7 +63,7 @@ impl Measurement for EventsArguments {
         spread_in(&self.conditions.environment, trial)
     }
 
-    fn report(&self, found: &[(Trial, Spread)], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[(Trial, Spread)], output: &mut Output) -> Result<(), CommandError> {
         let cells = self.cells(found);
         for cells in cells.chunk_by(|one, other| one.nodes == other.nodes) {
             writeln!(

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::Trouble;
+use super::CommandError;
 use super::arguments::{Span, clusters};
 use super::conditions::{distinct, sizes};
-use crate::experiments::sync_cost::{Spent, WINDOW, exchange_with_initiators};
+use crate::experiments::sync_cost::{SyncCost, WINDOW, exchange_with_initiators};
 
 /// The largest table.
 const RECORDS_MAX: usize = 50_000;
@@ -31,11 +31,14 @@ pub struct ExchangeArguments {
 }
 
 /// Syncs two differing tables and prints the traffic.
-pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn exchange_tables(
+    arguments: &ExchangeArguments,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
     let sizes = sizes(&arguments.nodes);
     if sizes.iter().any(|size| !(3..=RECORDS_MAX).contains(size)) {
         let text = format!("the table size is out of range; give --nodes 3 to {RECORDS_MAX}");
-        return Err(Trouble::Usage(text));
+        return Err(CommandError::Usage(text));
     }
     for members in sizes {
         table(members, &arguments.differing, out)?;
@@ -47,7 +50,7 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     )?)
 }
 
-fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), Trouble> {
+fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), CommandError> {
     writeln!(
         out,
         "two members with {members} records each, profile lan, 250µs one way, no loss"
@@ -75,9 +78,9 @@ fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), 
 fn print(
     differing: usize,
     initiators: usize,
-    spent: &Spent,
+    spent: &SyncCost,
     out: &mut impl Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let of = |kind: &str| spent.bytes.get(kind).copied().unwrap_or_default();
     let equal = spent.equal_after.map_or("never".to_owned(), |length| {
         format!("{:.2} s", length.as_secs_f64())
@@ -103,13 +106,13 @@ fn print(
 }
 
 /// The bytes per probe period spent on comparing equal tables.
-fn quiet_bytes(spent: &Spent) -> u64 {
+fn quiet_bytes(spent: &SyncCost) -> u64 {
     let of = |kind: &str| spent.messages.get(kind).copied().unwrap_or_default();
     let carried = (of("ping") + of("ack")) * FINGERPRINT_BYTES + spent.exchange_bytes();
     carried.div_ceil(WINDOW.as_secs())
 }
 
-fn judge(differing: usize, initiators: usize, spent: &Spent) -> Result<(), Trouble> {
+fn judge(differing: usize, initiators: usize, spent: &SyncCost) -> Result<(), CommandError> {
     let broken = if differing == 0 && quiet_bytes(spent) > QUIET_BYTES_MAX {
         format!("{} bytes a period between equal tables", quiet_bytes(spent))
     } else if spent.equal_after.is_none() {
@@ -119,5 +122,5 @@ fn judge(differing: usize, initiators: usize, spent: &Spent) -> Result<(), Troub
     } else {
         return Ok(());
     };
-    Err(Trouble::Broken(broken))
+    Err(CommandError::Broken(broken))
 }

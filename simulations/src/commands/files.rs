@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::Trouble;
+use super::CommandError;
 
 /// Creates `directory` up front, so that a permission error does not waste a long run.
-pub fn prepare(directory: Option<&Path>) -> Result<(), Trouble> {
+pub fn prepare(directory: Option<&Path>) -> Result<(), CommandError> {
     let directory = directory.and_then(|path| {
         if is_page(path) {
             path.parent()
@@ -31,7 +31,7 @@ pub fn is_page(path: &Path) -> bool {
 }
 
 /// Atomically writes the file `name` in `directory`. Does nothing without a directory.
-pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), Trouble> {
+pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), CommandError> {
     let Some(directory) = directory else {
         return Ok(());
     };
@@ -48,9 +48,9 @@ fn write_through(path: &Path, text: &str) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> Trouble {
+fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> CommandError {
     let path = path.to_owned();
-    move |error| Trouble::File(path, error)
+    move |error| CommandError::File(path, error)
 }
 
 /// One value per line.
@@ -59,7 +59,7 @@ pub fn lines(values: &[Value]) -> String {
 }
 
 /// Writes `records` to `{stem}.jsonl` and `{stem}.csv`.
-pub fn export(directory: Option<&Path>, stem: &str, records: &[Value]) -> Result<(), Trouble> {
+pub fn export(directory: Option<&Path>, stem: &str, records: &[Value]) -> Result<(), CommandError> {
     if directory.is_none() {
         return Ok(());
     }
@@ -108,12 +108,12 @@ fn cells(column: &str, value: &Value) -> Vec<(String, String)> {
 }
 
 /// Reads a file.
-pub fn read(path: &Path) -> Result<String, Trouble> {
+pub fn read(path: &Path) -> Result<String, CommandError> {
     fs::read_to_string(path).map_err(file_error(path))
 }
 
 /// The sorted entries of a directory.
-pub fn list(directory: &Path) -> Result<Vec<PathBuf>, Trouble> {
+pub fn list(directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
     let entries = fs::read_dir(directory).map_err(file_error(directory))?;
     let paths = entries.map(|entry| Ok(entry?.path()));
     let mut paths: Vec<PathBuf> = paths

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, anomaly, detector, detectors};
 use super::conditions::{Conditions, defaults, distinct};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files};
-use crate::experiments::compare::contender::Profile;
+use super::{CommandError, files};
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
@@ -100,7 +100,7 @@ impl Measurement for IntervalArguments {
         sizes.flat_map(|&nodes| self.slow(nodes)).max().unwrap_or(0)
     }
 
-    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+    fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         let mut trials = Vec::new();
         for (nodes, loss) in self.conditions.grid() {
             trials.extend(self.experiments(nodes)?.into_iter().map(|it| (it, loss)));
@@ -112,7 +112,7 @@ impl Measurement for IntervalArguments {
         interval_in(&self.conditions.environment, *loss, experiment)
     }
 
-    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), CommandError> {
         let cells = cells(found);
         for group in
             cells.chunk_by(|a, b| (a.experiment.nodes, a.loss) == (b.experiment.nodes, b.loss))
@@ -143,13 +143,13 @@ impl IntervalArguments {
         }
     }
 
-    fn experiments(&self, nodes: usize) -> Result<Vec<Experiment>, Trouble> {
+    fn experiments(&self, nodes: usize) -> Result<Vec<Experiment>, CommandError> {
         let slow = self.slow(nodes);
         if let Some(slow) = slow.iter().find(|slow| slow.saturating_add(2) > nodes) {
             let text = format!(
                 "{slow} of {nodes} members cannot be slow: two must be left; give a smaller --slow"
             );
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
         let grid = self.length.len() * self.between.len() * slow.len();
         let repeats = self.anomaly.len() * self.detector.len() * self.conditions.grid().count();
@@ -188,7 +188,7 @@ impl IntervalArguments {
     }
 
     /// Prints the table of one size and loss.
-    fn print(&self, cells: &[Cell], output: &mut Output) -> Result<(), Trouble> {
+    fn print(&self, cells: &[Cell], output: &mut Output) -> Result<(), CommandError> {
         let together = if self.apart {
             "independently"
         } else {
@@ -269,7 +269,7 @@ impl Cell<'_> {
         self.runs.len() - self.declared().len()
     }
 
-    fn print(&self, out: &mut dyn Write) -> Result<(), Trouble> {
+    fn print(&self, out: &mut dyn Write) -> Result<(), CommandError> {
         let seconds = self.runs.iter().map(|(_, finding)| finding.member_seconds);
         let seconds: f64 = seconds.sum();
         let datagrams = self.sum(|finding| finding.datagrams) as f64;

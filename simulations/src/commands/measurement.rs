@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::arguments::Running;
 use super::conditions::Conditions;
 use super::progress::Progress;
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::environment::Environment;
 use crate::parallel::in_order;
 
@@ -46,7 +46,7 @@ pub struct Output<'a> {
 
 impl Output<'_> {
     /// Prints the assumptions behind the results, and saves them beside the exported data.
-    pub fn state_assumptions(&mut self, environment: &Environment) -> Result<(), Trouble> {
+    pub fn state_assumptions(&mut self, environment: &Environment) -> Result<(), CommandError> {
         let mut text = "assumptions\n".to_owned();
         for (topic, statement) in environment.assumptions() {
             text += &format!("  {topic:<9} {statement}\n");
@@ -83,7 +83,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     ///
     /// # Errors
     /// The arguments are invalid.
-    fn runs(&self) -> Result<Vec<Self::Run>, Trouble>;
+    fn runs(&self) -> Result<Vec<Self::Run>, CommandError>;
 
     /// The row of the output to which a run belongs. Rows are executed in ascending order. By
     /// default, each run is a row and keeps its place.
@@ -103,7 +103,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     ///
     /// # Errors
     /// The output cannot be written.
-    fn show(&self, _: &[Found<Self>], _: &mut Output) -> Result<(), Trouble> {
+    fn show(&self, _: &[Found<Self>], _: &mut Output) -> Result<(), CommandError> {
         Ok(())
     }
 
@@ -111,7 +111,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     ///
     /// # Errors
     /// The output cannot be written.
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble>;
+    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError>;
 
     /// The sentences with which the output ends.
     fn conclusion(&self, _: &[Found<Self>]) -> Vec<String> {
@@ -129,7 +129,7 @@ pub type Found<M> = (<M as Measurement>::Run, <M as Measurement>::Finding);
 ///
 /// # Errors
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
-pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<(), Trouble> {
+pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<(), CommandError> {
     let directory = measurement.running().out.as_deref();
     files::prepare(directory)?;
     let mut output = Output { text, directory };
@@ -149,7 +149,7 @@ pub fn present<M: Measurement>(
     measurement: &M,
     mut found: Vec<Found<M>>,
     output: &mut Output,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     found.sort_by(|(one, _), (other, _)| measurement.row(one).cmp(&measurement.row(other)));
     for count in 1..=found.len() {
         let next = found.get(count).map(|(run, _)| run);
@@ -164,7 +164,7 @@ fn show_row<M: Measurement>(
     found: &[Found<M>],
     next: Option<&M::Run>,
     output: &mut Output,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let row = found.last().and_then(|(run, _)| measurement.row(run));
     if row.is_none() || row != next.and_then(|run| measurement.row(run)) {
         measurement.show(found, output)?;
@@ -181,7 +181,7 @@ pub fn conclude<M: Measurement>(
     measurement: &M,
     found: &[Found<M>],
     output: &mut Output,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     measurement.report(found, output)?;
     if let Some(conditions) = measurement.conditions() {
         output.state_assumptions(&conditions.environment)?;
@@ -199,8 +199,8 @@ pub fn conclude<M: Measurement>(
 pub fn measure<M: Measurement>(
     measurement: &M,
     runs: Vec<M::Run>,
-    mut show: impl FnMut(&[Found<M>], Option<&M::Run>) -> Result<(), Trouble>,
-) -> Result<Vec<Found<M>>, Trouble> {
+    mut show: impl FnMut(&[Found<M>], Option<&M::Run>) -> Result<(), CommandError>,
+) -> Result<Vec<Found<M>>, CommandError> {
     let mut threads = measurement.running().threads;
     if let Some(conditions) = measurement.conditions() {
         threads = threads.min(conditions.concurrency(measurement.changing())?);
@@ -229,10 +229,10 @@ pub fn measure<M: Measurement>(
 ///
 /// # Errors
 /// A bound was violated.
-pub fn judge<M: Measurement>(measurement: &M, found: &[Found<M>]) -> Result<(), Trouble> {
+pub fn judge<M: Measurement>(measurement: &M, found: &[Found<M>]) -> Result<(), CommandError> {
     let broken = measurement.broken(found);
     match broken.is_empty() {
         true => Ok(()),
-        false => Err(Trouble::Broken(broken.join("; "))),
+        false => Err(CommandError::Broken(broken.join("; "))),
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::measurement::{Found, Measurement};
 use super::shard::Shard;
-use super::{Trouble, files};
+use super::{CommandError, files};
 
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -72,7 +72,7 @@ pub fn write<M: Measurement>(
     shard: Shard,
     found: &[Found<M>],
     directory: &Path,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let header = json!(Header {
         sweep: M::NAME.to_owned(),
         version: VERSION.to_owned(),
@@ -95,7 +95,7 @@ impl Part {
     ///
     /// # Errors
     /// The file is unreadable, or was not written by a known version of `sweep`.
-    pub fn read(path: &Path) -> Result<Self, Trouble> {
+    pub fn read(path: &Path) -> Result<Self, CommandError> {
         let text = files::read(path)?;
         let mut lines = text.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
@@ -125,7 +125,7 @@ impl Part {
     ///
     /// # Errors
     /// A line is invalid, out of place or missing.
-    pub fn findings<M: Measurement>(&self, runs: usize) -> Result<Vec<M::Finding>, Trouble> {
+    pub fn findings<M: Measurement>(&self, runs: usize) -> Result<Vec<M::Finding>, CommandError> {
         let shard = self.header.shard;
         let remedy = format!("make it again with sweep --shard {shard}");
         let numbers: Vec<usize> = shard.numbers(runs).collect();
@@ -157,8 +157,8 @@ impl Part {
 }
 
 /// An error at a line of a file.
-pub fn at(path: &Path, line: usize, what: &str) -> Trouble {
-    Trouble::Usage(format!("{}:{line}: {what}", path.display()))
+pub fn at(path: &Path, line: usize, what: &str) -> CommandError {
+    CommandError::Usage(format!("{}:{line}: {what}", path.display()))
 }
 
 /// Strips the position from a JSON error, since each value is a single line.

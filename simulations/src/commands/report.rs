@@ -15,14 +15,14 @@ use self::summary::{Job, Outcome, Summary};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::converge::summary::Metric;
-use super::converge::workload::{CHANGES, Workload};
+use super::converge::workload::{CHANGES, ChangeWorkload};
 use super::measurement::{Measurement, Output};
 use super::stalls::StallArguments;
-use super::{Trouble, converge, files};
-use crate::experiments::compare::contender::Profile;
+use super::{CommandError, converge, files};
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::converge::{Change, Spreader, converge_in};
-use crate::experiments::detect::{CRASH_ONE_IN, Course, Method, Watchfulness, detect_in};
+use crate::experiments::detect::{CRASH_ONE_IN, DetectionTrial, Method, Workload, detect_in};
 use crate::experiments::idle::idle;
 use crate::experiments::stalls::Portion;
 use crate::report::svg::short;
@@ -75,16 +75,16 @@ impl Measurement for ReportArguments {
         CHANGES.max(self.conditions.nodes.iter().max().unwrap_or(&0) / CRASH_ONE_IN)
     }
 
-    fn runs(&self) -> Result<Vec<Job>, Trouble> {
+    fn runs(&self) -> Result<Vec<Job>, CommandError> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
         self.stalls.check(&self.conditions)?;
 
         let mut grid: Vec<_> = self.conditions.grid().collect();
         grid.sort_by_key(|&(nodes, _)| Reverse(nodes));
-        let workload = Workload {
+        let workload = ChangeWorkload {
             runs: self.runs,
-            ..Workload::default()
+            ..ChangeWorkload::default()
         };
         let mut jobs = Vec::new();
         let mut health_jobs = Vec::new();
@@ -99,13 +99,13 @@ impl Measurement for ReportArguments {
                     loss,
                     seed,
                 )));
-                jobs.push(Job::Detect(Watchfulness {
+                jobs.push(Job::Detect(DetectionTrial {
                     protocol: Protocol::Rumord,
                     profile: Profile::of(&self.conditions.environment),
                     nodes,
                     loss,
                     burst: None,
-                    course: Course::Crashes {
+                    course: Workload::Crashes {
                         times: 1,
                         together: nodes.div_ceil(CRASH_ONE_IN),
                     },
@@ -170,7 +170,7 @@ impl Measurement for ReportArguments {
         }
     }
 
-    fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+    fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
         let (nodes, loss) = match &found[found.len() - 1].0 {
             Job::Threshold(..) => return Ok(()),
             job => job.size_and_loss(),
@@ -196,7 +196,7 @@ impl Measurement for ReportArguments {
         Ok(())
     }
 
-    fn report(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
         let summary = Summary::new(&self.conditions, found);
         let path = match output.directory.take_if(|path| files::is_page(path)) {
             Some(path) => path.to_owned(),

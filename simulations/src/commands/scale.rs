@@ -11,7 +11,7 @@ use super::arguments::gibibytes;
 use super::conditions::{Conditions, defaults};
 use super::measurement::Output;
 use super::progress::Progress;
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::experiments::scale::{Scale, detection_time, scale_in};
 use crate::report::svg::short;
 
@@ -37,7 +37,7 @@ pub struct ScaleArguments {
 }
 
 /// Runs one cluster at a time and prints its machine-dependent time and memory use.
-pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let (conditions, directory) = (&arguments.conditions, arguments.out.as_deref());
     let environment = &conditions.environment;
     conditions.require_nodes(3, "two members must survive the crash")?;
@@ -87,7 +87,12 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Tro
     verdict
 }
 
-fn print(nodes: usize, seconds: u64, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(
+    nodes: usize,
+    seconds: u64,
+    found: &Scale,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
     let mut line = |what: &str, figure: String| writeln!(out, "  {what:<36} {figure}");
     line("setup time", format!("{:.1} s", found.setup))?;
     line("run time", format!("{:.1} s", found.wall))?;
@@ -116,7 +121,7 @@ fn print(nodes: usize, seconds: u64, found: &Scale, out: &mut impl Write) -> Res
     Ok(())
 }
 
-fn judge(arguments: &ScaleArguments, found: &Scale) -> Result<(), Trouble> {
+fn judge(arguments: &ScaleArguments, found: &Scale) -> Result<(), CommandError> {
     let peak = found.peak.map(|peak| peak as f64 / GIBIBYTE);
     let broken = match (peak, arguments.memory_max) {
         (Some(peak), Some(most)) if peak > most => {
@@ -126,5 +131,5 @@ fn judge(arguments: &ScaleArguments, found: &Scale) -> Result<(), Trouble> {
         _ if !found.agreed => "the tables differ".to_owned(),
         _ => return Ok(()),
     };
-    Err(Trouble::Broken(broken))
+    Err(CommandError::Broken(broken))
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::conditions::Flags;
 use super::measurement::Output;
 use super::progress::Progress;
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::environment::Environment;
 use crate::scenarios::cold_start::{self, ColdStart};
 use crate::scenarios::file::{Overrides, Script};
@@ -42,14 +42,14 @@ enum Selected {
 }
 
 /// Runs one scenario, or all.
-pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let Some(name) = &arguments.name else {
         for Scenario { name, story, .. } in &SCENARIOS {
             writeln!(out, "{name:<18} {story}")?;
         }
         return Ok(());
     };
-    let selected = select(name, &arguments.flags).map_err(Trouble::Usage)?;
+    let selected = select(name, &arguments.flags).map_err(CommandError::Usage)?;
     let directory = arguments.out.as_deref();
     files::prepare(directory)?;
     let (mut records, mut failed) = (Vec::new(), Vec::new());
@@ -102,11 +102,11 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
     files::export(directory, "scenario", &records)?;
     match failed.is_empty() {
         true => Ok(()),
-        false => Err(Trouble::Broken(failed.join("; "))),
+        false => Err(CommandError::Broken(failed.join("; "))),
     }
 }
 
-fn print_figures(stage: &Stage, built_in: bool, out: &mut impl Write) -> Result<(), Trouble> {
+fn print_figures(stage: &Stage, built_in: bool, out: &mut impl Write) -> Result<(), CommandError> {
     let label = |label: &String| match built_in {
         true => reword(label),
         false => label.clone(),

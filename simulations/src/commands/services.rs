@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, positive_seconds, share};
 use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files, zones};
+use super::{CommandError, files, zones};
 use crate::experiments::services::{INSTANCES_MAX, Outcome, Trial, measure};
 use crate::report::fit::Sample;
 use crate::report::number::fixed;
@@ -63,11 +63,11 @@ impl Measurement for ServicesArguments {
         self.changes()
     }
 
-    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+    fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         self.conditions
             .require_nodes(2, "a change needs a receiver")?;
         if !(1..=CHANGES_MAX).contains(&self.changes()) {
-            return Err(Trouble::Usage(format!(
+            return Err(CommandError::Usage(format!(
                 "a run must have 1 to {CHANGES_MAX} changes; adjust --rate or --duration"
             )));
         }
@@ -92,7 +92,7 @@ impl Measurement for ServicesArguments {
         measure(&self.conditions.environment, trial)
     }
 
-    fn report(&self, found: &[(Trial, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[(Trial, Outcome)], output: &mut Output) -> Result<(), CommandError> {
         writeln!(
             output.text,
             "network time for a health change to reach all members, in ms; traffic per member and second\n\

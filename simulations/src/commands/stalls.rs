@@ -6,7 +6,7 @@ use clap::Args;
 use humantime::format_duration;
 use serde::{Deserialize, Serialize};
 
-use super::Trouble;
+use super::CommandError;
 use super::conditions::Conditions;
 use crate::experiments::stalls::{Portion, Stalls};
 
@@ -39,10 +39,10 @@ impl StallArguments {
     }
 
     /// Checks that the description is complete and fits every cluster.
-    pub fn check(&self, conditions: &Conditions) -> Result<(), Trouble> {
+    pub fn check(&self, conditions: &Conditions) -> Result<(), CommandError> {
         if self.stalls.is_none() && (self.stall_every.is_some() || self.stalling.is_some()) {
             let text = "the stalls have no length; give one, such as --stalls 100ms..400ms";
-            return Err(Trouble::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         }
 
         match self.stalling {

@@ -49,10 +49,10 @@ use serde_json::{Value, json};
 
 use super::arguments::{Running, Span, fault_numbers, tampering};
 use super::measurement::{Measurement, Output};
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::engine::trace::Tracing;
-use crate::engine::world::{TAMPERING_WORDS, Tampering};
-use crate::swarm::{COVERING_SEEDS, Coverage, Manner, Plan, Script, attempt, shrink};
+use crate::engine::world::{INJECTED_BUG_NAMES, InjectedBug};
+use crate::swarm::{COVERING_SEEDS, Coverage, Plan, RunOptions, Script, attempt, shrink};
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct SwarmArguments {
@@ -64,7 +64,7 @@ pub struct SwarmArguments {
     running: Running,
     /// Inject a known bug, to verify that it is caught
     #[arg(long, value_parser = tampering, default_value = "none")]
-    broken: Tampering,
+    broken: InjectedBug,
     /// Report a failure at once, without searching for its minimal faults
     #[arg(long)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -84,7 +84,7 @@ pub struct ReplayArguments {
     faults: Option<BTreeSet<usize>>,
     /// Inject a known bug, such as heartbeats-revive-the-dead; an unknown name lists the choices
     #[arg(long, value_parser = tampering, default_value = "none")]
-    broken: Tampering,
+    broken: InjectedBug,
     /// Print a minimal script that fails in the same way, instead of the trace
     #[arg(long)]
     shrink: bool,
@@ -112,14 +112,14 @@ impl Measurement for SwarmArguments {
         &self.running
     }
 
-    fn runs(&self) -> Result<Vec<u64>, Trouble> {
+    fn runs(&self) -> Result<Vec<u64>, CommandError> {
         self.seeds.seeds()
     }
 
     fn measure(&self, &seed: &u64) -> Finding {
-        let manner = Manner {
+        let manner = RunOptions {
             tampering: self.broken,
-            ..Manner::PLAIN
+            ..RunOptions::PLAIN
         };
         let plan = Plan::draw(seed);
         let outcome = attempt(&plan, manner);
@@ -133,7 +133,7 @@ impl Measurement for SwarmArguments {
         }
     }
 
-    fn show(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), Trouble> {
+    fn show(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), CommandError> {
         let (seed, finding) = &found[found.len() - 1];
         let plan = Plan::draw(*seed);
         writeln!(output.text, "{plan}")?;
@@ -150,7 +150,7 @@ impl Measurement for SwarmArguments {
         Ok(())
     }
 
-    fn report(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), CommandError> {
         let (runs, failed) = (found.len(), failed(found).count());
         let agreed = found
             .iter()
@@ -216,9 +216,9 @@ fn print_failure(
     plan: &Plan,
     failure: &str,
     finding: &Finding,
-    broken: Tampering,
+    broken: InjectedBug,
     output: &mut Output,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let out = &mut *output.text;
     writeln!(out, "  FAILED {failure}")?;
     let all = || (0..plan.faults.len()).collect();
@@ -239,7 +239,7 @@ fn print_failure(
     };
     let word = word_of(broken);
     let also = match broken {
-        Tampering::None => String::new(),
+        InjectedBug::None => String::new(),
         _ => format!(" --broken {word}"),
     };
     let seed = plan.seed;
@@ -254,23 +254,23 @@ fn print_failure(
     files::write(output.directory, &name, &format!("{saved}\n"))
 }
 
-fn word_of(tampering: Tampering) -> &'static str {
-    TAMPERING_WORDS[tampering as usize]
+fn word_of(tampering: InjectedBug) -> &'static str {
+    INJECTED_BUG_NAMES[tampering as usize]
 }
 
 /// Runs one script, and writes its trace.
-pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let seed = arguments.seed.unwrap_or(1);
     let (script, tampering) = match &arguments.file {
         Some(path) => saved(path, arguments.broken)?,
         None => (drawn(seed, arguments.faults.as_ref())?, arguments.broken),
     };
-    let mut manner = Manner {
+    let mut manner = RunOptions {
         tampering,
-        ..Manner::PLAIN
+        ..RunOptions::PLAIN
     };
     if arguments.shrink {
-        let passes = || Trouble::Usage("this run passes; give --shrink one that fails".into());
+        let passes = || CommandError::Usage("this run passes; give --shrink one that fails".into());
         let failure = script.run(manner).failure.ok_or_else(passes)?;
         return Ok(write!(
             out,
@@ -289,10 +289,10 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
         let arisen = outcome.coverage.counts().filter(|it| it.0 == "situation");
         let arisen = Vec::from_iter(arisen.map(|it| it.1));
         let text = format!("{label:?} did not arise, only {arisen:?}; try another seed");
-        return Err(Trouble::Broken(text));
+        return Err(CommandError::Broken(text));
     }
     match (outcome.failure, outcome.agreed) {
-        (Some(failure), _) => Err(Trouble::Broken(failure.to_string())),
+        (Some(failure), _) => Err(CommandError::Broken(failure.to_string())),
         (None, Some(agreed)) => Ok(writeln!(
             out,
             "converged after {:.1} s",
@@ -303,7 +303,7 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
 }
 
 /// The script of `seed`, with only these faults if any are given.
-fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, Trouble> {
+fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandError> {
     let plan = Plan::draw(seed);
     let Some(kept) = faults else {
         return Ok(plan.script());
@@ -311,21 +311,21 @@ fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, Trouble>
     let count = plan.faults.len();
     if let Some(wrong) = kept.iter().find(|&&number| number >= count) {
         let text = format!("seed {seed} has no fault {wrong}; its {count} faults count from 0");
-        return Err(Trouble::Usage(text));
+        return Err(CommandError::Usage(text));
     }
     Ok(plan.keeping(kept).script())
 }
 
 /// Reads a script, or a failure file, which names its own injected bug.
-fn saved(path: &Path, broken: Tampering) -> Result<(Script, Tampering), Trouble> {
+fn saved(path: &Path, broken: InjectedBug) -> Result<(Script, InjectedBug), CommandError> {
     let text = files::read(path)?;
     if !text.trim_start().starts_with('{') {
-        let wrong = |error| Trouble::Usage(format!("{}: {error}", path.display()));
+        let wrong = |error| CommandError::Usage(format!("{}: {error}", path.display()));
         return Ok((text.parse().map_err(wrong)?, broken));
     }
     let wrong = || {
         let path = path.display();
-        Trouble::Usage(format!(
+        CommandError::Usage(format!(
             "{path} is not a failing seed's file; give one a swarm wrote"
         ))
     };
@@ -334,7 +334,7 @@ fn saved(path: &Path, broken: Tampering) -> Result<(Script, Tampering), Trouble>
     let faults = value["faults"].as_array().ok_or_else(wrong)?;
     let number = |value: &Value| value.as_u64().map(|number| number as usize);
     let faults: Option<BTreeSet<usize>> = faults.iter().map(number).collect();
-    let broken = value["broken"].as_str().and_then(Tampering::from_word);
+    let broken = value["broken"].as_str().and_then(InjectedBug::from_word);
     let (faults, broken) = faults.zip(broken).ok_or_else(wrong)?;
     Ok((drawn(seed, Some(&faults))?, broken))
 }

@@ -17,7 +17,7 @@ use super::report::ReportArguments;
 use super::services::ServicesArguments;
 use super::shard::Shard;
 use super::swarm::SwarmArguments;
-use super::{Trouble, files};
+use super::{CommandError, files};
 
 /// Maximum missing shards named in an error.
 const LISTED_MAX: usize = 5;
@@ -66,10 +66,10 @@ pub struct MergeArguments {
 ///
 /// # Errors
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
-pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), Trouble> {
+pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), CommandError> {
     let Some(shard) = arguments.shard else {
         let text = "no shard selected; give --shard i/n, such as 0/4 for the first of four";
-        return Err(Trouble::Usage(text.to_owned()));
+        return Err(CommandError::Usage(text.to_owned()));
     };
     match &arguments.command {
         Swept::Swarm(command) => sweep_part(command, shard, text),
@@ -90,10 +90,10 @@ fn sweep_part<M: Measurement>(
     measurement: &M,
     shard: Shard,
     text: &mut impl Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let Some(directory) = measurement.running().out.as_deref() else {
         let text = "sweep needs an output directory; give --out DIR".to_owned();
-        return Err(Trouble::Usage(text));
+        return Err(CommandError::Usage(text));
     };
     files::prepare(Some(directory))?;
     let runs = measurement.runs()?;
@@ -119,13 +119,14 @@ fn sweep_part<M: Measurement>(
 ///
 /// # Errors
 /// A bound was violated, or the files do not form one complete sweep.
-pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Trouble> {
+pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), CommandError> {
     let paths = paths(&arguments.parts)?;
-    let parts: Result<Vec<Part>, Trouble> = paths.iter().map(|path| Part::read(path)).collect();
+    let parts: Result<Vec<Part>, CommandError> =
+        paths.iter().map(|path| Part::read(path)).collect();
     let mut parts = parts?;
     parts.sort_by_key(|part| part.header.shard);
     let Some(first) = parts.first() else {
-        return Err(Trouble::Usage(
+        return Err(CommandError::Usage(
             "nothing to merge; give a sweep's directory".to_owned(),
         ));
     };
@@ -154,7 +155,7 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Tr
 }
 
 /// Expands directories to their shard files.
-fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, Trouble> {
+fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
     let mut paths = Vec::new();
     for path in given {
         if !path.is_dir() {
@@ -172,13 +173,13 @@ fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, Trouble> {
             let path = path.display();
             let text =
                 format!("{path} contains no sweep files; give the directory passed to sweep --out");
-            return Err(Trouble::Usage(text));
+            return Err(CommandError::Usage(text));
         }
     }
     Ok(paths)
 }
 
-fn check_same_sweep(one: &Part, other: &Part) -> Result<(), Trouble> {
+fn check_same_sweep(one: &Part, other: &Part) -> Result<(), CommandError> {
     let (ours, theirs) = (shared_fields(one), shared_fields(other));
     let mut keys = ours.keys().chain(theirs.keys());
     let Some(key) = keys.find(|&key| ours.get(key) != theirs.get(key)) else {
@@ -186,7 +187,7 @@ fn check_same_sweep(one: &Part, other: &Part) -> Result<(), Trouble> {
     };
     let [ours, theirs] = [&ours, &theirs].map(|it| it.get(key).cloned().unwrap_or_default());
     let (one, other) = (one.path.display(), other.path.display());
-    Err(Trouble::Usage(format!(
+    Err(CommandError::Usage(format!(
         "{one} and {other} are of different sweeps: {key} is {ours} and {theirs}; merge one \
          sweep at a time"
     )))
@@ -203,14 +204,14 @@ fn shared_fields(part: &Part) -> Map<String, Value> {
 }
 
 /// `parts` are sorted by their shards, and all of one sweep.
-fn check_all_shards(parts: &[Part]) -> Result<(), Trouble> {
+fn check_all_shards(parts: &[Part]) -> Result<(), CommandError> {
     let doubled = parts
         .windows(2)
         .find(|pair| pair[0].header.shard == pair[1].header.shard);
     if let Some([one, other]) = doubled {
         let (shard, one, other) = (one.header.shard, one.path.display(), other.path.display());
         let text = format!("{one} and {other} are both shard {shard}; give one of them");
-        return Err(Trouble::Usage(text));
+        return Err(CommandError::Usage(text));
     }
     let count = parts.first().map_or(0, |part| part.header.shard.count);
     let missing = count - parts.len();
@@ -227,20 +228,20 @@ fn check_all_shards(parts: &[Part]) -> Result<(), Trouble> {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    Err(Trouble::Usage(format!(
+    Err(CommandError::Usage(format!(
         "{missing} of {count} shards missing: {listed}{more}; give their files too, or make \
          them with sweep --shard"
     )))
 }
 
-fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<(), Trouble> {
+fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<(), CommandError> {
     let measurement: M = measurement(&parts[0])?;
     let found = gather(&measurement, parts)?;
     present(&measurement, found, output)
 }
 
 /// Reconstructs the command from a shard's header.
-fn measurement<M: Measurement>(part: &Part) -> Result<M, Trouble> {
+fn measurement<M: Measurement>(part: &Part) -> Result<M, CommandError> {
     let arguments = &part.header.arguments;
     let measurement = serde_json::from_value(arguments.clone()).ok();
     // Unknown arguments are missing after a round trip.
@@ -259,7 +260,7 @@ fn measurement<M: Measurement>(part: &Part) -> Result<M, Trouble> {
 }
 
 /// All runs in the order of the command; `parts` are all shards in their order.
-fn gather<M: Measurement>(measurement: &M, parts: &[Part]) -> Result<Vec<Found<M>>, Trouble> {
+fn gather<M: Measurement>(measurement: &M, parts: &[Part]) -> Result<Vec<Found<M>>, CommandError> {
     let runs = measurement.runs()?;
     let mut columns = Vec::with_capacity(parts.len());
     for part in parts {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, Span, clusters};
 use super::conditions::sizes;
 use super::measurement::{Found, Measurement, Output};
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::experiments::textbook::{informed_per_round, predicted_rounds};
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape};
@@ -111,12 +111,12 @@ impl Measurement for TextbookArguments {
         &self.seeded.running
     }
 
-    fn runs(&self) -> Result<Vec<usize>, Trouble> {
+    fn runs(&self) -> Result<Vec<usize>, CommandError> {
         let mut sizes = sizes(&self.nodes);
         sizes.sort_unstable();
         if sizes.iter().any(|&nodes| nodes < 2) {
             let text = "a change needs two members to spread; give --nodes 2 or more";
-            return Err(Trouble::Usage(text.to_owned()));
+            return Err(CommandError::Usage(text.to_owned()));
         }
         self.seeded.seeds(self.runs, sizes.len())?;
         Ok(sizes)
@@ -130,7 +130,7 @@ impl Measurement for TextbookArguments {
         Row::measure(nodes, self.runs, self.seeded.seed)
     }
 
-    fn show(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
+    fn show(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
         if found.len() == 1 {
             writeln!(output.text, "{HEAD}")?;
         }
@@ -146,7 +146,7 @@ impl Measurement for TextbookArguments {
         )?)
     }
 
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
         let rows = rows(found);
         let records = Vec::from_iter(rows.iter().map(Row::record));
         files::export(output.directory, "textbook", &records)?;

@@ -17,12 +17,12 @@ use super::conditions::{Conditions, defaults};
 use super::detect::cell::Cell;
 use super::measurement::{Found, Measurement, Output, conclude, measure};
 use super::stalls::StallArguments;
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::environment::Environment;
-use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::detect::{
-    CRASH_ONE_IN, Course, Method, Observation, WARM_UP, Watchfulness, detect_in,
+    CRASH_ONE_IN, DetectionTrial, Method, Observation, WARM_UP, Workload, detect_in,
 };
 use crate::report::number::significant;
 use crate::report::svg::short;
@@ -65,7 +65,7 @@ pub(crate) struct TuneArguments {
 }
 
 /// Prints the comparison as TOML comments, followed by the recommended settings.
-pub fn tune(arguments: &TuneArguments, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn tune(arguments: &TuneArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let directory = arguments.running().out.as_deref();
     files::prepare(directory)?;
     let found = measure(arguments, arguments.runs()?, |_, _| Ok(()))?;
@@ -93,7 +93,7 @@ pub fn tune(arguments: &TuneArguments, out: &mut impl Write) -> Result<(), Troub
 }
 
 /// A candidate's index and one of its runs.
-type Job = (usize, Watchfulness);
+type Job = (usize, DetectionTrial);
 
 impl Measurement for TuneArguments {
     const NAME: &'static str = "tune";
@@ -114,7 +114,7 @@ impl Measurement for TuneArguments {
     }
 
     /// All candidates get the same seeds.
-    fn runs(&self) -> Result<Vec<Job>, Trouble> {
+    fn runs(&self) -> Result<Vec<Job>, CommandError> {
         self.conditions
             .require_nodes(2, "no member would survive to detect a failure")?;
         self.stalls.check(&self.conditions)?;
@@ -124,7 +124,7 @@ impl Measurement for TuneArguments {
         let mut jobs = Vec::new();
         for (index, candidate) in candidates.iter().enumerate() {
             for (nodes, loss) in self.conditions.grid() {
-                let trial = |course, seed| Watchfulness {
+                let trial = |course, seed| DetectionTrial {
                     protocol: Protocol::Rumord,
                     profile: Profile::of(candidate),
                     nodes,
@@ -134,12 +134,12 @@ impl Measurement for TuneArguments {
                     seed,
                 };
                 let total = Duration::from_secs(3600) * self.member_hours;
-                let healthy = Course::Healthy(HEALTHY_MIN.max(total / nodes as u32));
+                let healthy = Workload::Healthy(HEALTHY_MIN.max(total / nodes as u32));
                 jobs.push((index, trial(healthy, self.seeded.seed)));
                 let together = nodes.div_ceil(CRASH_ONE_IN);
                 let runs = u64::from(self.failures).div_ceil(together as u64);
                 for seed in self.seeded.seeds(runs, kinds)? {
-                    jobs.push((index, trial(Course::Crashes { times: 1, together }, seed)));
+                    jobs.push((index, trial(Workload::Crashes { times: 1, together }, seed)));
                 }
             }
         }
@@ -148,8 +148,8 @@ impl Measurement for TuneArguments {
 
     fn cost(&self, (_, trial): &Job) -> u64 {
         let length = match trial.course {
-            Course::Healthy(length) => length,
-            Course::Crashes { .. } => FAILURE_RUN,
+            Workload::Healthy(length) => length,
+            Workload::Crashes { .. } => FAILURE_RUN,
         };
         trial.nodes as u64 * length.as_secs()
     }
@@ -158,8 +158,8 @@ impl Measurement for TuneArguments {
         let stalls = self.stalls.get();
         let warm_up = match (stalls, trial.course) {
             (Some(stalls), _) => stalls.warm_up(),
-            (None, Course::Healthy(_)) => WARM_UP,
-            (None, Course::Crashes { .. }) => Duration::ZERO,
+            (None, Workload::Healthy(_)) => WARM_UP,
+            (None, Workload::Crashes { .. }) => Duration::ZERO,
         };
 
         let method = Method {
@@ -171,7 +171,7 @@ impl Measurement for TuneArguments {
         detect_in(&self.candidates()[*index], trial, method)
     }
 
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble> {
+    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
         let Conditions { nodes, loss, .. } = &self.conditions;
         let nodes: Vec<String> = nodes.iter().map(usize::to_string).collect();
         let losses: Vec<String> = loss.iter().map(|loss| short(loss * 100.0)).collect();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::conditions::Conditions;
 use super::measurement::Output;
-use super::{Trouble, files};
+use super::{CommandError, files};
 use crate::environment::spec::Zone;
 use crate::experiments::zones::ZoneResults;
 use crate::report::fit::Sample;
@@ -27,7 +27,7 @@ pub fn report(
     conditions: &Conditions,
     runs: &[Run<'_>],
     output: &mut Output,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let zones = &conditions.environment.spec.zones;
     if zones.len() < 2 {
         return Ok(());

@@ -11,6 +11,7 @@ mod events;
 mod exits;
 mod faults;
 mod hosts;
+mod injected_bugs;
 mod lifecycle;
 mod metadata;
 mod presets;
@@ -18,7 +19,6 @@ mod queries;
 mod reports;
 mod restart;
 mod streams;
-mod tampering;
 mod versions;
 mod watch;
 
@@ -37,12 +37,13 @@ use rumord::wire::SealingMode;
 pub use copies::Snapshot;
 pub use cpu::CpuId;
 pub use encryption::ring_key;
+pub use injected_bugs::{INJECTED_BUG_NAMES, InjectedBug};
 pub use lifecycle::Start;
-pub use queries::MemberNews;
+pub use queries::ObservedEvent;
 pub use restart::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
-pub use tampering::{TAMPERING_WORDS, Tampering};
 pub use watch::WatchId;
 
+pub use crate::compat::world::*;
 use crate::engine::deadlines::Deadlines;
 use crate::engine::digest::Digest;
 use crate::engine::invariants::{Checker, Violation};
@@ -72,7 +73,7 @@ pub enum OnViolation {
 
 /// Which events of the nodes are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Keeping {
+pub enum Recording {
     /// All except per-probe events.
     Events,
     /// None. A thousand joining nodes emit a million events.
@@ -100,13 +101,13 @@ pub struct Options {
     /// Whether to write a trace.
     pub tracing: Tracing,
     /// Which events to keep.
-    pub keeping: Keeping,
+    pub keeping: Recording,
     /// Whether invariants are checked.
     pub checking: Checking,
     /// The reaction to a violated invariant.
     pub on_violation: OnViolation,
     /// The injected bug, if any.
-    pub tampering: Tampering,
+    pub tampering: InjectedBug,
     /// The encryption mode. Keyrings are replicated in every mode.
     pub sealing: SealingMode,
 }
@@ -120,10 +121,10 @@ impl Options {
             config: Config::lan(),
             link: Link::LAN,
             tracing: Tracing::Off,
-            keeping: Keeping::Events,
+            keeping: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Panic,
-            tampering: Tampering::None,
+            tampering: InjectedBug::None,
             sealing: SealingMode::Accept,
         }
     }
@@ -450,7 +451,7 @@ impl World {
         }
         self.trace
             .note(self.now, Some(process), "event", format_args!("{event:?}"));
-        if self.options.keeping == Keeping::Events {
+        if self.options.keeping == Recording::Events {
             process.events.push((self.now, event));
         }
         self.report(sound);

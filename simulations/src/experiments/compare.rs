@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`contender`] | the interface that each protocol implements |
+//! | [`implementation`] | the interface that each protocol implements |
 //! | `rumord` | our own core, [`RumordWorld`] |
 //! | `foca` | foca 2.0, [`FocaWorld`] |
 //! | `host` | addresses, stalls and partitions for foca, SWIM and Lifeguard |
@@ -12,9 +12,9 @@
 //! | [`measures`] | the measurements, one per file |
 //! | [`speed`] | how fast the simulation is |
 
-pub mod contender;
 mod foca;
 mod host;
+pub mod implementation;
 pub mod lifeguard;
 pub mod measure;
 pub mod measures;
@@ -26,3 +26,4 @@ pub mod swim;
 pub use self::foca::FocaWorld;
 pub use self::lifeguard::LifeguardWorld;
 pub use self::rumord::RumordWorld;
+pub use crate::compat::compare::*;

@@ -9,10 +9,11 @@ use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use self::mistakes::Ledger;
-pub use self::mistakes::{Mistakes, Wrong};
+pub use self::mistakes::{FalsePositive, Mistakes};
+pub use crate::compat::detect::*;
 use crate::environment::Environment;
-use crate::experiments::compare::contender::{
-    Change, Contender, Member, Profile, Sent, Setting, View,
+use crate::experiments::compare::implementation::{
+    Change, Implementation, Member, Profile, Sent, Setting, View,
 };
 use crate::experiments::compare::measure::Protocol;
 pub use crate::experiments::compare::mistakes;
@@ -45,7 +46,7 @@ const CHECKED_MAX: usize = 64;
 
 /// The workload of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Course {
+pub enum Workload {
     /// Members crash, and are back long before the next ones.
     Crashes {
         /// The number of rounds.
@@ -93,7 +94,7 @@ impl Victim {
     }
 }
 
-/// The choices for a run that [`Watchfulness`] has no field for.
+/// The choices for a run that [`DetectionTrial`] has no field for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Method {
     pub failure: Failure,
@@ -107,7 +108,7 @@ pub(crate) struct Method {
 
 /// The parameters of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Watchfulness {
+pub struct DetectionTrial {
     /// The protocol under test.
     pub protocol: Protocol,
     /// The protocol settings and the link latency.
@@ -119,12 +120,12 @@ pub struct Watchfulness {
     /// Mean length of a burst of loss; independent loss where absent.
     pub burst: Option<Duration>,
     /// The workload of a run.
-    pub course: Course,
+    pub course: Workload,
     /// The seed of this run.
     pub seed: u64,
 }
 
-impl Watchfulness {
+impl DetectionTrial {
     fn link(&self, environment: &Environment) -> Link {
         let loss = match self.burst {
             Some(bad_mean) if self.loss > 0.0 => Loss::Bursty(Bursts {
@@ -139,7 +140,7 @@ impl Watchfulness {
         }
     }
 
-    fn empty_cluster(&self, environment: &Environment, method: Method) -> Box<dyn Contender> {
+    fn empty_cluster(&self, environment: &Environment, method: Method) -> Box<dyn Implementation> {
         self.protocol.empty_in(
             environment,
             &Setting {
@@ -177,7 +178,7 @@ pub struct Finding {
     /// Live members that were declared dead.
     pub deaths: Mistakes,
     /// Examples of false positives.
-    pub told: Vec<Wrong>,
+    pub told: Vec<FalsePositive>,
     /// Total running time of all members, in seconds.
     pub member_seconds: f64,
     /// Total datagrams sent.
@@ -212,13 +213,13 @@ impl StallingTotals {
 
 /// Runs one trial in a cluster with full tables. Crashes are silent host failures.
 #[must_use]
-pub fn detect(trial: &Watchfulness) -> Finding {
+pub fn detect(trial: &DetectionTrial) -> Finding {
     detect_in(&trial.profile.environment(), trial, Method::default()).finding
 }
 
 pub(crate) fn detect_in(
     environment: &Environment,
-    trial: &Watchfulness,
+    trial: &DetectionTrial,
     method: Method,
 ) -> Observation {
     let mut run = Run::begin(environment, trial, method);
@@ -227,8 +228,8 @@ pub(crate) fn detect_in(
     }
 
     match trial.course {
-        Course::Healthy(length) => run.observe_for(length),
-        Course::Crashes { times, together } => run.crash_in_rounds(times, together),
+        Workload::Healthy(length) => run.observe_for(length),
+        Workload::Crashes { times, together } => run.crash_in_rounds(times, together),
     }
     run.end()
 }
@@ -245,7 +246,7 @@ struct Outage {
 
 /// A run in progress, with its results so far.
 struct Run {
-    contender: Box<dyn Contender>,
+    contender: Box<dyn Implementation>,
     members: Vec<Member>,
     tolerance: Duration,
     rng: Xoshiro256PlusPlus,
@@ -261,7 +262,7 @@ struct Run {
 }
 
 impl Run {
-    fn begin(environment: &Environment, trial: &Watchfulness, method: Method) -> Self {
+    fn begin(environment: &Environment, trial: &DetectionTrial, method: Method) -> Self {
         let mut contender = trial.empty_cluster(environment, method);
         let members = contender.start_full(trial.nodes);
         let schedule = |stalls| StallSchedule::new(stalls, &members, contender.now(), trial.seed);
@@ -433,7 +434,7 @@ impl Run {
         }
 
         let deadline = self.contender.now() + RETURN_MAX;
-        let are_listed = |contender: &dyn Contender| {
+        let are_listed = |contender: &dyn Implementation| {
             let mut victims = victims.iter();
             victims.all(|&victim| contender.is_shown_alive(victim))
         };
@@ -508,13 +509,13 @@ mod tests {
 
     #[test]
     fn each_simultaneous_crash_has_its_own_detection_time() {
-        let finding = detect(&Watchfulness {
+        let finding = detect(&DetectionTrial {
             protocol: Protocol::Rumord,
             profile: Profile::Lan,
             nodes: 30,
             loss: 0.0,
             burst: None,
-            course: Course::Crashes {
+            course: Workload::Crashes {
                 times: 2,
                 together: 3,
             },

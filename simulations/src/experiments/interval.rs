@@ -10,7 +10,7 @@ use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
-use crate::experiments::compare::contender::{Change, Contender, Member, Setting, View};
+use crate::experiments::compare::implementation::{Change, Implementation, Member, Setting, View};
 use crate::experiments::compare::measure::Protocol;
 use crate::rng::{Consumer, fork};
 
@@ -151,14 +151,14 @@ pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experime
     }
 }
 
-fn run_to(contender: &mut dyn Contender, at: Instant) {
+fn run_to(contender: &mut dyn Implementation, at: Instant) {
     let left = at.since(contender.now());
     if left > Duration::ZERO {
         contender.run_for(left);
     }
 }
 
-fn crash(contender: &mut dyn Contender, victim: Member, at: Instant) -> Instant {
+fn crash(contender: &mut dyn Implementation, victim: Member, at: Instant) -> Instant {
     run_to(contender, at);
     contender.crash(victim);
     contender.now()

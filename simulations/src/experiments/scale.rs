@@ -4,7 +4,7 @@ use std::time::{Duration, Instant as WallInstant};
 
 use rumord::time::Instant;
 
-use crate::engine::world::{Checking, Keeping, Options};
+use crate::engine::world::{Checking, Options, Recording};
 use crate::environment::{Environment, memory};
 
 /// A member crashes this long before the end, leaving time for detection.
@@ -52,7 +52,7 @@ pub(crate) fn scale_in(
     let mut world = environment.world(
         nodes,
         Options {
-            keeping: Keeping::Nothing,
+            keeping: Recording::Nothing,
             checking: Checking::Nothing,
             ..environment.options(loss, seed)
         },
@@ -73,7 +73,7 @@ pub(crate) fn scale_in(
         let (length, dead) = (step(world.now(), end), members[0]);
         let next = world.now() + length;
         if found.is_none() {
-            let detected = world.run_until(length, |world| world.everyone_buries(dead));
+            let detected = world.run_until(length, |world| world.everyone_marks_dead(dead));
             found = detected.map(|_| world.now().since(crashed));
         }
         world.run_for(next.since(world.now()));

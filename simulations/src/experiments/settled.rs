@@ -4,7 +4,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rumord::protocol::Config;
 
 use crate::engine::process::ProcessId;
-use crate::engine::world::{Checking, Keeping, Options, World};
+use crate::engine::world::{Checking, Options, Recording, World};
 use crate::environment::Environment;
 use crate::rng::{Consumer, fork};
 
@@ -42,7 +42,7 @@ impl Settled {
             nodes,
             Options {
                 config,
-                keeping: Keeping::Nothing,
+                keeping: Recording::Nothing,
                 checking: Checking::Nothing,
                 ..environment.options(loss, seed)
             },

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use crate::experiments::compare::contender::{Contender, Member};
+use crate::experiments::compare::implementation::{Implementation, Member};
 use crate::rng::{Consumer, fork};
 
 /// By default, each member stalls about this often before the measurement begins.
@@ -113,7 +113,7 @@ impl StallSchedule {
     }
 
     /// Advances the contender's time, and pauses its members on the way.
-    pub fn run_for(&mut self, contender: &mut dyn Contender, length: Duration) {
+    pub fn run_for(&mut self, contender: &mut dyn Implementation, length: Duration) {
         let end = contender.now() + length;
         while let Some(&(start, member)) = self.upcoming.first()
             && start < end

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub use crate::compat::sync_cost::*;
 use rumord::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
     WireRange,
@@ -29,7 +30,7 @@ pub const WINDOW: Duration = Duration::from_secs(20);
 
 /// The traffic caused by a difference between the tables.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Spent {
+pub struct SyncCost {
     /// Bytes by kind of message, without IP, UDP and TCP headers.
     pub bytes: BTreeMap<&'static str, u64>,
     /// Messages by kind.
@@ -42,7 +43,7 @@ pub struct Spent {
     pub whole_tables: u64,
 }
 
-impl Spent {
+impl SyncCost {
     /// Bytes of the exchanges.
     #[must_use]
     pub fn exchange_bytes(&self) -> u64 {
@@ -74,12 +75,12 @@ struct Pair {
     /// The caller and exchange id of each stream.
     streams: Vec<(usize, ExchangeId)>,
     seeds_used: u16,
-    spent: Spent,
+    spent: SyncCost,
 }
 
 /// Syncs two tables of `count` records, of which `differing` are newer on alternating sides.
 #[must_use]
-pub fn exchange(count: usize, differing: usize) -> Spent {
+pub fn exchange(count: usize, differing: usize) -> SyncCost {
     exchange_with_initiators(count, differing).0
 }
 
@@ -87,7 +88,7 @@ pub fn exchange(count: usize, differing: usize) -> Spent {
 ///
 /// Both sides get their newer records at the same instant. If those are enough to form a batch,
 /// both check for differences at the same instant too, and their syncs cross.
-pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (Spent, usize) {
+pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (SyncCost, usize) {
     let mut pair = Pair::new();
     let batch: Vec<RecordUpdate> = (0..count - 2).map(|n| record(n, Incarnation(0))).collect();
     pair.load(0, &batch);
@@ -104,9 +105,9 @@ pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (Spent
     let began = pair.now;
     let syncs = |pair: &Pair| pair.sides.each_ref().map(|side| side.stats().exchanges);
     let (before, mut initiators) = (syncs(&pair), 0);
-    pair.spent = Spent {
+    pair.spent = SyncCost {
         whole_tables: pair.whole_tables(),
-        ..Spent::default()
+        ..SyncCost::default()
     };
     while pair.now.since(began) < WINDOW {
         let equal = pair.sides[0].fingerprint() == pair.sides[1].fingerprint();
@@ -148,7 +149,7 @@ impl Pair {
             wire: Vec::new(),
             streams: Vec::new(),
             seeds_used: 0,
-            spent: Spent::default(),
+            spent: SyncCost::default(),
         };
         let addresses = [address(1)];
         let join = Input::Join {

@@ -15,12 +15,13 @@ use rumord::protocol::{
 };
 use rumord::time::Instant;
 
-use super::flights::{Connection, Flights};
+use super::in_flight::{Connection, InFlight};
 pub use super::snapshot::CLUSTER;
 use super::snapshot::{Owners, Seen};
 use super::transitions;
 use super::violation::Violation;
-use crate::engine::world::Tampering;
+pub use crate::compat::cluster::*;
+use crate::engine::world::InjectedBug;
 
 /// The port of every node.
 const PORT: u16 = 7480;
@@ -31,7 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// A node's name, address, current process and stored state.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct NodeSlot {
     /// The member's name.
     pub name: NodeName,
     /// The gossip address.
@@ -53,7 +54,7 @@ pub struct Seat {
 
 /// The kind of restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Again {
+pub enum RestartKind {
     /// With its data directory: the same node id, a later generation, and the members it knew.
     Kept,
     /// Without: another node id, and the generation that the clock shows, which may be the last.
@@ -66,14 +67,14 @@ pub struct Cluster {
     /// The shared clock.
     pub now: Instant,
     /// All nodes.
-    pub seats: Vec<Seat>,
+    pub seats: Vec<NodeSlot>,
     /// The messages in flight.
-    pub flights: Flights,
+    pub flights: InFlight,
     pub(super) connections: Vec<Connection>,
     /// The highest counters that each instance has reached itself.
     owners: Rc<Owners>,
     config: Rc<Config>,
-    pub(super) tampering: Tampering,
+    pub(super) tampering: InjectedBug,
 }
 
 impl Cluster {
@@ -82,9 +83,9 @@ impl Cluster {
     /// # Panics
     /// `count` exceeds 200.
     #[must_use]
-    pub fn new(count: usize, tampering: Tampering) -> Self {
+    pub fn new(count: usize, tampering: InjectedBug) -> Self {
         assert!(count <= 200, "{count} nodes have no addresses here");
-        let seat = |place: usize| Seat {
+        let seat = |place: usize| NodeSlot {
             name: match format!("n{}", place + 1).parse() {
                 Ok(name) => name,
                 Err(error) => panic!("n{place}: {error}"),
@@ -102,7 +103,7 @@ impl Cluster {
         Cluster {
             now: Instant::ORIGIN + Duration::from_secs(1000),
             seats: (0..count).map(seat).collect(),
-            flights: Flights::default(),
+            flights: InFlight::default(),
             connections: Vec::new(),
             owners: Rc::default(),
             config: Rc::new(Config::lan()),
@@ -146,14 +147,14 @@ impl Cluster {
     pub fn start(
         &mut self,
         seat: usize,
-        again: Again,
+        again: RestartKind,
         join: &[SocketAddr],
     ) -> Result<(), Violation> {
         let wall = EPOCH + self.now.since(Instant::ORIGIN);
         let held = &mut self.seats[seat];
         held.life += 1;
         let clock = Generation(wall.as_secs());
-        if again == Again::Fresh || held.life == 1 {
+        if again == RestartKind::Fresh || held.life == 1 {
             held.node_id = NodeId((seat as u64 + 1) << 32 | u64::from(held.life));
             held.saved = Rc::default();
             held.generation = clock;
@@ -190,7 +191,7 @@ impl Cluster {
     ///
     /// # Errors
     /// An invariant does not hold.
-    pub fn restart(&mut self, seat: usize, again: Again) -> Result<(), Violation> {
+    pub fn restart(&mut self, seat: usize, again: RestartKind) -> Result<(), Violation> {
         let others = (0..self.seats.len()).filter(|&other| other != seat);
         let join: Vec<SocketAddr> = others.map(|other| self.seats[other].address).collect();
         self.start(seat, again, &join)
@@ -292,7 +293,7 @@ impl Cluster {
             self.end(stream)?;
             return Ok(None);
         }
-        let due = |seat: &Seat| {
+        let due = |seat: &NodeSlot| {
             seat.node
                 .as_deref()
                 .is_some_and(|it| it.next_deadline() <= next)
@@ -341,7 +342,7 @@ impl Cluster {
     /// Each running node's table, one per line.
     #[must_use]
     pub fn tables(&self) -> Vec<String> {
-        let line = |seat: &Seat| match seat.node.as_deref() {
+        let line = |seat: &NodeSlot| match seat.node.as_deref() {
             None => format!("{} has stopped", seat.name),
             Some(node) => {
                 let held = node.records().map(|record| {

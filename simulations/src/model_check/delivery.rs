@@ -6,7 +6,7 @@ use rumord::protocol::{Input, StreamId, Transmit};
 use rumord::wire::Carrier;
 
 use super::cluster::{CLUSTER, Cluster};
-use super::flights::{Connection, Content, Flight};
+use super::in_flight::{Connection, Content, InFlightMessage};
 use super::transitions;
 use super::violation::Violation;
 
@@ -16,8 +16,10 @@ impl Cluster {
         let (from, life) = (self.seats[seat].address, self.seats[seat].life);
         match transmit {
             Transmit::Datagram { to, payload } => {
-                self.flights
-                    .send(Flight::new(to, Content::Datagram { from, payload }));
+                self.flights.send(InFlightMessage::new(
+                    to,
+                    Content::Datagram { from, payload },
+                ));
             }
             Transmit::Open {
                 exchange,
@@ -37,7 +39,7 @@ impl Cluster {
                     from,
                     frames,
                 };
-                self.flights.send(Flight::new(to, request));
+                self.flights.send(InFlightMessage::new(to, request));
             }
             Transmit::Answer { stream, frames } => {
                 let taken = self.connection(stream);
@@ -48,7 +50,7 @@ impl Cluster {
                         from,
                         frames,
                     };
-                    self.flights.send(Flight::new(to, answer));
+                    self.flights.send(InFlightMessage::new(to, answer));
                 }
             }
         }
@@ -77,7 +79,7 @@ impl Cluster {
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn deliver(&mut self, flight: &Flight) -> Result<(), Violation> {
+    pub fn deliver(&mut self, flight: &InFlightMessage) -> Result<(), Violation> {
         let Some(seat) = self.seat_at(flight.to) else {
             return Ok(());
         };
@@ -151,7 +153,7 @@ impl Cluster {
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn lose(&mut self, flight: &Flight) -> Result<(), Violation> {
+    pub fn lose(&mut self, flight: &InFlightMessage) -> Result<(), Violation> {
         match flight.stream() {
             Some(stream) => self.end(stream),
             None => Ok(()),

@@ -6,16 +6,16 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use super::cluster::Cluster;
-use super::openings::Opening;
+use super::initial_states::InitialState;
 use super::steps::{Budget, Step};
 use super::violation::Violation;
-use crate::engine::world::Tampering;
+use crate::engine::world::InjectedBug;
 
 /// Search parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
     /// The initial state.
-    pub opening: Opening,
+    pub opening: InitialState,
     /// The number of nodes.
     pub nodes: usize,
     /// The allowed faults and commands.
@@ -23,7 +23,7 @@ pub struct Search {
     /// Liveness is checked from one in this many states, chosen by hash.
     pub heal_one_in: u64,
     /// The injected bug, if any.
-    pub tampering: Tampering,
+    pub tampering: InjectedBug,
 }
 
 /// Statistics of a search to one depth.
@@ -68,7 +68,7 @@ impl FromStr for Path {
         let (opening, places) = text.split_once(':').unwrap_or((text, ""));
         let places = places.split('.').filter(|place| !place.is_empty());
         let places: Result<Vec<usize>, _> = places.map(str::parse).collect();
-        match (Opening::named(opening), places) {
+        match (InitialState::named(opening), places) {
             (Some(_), Ok(places)) => Ok(Path {
                 opening: opening.to_owned(),
                 places,
@@ -243,13 +243,13 @@ impl Explorer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::flights::{Content, Flight};
-    use super::super::openings::OPENINGS;
+    use super::super::in_flight::{Content, InFlightMessage};
+    use super::super::initial_states::INITIAL_STATES;
     use super::*;
 
-    fn from(opening: &str, tampering: Tampering) -> Search {
+    fn from(opening: &str, tampering: InjectedBug) -> Search {
         Search {
-            opening: Opening::named(opening).expect("listed"),
+            opening: InitialState::named(opening).expect("listed"),
             nodes: 3,
             budget: Budget::ONE_OF_EACH,
             heal_one_in: 1,
@@ -259,8 +259,8 @@ mod tests {
 
     #[test]
     fn everything_holds_two_steps_from_every_opening() {
-        for opening in OPENINGS {
-            let found = search(&from(opening.name, Tampering::None), 2);
+        for opening in INITIAL_STATES {
+            let found = search(&from(opening.name, InjectedBug::None), 2);
             let found = found.unwrap_or_else(|broken| panic!("{broken}"));
             assert!(
                 found.states > 20 && found.healed == found.states,
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn searches_are_repeatable_and_grow_with_depth() {
-        let settled = from("settled", Tampering::None);
+        let settled = from("settled", InjectedBug::None);
         let seen = |depth| {
             let found = search(&settled, depth).expect("holds");
             (
@@ -291,7 +291,7 @@ mod tests {
     }
 
     /// Checks that the search catches an injected bug and gives a reproducible path.
-    fn is_found_out(opening: &str, tampering: Tampering, invariant: &str) {
+    fn is_found_out(opening: &str, tampering: InjectedBug, invariant: &str) {
         let searched = from(opening, tampering);
         let depths = 0..=2;
         let broken = depths
@@ -308,20 +308,20 @@ mod tests {
     #[test]
     fn heartbeats_that_revive_the_dead_are_found_out() {
         let invariant = "only-the-owner-refutes";
-        is_found_out("buried", Tampering::HeartbeatsReviveTheDead, invariant);
+        is_found_out("buried", InjectedBug::HeartbeatsReviveTheDead, invariant);
     }
 
     #[test]
     fn refutations_that_raise_nothing_are_found_out() {
         let invariant = "healing-ends-in-the-truth";
-        is_found_out("accused", Tampering::RefutationsRaiseNothing, invariant);
+        is_found_out("accused", InjectedBug::RefutationsRaiseNothing, invariant);
     }
 
     /// The network delivers a forged update.
     #[test]
     fn a_forged_update_is_found_out() {
-        let searched = from("settled", Tampering::None);
-        let mut cluster = searched.opening.play(3, Tampering::None).expect("holds");
+        let searched = from("settled", InjectedBug::None);
+        let mut cluster = searched.opening.play(3, InjectedBug::None).expect("holds");
         cluster.flights.send(forged(&cluster));
         let steps = cluster.steps(Budget::NONE);
         let outcome = cluster.take(steps[0]);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     /// Gossip from the first node to the second with a forged refutation by the third.
-    fn forged(cluster: &Cluster) -> Flight {
+    fn forged(cluster: &Cluster) -> InFlightMessage {
         use rumord::member::Incarnation;
         use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate};
 
@@ -354,7 +354,7 @@ mod tests {
         let news = Message::News(News { sender, gossip });
         let payload = wire::encode(ClusterTag::of("default"), &news);
         let from = first.address;
-        Flight::new(second.address, Content::Datagram { from, payload })
+        InFlightMessage::new(second.address, Content::Datagram { from, payload })
     }
 
     #[test]

@@ -6,8 +6,8 @@ use rumord::member::Status;
 use rumord::protocol::Node;
 use rumord::time::Instant;
 
-use super::cluster::{Cluster, Seat};
-use super::flights::Flight;
+use super::cluster::{Cluster, NodeSlot};
+use super::in_flight::InFlightMessage;
 use super::violation::Violation;
 
 /// The time limit for converging on a correct table.
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     fn end_the_left(&mut self) -> Result<(), Violation> {
-        let leaves = |seat: &Seat| seat.node.as_deref().is_some_and(|it| it.state().leaving);
+        let leaves = |seat: &NodeSlot| seat.node.as_deref().is_some_and(|it| it.state().leaving);
         let seats = 0..self.seats.len();
         let left: Vec<usize> = seats.filter(|&seat| leaves(&self.seats[seat])).collect();
         left.into_iter().try_for_each(|seat| self.crash(seat))
@@ -57,7 +57,10 @@ impl Cluster {
     ///
     /// # Errors
     /// An invariant does not hold.
-    pub fn pass(&mut self, cut: impl Fn(&Cluster, &Flight) -> bool) -> Result<(), Violation> {
+    pub fn pass(
+        &mut self,
+        cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
+    ) -> Result<(), Violation> {
         if self.flights.is_empty() {
             self.wake()?;
             return Ok(());
@@ -85,7 +88,7 @@ impl Cluster {
     pub fn pass_until(
         &mut self,
         bound: Duration,
-        cut: impl Fn(&Cluster, &Flight) -> bool,
+        cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
         holds: impl Fn(&Cluster) -> bool,
     ) -> Result<bool, Violation> {
         let end = self.now + bound;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rumord::protocol::{Input, MetadataChange};
 
-use super::cluster::{Again, Cluster};
-use super::flights::Flight;
+use super::cluster::{Cluster, RestartKind};
+use super::in_flight::InFlightMessage;
 use super::violation::Violation;
 use crate::engine::world::datagrams::kind_of;
 
@@ -29,7 +29,7 @@ pub enum Step {
     /// Crash this node.
     Crash(usize),
     /// Restart this node.
-    Restart(usize, Again),
+    Restart(usize, RestartKind),
     /// Make this node leave.
     Leave(usize),
     /// Make the first node forget the second.
@@ -144,8 +144,8 @@ impl Cluster {
                 let others = (0..self.seats.len()).filter(|&other| other != seat);
                 steps.extend(others.map(|other| Step::Forget(seat, other)));
             } else {
-                steps.push(Step::Restart(seat, Again::Kept));
-                steps.push(Step::Restart(seat, Again::Fresh));
+                steps.push(Step::Restart(seat, RestartKind::Kept));
+                steps.push(Step::Restart(seat, RestartKind::Fresh));
             }
         }
         steps.retain(|&step| budget.after(step).is_some());
@@ -205,8 +205,8 @@ impl Cluster {
             Step::Duplicate(place) => format!("deliver and keep {}", flight(place)),
             Step::Wake => format!("reach the deadline at {:?}", self.next_at()),
             Step::Crash(seat) => format!("crash {}", name(seat)),
-            Step::Restart(seat, Again::Kept) => format!("restart {}", name(seat)),
-            Step::Restart(seat, Again::Fresh) => {
+            Step::Restart(seat, RestartKind::Kept) => format!("restart {}", name(seat)),
+            Step::Restart(seat, RestartKind::Fresh) => {
                 format!("restart {} without its data", name(seat))
             }
             Step::Leave(seat) => format!("have {} leave", name(seat)),
@@ -215,7 +215,7 @@ impl Cluster {
         }
     }
 
-    fn describe_flight(&self, flight: &Flight) -> String {
+    fn describe_flight(&self, flight: &InFlightMessage) -> String {
         let name = |seat: Option<usize>| match seat {
             Some(seat) => self.seats[seat].name.as_str(),
             None => "nobody",

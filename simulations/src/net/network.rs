@@ -10,7 +10,7 @@ use rumord::time::Instant;
 
 use crate::net::bottleneck::Bottleneck;
 use crate::net::link::{BurstState, Link, Loss};
-use crate::net::rules::{Carried, Hosts, Rule, RuleId, Rules, Ruling};
+use crate::net::rules::{Hosts, Rule, RuleId, Rules, Ruling, TransportFilter};
 use crate::net::topology::Topology;
 use crate::rng::{Consumer, fork};
 
@@ -195,17 +195,17 @@ impl Network {
     }
 
     /// Adds a rule.
-    pub fn lay(&mut self, rule: Rule) -> RuleId {
-        self.rules.lay(rule)
+    pub fn add_rule(&mut self, rule: Rule) -> RuleId {
+        self.rules.add_rule(rule)
     }
 
     /// Removes a rule and returns the released datagrams, to be passed to
     /// [`resend`](Network::resend).
-    pub fn lift(&mut self, id: RuleId) -> Vec<Packet> {
-        self.rules.lift(id);
+    pub fn remove_rule(&mut self, id: RuleId) -> Vec<Packet> {
+        self.rules.remove_rule(id);
         let rules = &self.rules;
         let holds = |packet: &Packet| {
-            rules.ruling(packet.from, packet.to, Carried::Datagrams) == Ruling::Hold
+            rules.ruling(packet.from, packet.to, TransportFilter::Datagrams) == Ruling::Hold
         };
         let (held, released) = self.held.drain(..).partition(holds);
         self.held = held;
@@ -239,7 +239,7 @@ impl Network {
         }
         match self
             .rules
-            .ruling(packet.from, packet.to, Carried::Datagrams)
+            .ruling(packet.from, packet.to, TransportFilter::Datagrams)
         {
             Ruling::Hold => {
                 self.held.push(packet);
@@ -323,7 +323,7 @@ impl Network {
     pub fn stream_delay(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Duration {
         self.topology.count(from, to, bytes, false);
         let link = self.link(from, to);
-        let ruled = match self.rules.ruling(from, to, Carried::Streams) {
+        let ruled = match self.rules.ruling(from, to, TransportFilter::Streams) {
             Ruling::Lose(share) => share,
             Ruling::Hold => 0.0,
         };
@@ -410,10 +410,10 @@ mod tests {
         let mut network = Network::new(1, Link::LAN);
         let long = network.send(Instant::ORIGIN, packet(1473));
         assert!(matches!(long, Sending::Dropped(Dropped::TooLong)));
-        let rule = network.lay(Rule {
+        let rule = network.add_rule(Rule {
             from: Hosts::All,
             to: Hosts::All,
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Hold,
         });
         assert!(matches!(
@@ -421,7 +421,7 @@ mod tests {
             Sending::Held
         ));
         assert_eq!(network.held(), 1);
-        assert_eq!(network.lift(rule), vec![packet(9)]);
+        assert_eq!(network.remove_rule(rule), vec![packet(9)]);
         assert_eq!(network.held(), 0);
     }
 

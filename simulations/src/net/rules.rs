@@ -1,5 +1,6 @@
 //! Network fault rules: cuts, partitions, lossy hosts and held packets.
 
+pub use crate::compat::rules::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -40,7 +41,7 @@ impl FromIterator<SocketAddr> for Hosts {
 
 /// The transports that a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Carried {
+pub enum TransportFilter {
     /// Datagrams only.
     Datagrams,
     /// Streams only.
@@ -49,9 +50,9 @@ pub enum Carried {
     Everything,
 }
 
-impl Carried {
-    fn covers(self, carried: Carried) -> bool {
-        self == Carried::Everything || self == carried
+impl TransportFilter {
+    fn covers(self, carried: TransportFilter) -> bool {
+        self == TransportFilter::Everything || self == carried
     }
 }
 
@@ -72,7 +73,7 @@ pub struct Rule {
     /// The destination hosts.
     pub to: Hosts,
     /// The transports that a rule applies to.
-    pub carried: Carried,
+    pub carried: TransportFilter,
     /// The effect on matching packets.
     pub effect: Effect,
 }
@@ -99,7 +100,7 @@ pub struct Rules {
 
 impl Rules {
     /// Adds a rule.
-    pub fn lay(&mut self, rule: Rule) -> RuleId {
+    pub fn add_rule(&mut self, rule: Rule) -> RuleId {
         let id = RuleId(self.laid);
         self.laid += 1;
         self.rules.insert(id, rule);
@@ -111,14 +112,14 @@ impl Rules {
     }
 
     /// Removes a rule if it is still active.
-    pub fn lift(&mut self, id: RuleId) {
+    pub fn remove_rule(&mut self, id: RuleId) {
         self.rules.remove(&id);
     }
 
     /// The combined effect on traffic from `from` to `to`. A cut overrides a hold, and losses are
     /// independent.
     #[must_use]
-    pub fn ruling(&self, from: SocketAddr, to: SocketAddr, carried: Carried) -> Ruling {
+    pub fn ruling(&self, from: SocketAddr, to: SocketAddr, carried: TransportFilter) -> Ruling {
         let (mut passes, mut held) = (1.0, false);
         for rule in self.rules.values() {
             if rule.carried.covers(carried) && rule.from.contain(from) && rule.to.contain(to) {
@@ -137,7 +138,7 @@ impl Rules {
 
     /// Whether nothing `carried` passes from one address to the other at present.
     #[must_use]
-    pub fn is_cut(&self, from: SocketAddr, to: SocketAddr, carried: Carried) -> bool {
+    pub fn is_cut(&self, from: SocketAddr, to: SocketAddr, carried: TransportFilter) -> bool {
         self.ruling(from, to, carried) == Ruling::Lose(1.0)
     }
 }
@@ -150,17 +151,17 @@ mod tests {
     fn a_rule_has_a_direction_and_a_carrier() {
         let [a, b]: [SocketAddr; 2] = [1, 2].map(|port| ([10, 0, 0, 1], port).into());
         let mut rules = Rules::default();
-        let cut = rules.lay(Rule {
+        let cut = rules.add_rule(Rule {
             from: Hosts::one(a),
             to: Hosts::one(b),
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Lose(1.0),
         });
-        assert!(rules.is_cut(a, b, Carried::Datagrams));
-        assert!(!rules.is_cut(b, a, Carried::Datagrams));
-        assert!(!rules.is_cut(a, b, Carried::Streams));
-        rules.lift(cut);
-        assert!(!rules.is_cut(a, b, Carried::Datagrams));
+        assert!(rules.is_cut(a, b, TransportFilter::Datagrams));
+        assert!(!rules.is_cut(b, a, TransportFilter::Datagrams));
+        assert!(!rules.is_cut(a, b, TransportFilter::Streams));
+        rules.remove_rule(cut);
+        assert!(!rules.is_cut(a, b, TransportFilter::Datagrams));
     }
 
     #[test]
@@ -170,16 +171,22 @@ mod tests {
         let rule = |effect| Rule {
             from: Hosts::All,
             to: Hosts::AllBut(BTreeSet::from([a])),
-            carried: Carried::Everything,
+            carried: TransportFilter::Everything,
             effect,
         };
-        rules.lay(rule(Effect::Lose(0.5)));
-        rules.lay(rule(Effect::Lose(0.5)));
-        assert_eq!(rules.ruling(a, b, Carried::Datagrams), Ruling::Lose(0.75));
-        assert_eq!(rules.ruling(b, a, Carried::Datagrams), Ruling::Lose(0.0));
-        rules.lay(rule(Effect::Hold));
-        assert_eq!(rules.ruling(a, b, Carried::Streams), Ruling::Hold);
-        rules.lay(rule(Effect::Lose(1.0)));
-        assert!(rules.is_cut(a, b, Carried::Streams));
+        rules.add_rule(rule(Effect::Lose(0.5)));
+        rules.add_rule(rule(Effect::Lose(0.5)));
+        assert_eq!(
+            rules.ruling(a, b, TransportFilter::Datagrams),
+            Ruling::Lose(0.75)
+        );
+        assert_eq!(
+            rules.ruling(b, a, TransportFilter::Datagrams),
+            Ruling::Lose(0.0)
+        );
+        rules.add_rule(rule(Effect::Hold));
+        assert_eq!(rules.ruling(a, b, TransportFilter::Streams), Ruling::Hold);
+        rules.add_rule(rule(Effect::Lose(1.0)));
+        assert!(rules.is_cut(a, b, TransportFilter::Streams));
     }
 }

@@ -33,7 +33,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let (rest, far) = nodes.split_at(nodes.len() - LARGE.len());
     let back = set_and_restart(stage, &rest[rest.len() - SMALL.len()..], &SMALL)?;
     stage.within("set by less than a day, back after", seconds(5), |world| {
-        back.iter().all(|&node| world.everyone_sees_life(node))
+        back.iter().all(|&node| world.everyone_sees_process(node))
     })?;
     let wrong = set_and_restart(stage, far, &LARGE)?;
     stage.world.run_for(seconds(60));

@@ -33,7 +33,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         ));
     }
     for rule in rules {
-        stage.world.lift(rule);
+        stage.world.remove_rule(rule);
     }
     stage.within("one cluster again after", seconds(10), World::all_alive)?;
     within(stage, "of one side", (left[3], &early), seconds(5))?;

@@ -9,7 +9,7 @@ use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::World;
-use crate::net::rules::{Carried, RuleId};
+use crate::net::rules::{RuleId, TransportFilter};
 
 /// The cluster size.
 const MEMBERS: usize = 40;
@@ -56,7 +56,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 Some(rules) => repair(world, rules),
                 None => {
                     let both = [(one, other), (other, one)];
-                    let rules = both.map(|(from, to)| world.cut(from, to, Carried::Everything));
+                    let rules =
+                        both.map(|(from, to)| world.cut(from, to, TransportFilter::Everything));
                     cuts.insert(place, rules);
                     failures += 1;
                 }
@@ -84,6 +85,6 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
 fn repair(world: &mut World, rules: [RuleId; 2]) {
     for rule in rules {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
 }

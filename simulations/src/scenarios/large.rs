@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::stage::Stage;
 use crate::engine::process::ProcessId;
-use crate::engine::world::{Checking, Keeping, Options, World};
+use crate::engine::world::{Checking, Options, Recording, World};
 use crate::environment::Environment;
 use crate::net::link::Link;
 
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) fn world(seed: u64, loss: f64) -> World {
     Environment::default_world(Options {
         checking: Checking::Nothing,
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         link: Link::LAN.losing(loss),
         ..Options::seeded(seed)
     })

@@ -5,7 +5,7 @@ use rumord::protocol::EventCount;
 use super::Scenario;
 use super::delivered::{send, total, within};
 use super::stage::{Stage, milliseconds};
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// The number of members that cannot send to a third of the others.
 const CUT: usize = 60;
@@ -28,7 +28,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         for n in 0..CUT {
             let others = (0..nodes.len()).filter(|other| (other + n) % 3 == round % 3);
             for other in others.filter(|&other| other != n && nodes[other] != sender) {
-                cuts.push(stage.world.cut(nodes[n], nodes[other], Carried::Datagrams));
+                cuts.push(
+                    stage
+                        .world
+                        .cut(nodes[n], nodes[other], TransportFilter::Datagrams),
+                );
             }
         }
         let before = total(stage, EventCount::Asked);
@@ -36,7 +40,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let what = format!("event {round}");
         within(stage, &what, (sender, &event), milliseconds(1000))?;
         worst = worst.max(total(stage, EventCount::Asked) - before);
-        cuts.into_iter().for_each(|cut| stage.world.lift(cut));
+        cuts.into_iter()
+            .for_each(|cut| stage.world.remove_rule(cut));
         stage.world.run_for(milliseconds(3000));
     }
     stage.record("members asked directly, at most", worst);

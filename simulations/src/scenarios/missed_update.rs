@@ -6,7 +6,7 @@ use super::Scenario;
 use super::large::{equal, full, percent, until_equal};
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// The number of trials for each kind of miss.
 const MISSES: usize = 25;
@@ -76,17 +76,17 @@ fn miss(stage: &mut Stage, nodes: &[ProcessId], n: usize, missing: Missing) -> O
     let (subject, accuser) = (nodes[n * 13 + 1], nodes[n * 13 + 2]);
     let rule = match missing {
         Missing::One => {
-            let rule = world.deafen(nodes[n * 13 + 3], Carried::Everything);
+            let rule = world.block_inbound(nodes[n * 13 + 3], TransportFilter::Everything);
             world.accuse(accuser, subject)?;
             rule
         }
         Missing::All => {
             world.accuse(accuser, subject)?;
-            world.mute(subject, Carried::Everything)
+            world.block_outbound(subject, TransportFilter::Everything)
         }
     };
     world.run_for(DEAF);
-    world.lift(rule);
+    world.remove_rule(rule);
     if equal(world) {
         return None;
     }

@@ -6,7 +6,7 @@ use rumord::protocol::EventKind;
 use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::world::World;
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// The cluster size.
 const MEMBERS: usize = 128;
@@ -26,18 +26,20 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     for _ in 0..CUTS {
         let from = rng.random_range(0..MEMBERS);
         let to = (from + rng.random_range(1..MEMBERS)) % MEMBERS;
-        let rule = stage.world.cut(nodes[from], nodes[to], Carried::Everything);
+        let rule = stage
+            .world
+            .cut(nodes[from], nodes[to], TransportFilter::Everything);
         rules.push(rule);
     }
     stage.world.run_for(seconds(120));
     let suspicions = stage
         .world
-        .news()
+        .member_events()
         .filter(|news| news.event.kind == EventKind::MemberSuspect && news.at >= since);
     let count = suspicions.count();
     stage.record("suspicions said, by all", count);
     for rule in rules {
-        stage.world.lift(rule);
+        stage.world.remove_rule(rule);
     }
     stage.within("all alive after the repair", seconds(10), World::all_alive)?;
     stage.no_deaths_except(since, &[])

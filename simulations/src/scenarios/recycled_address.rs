@@ -27,7 +27,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         ..of_green("g6").joining(join)
     });
     stage.within("the former owner is buried after", seconds(10), |world| {
-        world.everyone_buries(blue[3])
+        world.everyone_marks_dead(blue[3])
     })?;
     stage.world.run_for(seconds(60));
     let strangers = strangers(&stage.world);

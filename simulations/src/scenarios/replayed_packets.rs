@@ -29,7 +29,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.run_for(seconds(1));
     let back = stage.world.restart(nodes[4], Restart::default());
     stage.within("it is back after", seconds(5), |world| {
-        world.everyone_sees_life(back)
+        world.everyone_sees_process(back)
     })?;
     replay(stage, nodes[0], &[back]);
     stage.world.run_for(seconds(5));

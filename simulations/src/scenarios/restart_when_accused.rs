@@ -27,7 +27,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         one = stage.world.restart(one, Restart::default());
         let since = stage.world.now();
         let what = format!("gone for {away} ms: its new life is known after");
-        stage.within(&what, seconds(5), |world| world.everyone_sees_life(one))?;
+        stage.within(&what, seconds(5), |world| world.everyone_sees_process(one))?;
         stage.world.run_for(seconds(30));
         not_accused(&stage.world, one, since)?;
         stage.no_deaths_except(start, &[one])?;
@@ -40,7 +40,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 fn not_accused(world: &World, one: ProcessId, since: Instant) -> Result<(), String> {
     let generation = world.process(one).generation;
     for kind in [EventKind::MemberSuspect, EventKind::MemberDead] {
-        let mut news = world.news_of(one, kind, since);
+        let mut news = world.member_events_of(one, kind, since);
         if let Some(news) = news.find(|news| news.event.generation >= generation) {
             return Err(format!("{} reported {:?}", news.observer, news.event));
         }

@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.world.run_for(seconds(1));
         stage.world.crash(node);
         let back = stage.world.restart(node, REPLACED);
-        let seen = |world: &World| world.everyone_sees_life(back);
+        let seen = |world: &World| world.everyone_sees_process(back);
         let seen = stage.world.run_until(seconds(1), seen);
         slowest = slowest.max(seen.ok_or("a successor is not known after a second")?);
         stage.world.run_for(seconds(1));
@@ -46,7 +46,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     ] {
         let said = stage
             .world
-            .news()
+            .member_events()
             .filter(|news| news.at >= since && news.event.kind == kind);
         let said = said.count();
         stage.record(&format!("announced as {}", kind.as_str()), said);

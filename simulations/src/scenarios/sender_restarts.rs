@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let restarted = stage.world.restart(nodes[1], Restart::default());
     stage.world.run_for(seconds(3));
     for rule in rules {
-        stage.world.lift(rule);
+        stage.world.remove_rule(rule);
     }
     within(stage, "told to some", (restarted, &half), seconds(15))?;
     let later = send(stage, restarted, (1, 100))?;

@@ -131,7 +131,7 @@ impl Stage {
             .iter()
             .map(|&id| &self.world.process(id).name)
             .collect();
-        let mut dead = self.world.news().filter(|news| {
+        let mut dead = self.world.member_events().filter(|news| {
             news.at >= since
                 && news.event.kind == EventKind::MemberDead
                 && !names.contains(&&news.event.member)
@@ -171,7 +171,7 @@ impl Stage {
 /// The time of the first `kind` event about each member, at or after `since`.
 fn first_events(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeName, Instant> {
     let mut first = BTreeMap::new();
-    let news = world.news().filter(|news| news.event.kind == kind);
+    let news = world.member_events().filter(|news| news.event.kind == kind);
     for news in news.filter(|news| news.at >= since) {
         let at = first.entry(&news.event.member).or_insert(news.at);
         *at = news.at.min(*at);

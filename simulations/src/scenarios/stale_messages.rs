@@ -6,7 +6,7 @@ use super::Scenario;
 use super::stage::{Stage, seconds, tolerance};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Restart, World};
-use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 /// The longest delay in seconds.
 const KEPT: u64 = 15;
@@ -35,11 +35,11 @@ fn after_a_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), String>
     stage.world.crash(restarted);
     let back: ProcessId = stage.world.restart(restarted, Restart::default());
     stage.within("its new life is known after", seconds(5), |world| {
-        world.everyone_sees_life(back)
+        world.everyone_sees_process(back)
     })?;
     stage.world.run_for(seconds(10));
     stage.record("datagrams kept back", stage.world.held());
-    stage.world.lift(rule);
+    stage.world.remove_rule(rule);
     stage.world.run_for(seconds(5));
     stage.within("all alive after they came", seconds(1), World::all_alive)?;
     stage.no_deaths_except(since, &[])
@@ -60,7 +60,7 @@ fn after_a_crash(
     stage.world.run_for(seconds(after));
     let what = format!("kept back until {after} s after a crash");
     stage.record(&what, stage.world.held());
-    stage.world.lift(rule);
+    stage.world.remove_rule(rule);
     stage.world.run_for(seconds(20));
     let dead = (&[victim][..], EventKind::MemberDead, since);
     // Until the crash half of the members had no answer from it: as where much is lost.
@@ -68,19 +68,19 @@ fn after_a_crash(
     stage.each_within("  declared dead after", bound, dead)?;
     let revived = stage
         .world
-        .news_of(victim, EventKind::MemberUp, since)
+        .member_events_of(victim, EventKind::MemberUp, since)
         .count();
-    if revived > 0 || !stage.world.everyone_buries(victim) {
+    if revived > 0 || !stage.world.everyone_marks_dead(victim) {
         return Err(format!("{revived} members have revived the dead"));
     }
     Ok(())
 }
 
 fn hold(world: &mut World, from: ProcessId, to: &[ProcessId]) -> RuleId {
-    world.lay(Rule {
+    world.add_rule(Rule {
         from: Hosts::one(world.address(from)),
         to: to.iter().map(|&id| world.address(id)).collect(),
-        carried: Carried::Datagrams,
+        carried: TransportFilter::Datagrams,
         effect: Effect::Hold,
     })
 }

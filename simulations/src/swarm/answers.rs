@@ -11,7 +11,7 @@ use super::heal::latest_accepted;
 use super::history::FaultHistory;
 use crate::engine::process::{Condition, Lateness, Process, ProcessId};
 use crate::engine::world::World;
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// The time in which a node notices a cut, in addition to twice its pause tolerance.
 const NOTICE_TIME: Duration = Duration::from_secs(10);
@@ -131,8 +131,14 @@ impl Answers {
                 && runs_normally(peer)
                 && lists_alive(peer, process)
                 && !history.is_cut(from, to, now)
-                && !world.network.rules().is_cut(from, to, Carried::Streams)
-                && !world.network.rules().is_cut(to, from, Carried::Streams)
+                && !world
+                    .network
+                    .rules()
+                    .is_cut(from, to, TransportFilter::Streams)
+                && !world
+                    .network
+                    .rules()
+                    .is_cut(to, from, TransportFilter::Streams)
         };
         // A process that started while its clock was far ahead is rightly refused.
         let is_acceptable = process.generation <= latest_accepted(world);
@@ -160,7 +166,7 @@ fn is_cut_off(world: &World, process: &Process) -> bool {
     let mut others = world.up().filter(|it| it.id != process.id);
     others.all(|other| {
         let is_cut = |from, to| {
-            [Carried::Datagrams, Carried::Streams]
+            [TransportFilter::Datagrams, TransportFilter::Streams]
                 .iter()
                 .all(|&it| world.network.rules().is_cut(from, to, it))
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::engine::process::Lateness;
 use crate::engine::world::Restart;
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// A node's index, which is stable across restarts.
 pub type Slot = usize;
@@ -46,15 +46,15 @@ pub enum Fault {
     /// Restarts all nodes on their hosts, one at a time at this interval.
     Deploy(Duration, Restart),
     /// Blocks traffic from the first node to the second.
-    OneWayCut(Slot, Slot, Carried, Duration),
+    OneWayCut(Slot, Slot, TransportFilter, Duration),
     /// Blocks traffic between two nodes in both directions.
-    Cut(Slot, Slot, Carried, Duration),
+    Cut(Slot, Slot, TransportFilter, Duration),
     /// Partitions these nodes from all others.
     Partition(BTreeSet<Slot>, Duration),
     /// The node receives nothing.
-    Deafen(Slot, Carried, Duration),
+    Deafen(Slot, TransportFilter, Duration),
     /// Drops the node's outgoing traffic.
-    Mute(Slot, Carried, Duration),
+    Mute(Slot, TransportFilter, Duration),
     /// Datagrams from the first to the second wait, and come all at once.
     Hold(Slot, Slot, Duration),
     /// This share of the node's packets is lost, both ways.
@@ -182,10 +182,10 @@ pub(super) fn slot_of(name: &str) -> Option<Slot> {
     Slot::from(number).checked_sub(1)
 }
 
-fn word_of(carried: Carried) -> &'static str {
+fn word_of(carried: TransportFilter) -> &'static str {
     match carried {
-        Carried::Datagrams => "datagrams",
-        Carried::Streams => "streams",
-        Carried::Everything => "everything",
+        TransportFilter::Datagrams => "datagrams",
+        TransportFilter::Streams => "streams",
+        TransportFilter::Everything => "everything",
     }
 }

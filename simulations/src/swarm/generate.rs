@@ -11,7 +11,7 @@ use rumord::protocol::RELEASE_UNIX_SECONDS;
 use super::fault::{Fault, Planned, Slot};
 use crate::engine::process::Lateness;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// Maximum faults per run, excluding restarts after crashes.
 const FAULTS_MAX: usize = 16;
@@ -111,11 +111,11 @@ fn draw_gap(rng: &mut Xoshiro256PlusPlus) -> Duration {
     Duration::from_millis(rng.random_range(100..DEPLOY_MS_MAX))
 }
 
-fn draw_carried(rng: &mut Xoshiro256PlusPlus) -> Carried {
+fn draw_carried(rng: &mut Xoshiro256PlusPlus) -> TransportFilter {
     match rng.random_range(0..4) {
-        0 => Carried::Datagrams,
-        1 => Carried::Streams,
-        _ => Carried::Everything,
+        0 => TransportFilter::Datagrams,
+        1 => TransportFilter::Streams,
+        _ => TransportFilter::Everything,
     }
 }
 

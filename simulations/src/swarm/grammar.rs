@@ -18,7 +18,7 @@ use super::script::{Batch, Damage, LinkFault, Profile, Script, Statement, Step, 
 use crate::engine::process::Lateness;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
 use crate::net::link::{Bursts, Latency, Loss};
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 /// Maximum events or instances in one step.
 const COUNT_MAX: usize = 4096;
@@ -181,7 +181,7 @@ phrases! { Lateness:
     [Self::Mean(mean)] ["by about" mean]
 }
 
-phrases! { Carried:
+phrases! { TransportFilter:
     [Self::Datagrams]  ["UDP"]
     [Self::Streams]    ["TCP"]
     [Self::Everything] ["everything"]

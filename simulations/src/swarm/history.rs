@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use rumord::time::Instant;
 
-use crate::net::rules::{Carried, Rule};
+use crate::net::rules::{Rule, TransportFilter};
 
 /// A member is out of reach without its direct path and this share of the indirect ones, because
 /// probes try only some relays.
@@ -26,7 +26,7 @@ impl FaultHistory {
 
     /// Records a rule. One for TCP alone does not affect probes.
     pub fn record_rule(&mut self, during: Range<Instant>, rule: &Rule) {
-        if rule.carried != Carried::Streams {
+        if rule.carried != TransportFilter::Streams {
             self.rules.push((during, rule.clone()));
         }
     }
@@ -90,7 +90,7 @@ mod tests {
         Instant::from_nanos(seconds * 1_000_000_000)
     }
 
-    fn cut(from: Range<usize>, to: Range<usize>, carried: Carried) -> FaultHistory {
+    fn cut(from: Range<usize>, to: Range<usize>, carried: TransportFilter) -> FaultHistory {
         let [from, to] = [from, to].map(|slots| Hosts::from_iter(slots.map(host)));
         let (mut history, effect) = (FaultHistory::default(), Effect::Lose(1.0));
         history.record_rule(
@@ -107,16 +107,24 @@ mod tests {
 
     #[test]
     fn a_partition_separates_only_its_sides_and_only_while_it_lasts() {
-        let (history, relays) = (cut(0..2, 2..4, Carried::Everything), [Some(host(3))]);
+        let (history, relays) = (
+            cut(0..2, 2..4, TransportFilter::Everything),
+            [Some(host(3))],
+        );
         assert!(history.separates(host(2), host(0), &relays, at(5)));
         assert!(!history.separates(host(1), host(0), &relays, at(5)));
         assert!(!history.separates(host(2), host(0), &relays, at(9)));
-        assert!(!cut(0..2, 2..4, Carried::Streams).separates(host(2), host(0), &relays, at(5)));
+        assert!(!cut(0..2, 2..4, TransportFilter::Streams).separates(
+            host(2),
+            host(0),
+            &relays,
+            at(5)
+        ));
     }
 
     #[test]
     fn one_broken_link_separates_only_without_a_relay() {
-        let history = cut(0..1, 1..2, Carried::Everything);
+        let history = cut(0..1, 1..2, TransportFilter::Everything);
         assert!(!history.separates(host(0), host(1), &[Some(host(2))], at(5)));
         assert!(history.separates(host(0), host(1), &[None], at(5)));
         assert!(history.separates(host(0), host(1), &[], at(5)));

@@ -6,7 +6,7 @@ use super::fault::{Fault, Slot, name};
 use super::run::{Action, Run, first_address};
 use crate::engine::process::{Condition, ProcessId};
 use crate::engine::world::{Restart, Start, World};
-use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 /// The time from a leave to the end of the process.
 const LEAVE_TIME: Duration = Duration::from_millis(1500);
@@ -153,19 +153,19 @@ impl Run<'_> {
                 self.lift_later(rules, *length);
             }
             Fault::Deafen(slot, carried, length) => {
-                let rule = self.world.deafen(self.running(*slot)?, *carried);
+                let rule = self.world.block_inbound(self.running(*slot)?, *carried);
                 self.lift_later(vec![rule], *length);
             }
             Fault::Mute(slot, carried, length) => {
-                let rule = self.world.mute(self.running(*slot)?, *carried);
+                let rule = self.world.block_outbound(self.running(*slot)?, *carried);
                 self.lift_later(vec![rule], *length);
             }
             Fault::Hold(from, to, length) => {
                 let [from_host, to_host] = [*from, *to].map(|slot| self.host(slot));
-                let rule = self.world.lay(Rule {
+                let rule = self.world.add_rule(Rule {
                     from: from_host?,
                     to: to_host?,
-                    carried: Carried::Datagrams,
+                    carried: TransportFilter::Datagrams,
                     effect: Effect::Hold,
                 });
                 self.lift_later(vec![rule], *length);
@@ -204,7 +204,7 @@ impl Run<'_> {
         Some(Hosts::one(self.world.address(self.running(slot)?)))
     }
 
-    fn cut(&mut self, from: Slot, to: Slot, carried: Carried) -> Option<RuleId> {
+    fn cut(&mut self, from: Slot, to: Slot, carried: TransportFilter) -> Option<RuleId> {
         let (from, to) = (self.running(from)?, self.running(to)?);
         Some(self.world.cut(from, to, carried))
     }

@@ -162,7 +162,7 @@ impl Convergence {
     #[must_use]
     pub fn last_death(&self, world: &World, agreed: Instant) -> Option<(Instant, String)> {
         let core: Vec<_> = self.core.iter().map(|&id| world.process(id)).collect();
-        let deaths = world.news().filter(|news| {
+        let deaths = world.member_events().filter(|news| {
             news.at > agreed
                 && news.event.kind == EventKind::MemberDead
                 && core.iter().any(|member| member.name == news.event.member)

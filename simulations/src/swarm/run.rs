@@ -24,7 +24,9 @@ use super::{idempotency, key_changes};
 use crate::engine::digest::Digest;
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::trace::Tracing;
-use crate::engine::world::{Checking, Keeping, OnViolation, Options, Restart, Tampering, World};
+use crate::engine::world::{
+    Checking, InjectedBug, OnViolation, Options, Recording, Restart, World,
+};
 use crate::net::rules::RuleId;
 
 /// The mean time between forged signs of an exit.
@@ -49,18 +51,18 @@ pub struct Outcome {
 
 /// Options for running a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Manner {
+pub struct RunOptions {
     /// Whether to write a trace.
     pub tracing: Tracing,
     /// The injected bug, if any.
-    pub tampering: Tampering,
+    pub tampering: InjectedBug,
 }
 
-impl Manner {
+impl RunOptions {
     /// The core as it is, without a trace.
-    pub const PLAIN: Manner = Manner {
+    pub const PLAIN: RunOptions = RunOptions {
         tracing: Tracing::Off,
-        tampering: Tampering::None,
+        tampering: InjectedBug::None,
     };
 }
 
@@ -104,7 +106,7 @@ pub(super) struct Run<'a> {
 
 /// Carries out `script`.
 #[must_use]
-pub fn run(script: &Script, manner: Manner) -> Outcome {
+pub fn run(script: &Script, manner: RunOptions) -> Outcome {
     let mut run = Run::new(script, manner);
     let mut agreed = None;
     let end = run.run_faults().and_then(|()| run.heal_and_agree());
@@ -130,7 +132,7 @@ pub fn run(script: &Script, manner: Manner) -> Outcome {
 /// The run broke an invariant.
 pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
     let script = plan.script();
-    let mut run = Run::new(&script, Manner::PLAIN);
+    let mut run = Run::new(&script, RunOptions::PLAIN);
     run.world.digest = Some(Digest::default());
     run.run_faults()?;
     run.heal_and_agree()?;
@@ -138,13 +140,13 @@ pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
 }
 
 impl<'a> Run<'a> {
-    fn new(script: &'a Script, manner: Manner) -> Self {
+    fn new(script: &'a Script, manner: RunOptions) -> Self {
         let mut world = World::new(Options {
             seed: script.seed,
             config: script.config.clone(),
             link: script.link,
             tracing: manner.tracing,
-            keeping: Keeping::Events,
+            keeping: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Keep,
             tampering: manner.tampering,
@@ -214,7 +216,9 @@ impl<'a> Run<'a> {
     fn act(&mut self, action: Action) -> Result<(), Failure> {
         match action {
             Action::Step(index) => self.take_step(index)?,
-            Action::Lift(rules) => rules.into_iter().for_each(|rule| self.world.lift(rule)),
+            Action::Lift(rules) => rules
+                .into_iter()
+                .for_each(|rule| self.world.remove_rule(rule)),
             Action::EndDetour(id) => _ = self.world.network.topology.detours.remove(&id),
             Action::Stop(id) => self.world.exit(id),
             Action::DeafSlots(slot, left) => self.deafen_again(slot, left),

@@ -16,7 +16,7 @@ use crate::net::link::{Latency, Link, Loss};
 /// A cluster and everything that happens to it. Its text form has one statement per line.
 ///
 /// ```
-/// use rumord_sim::swarm::{Manner, Script};
+/// use rumord_sim::swarm::{RunOptions, Script};
 ///
 /// let script: Script = "
 ///     at 0s start n1
@@ -24,7 +24,7 @@ use crate::net::link::{Latency, Link, Loss};
 ///     at 5s pause n2 for 2s
 ///     heal at 10s"
 ///     .parse()?;
-/// assert_eq!(script.run(Manner::PLAIN).failure, None);
+/// assert_eq!(script.run(RunOptions::PLAIN).failure, None);
 /// # Ok::<(), String>(())
 /// ```
 #[derive(Clone, PartialEq, Debug)]

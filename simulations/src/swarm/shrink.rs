@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::attempt;
 use super::plan::Plan;
-use super::run::{Manner, Outcome};
+use super::run::{Outcome, RunOptions};
 use super::script::Script;
 
 /// Runs spent on one plan at most, and on one script.
@@ -13,7 +13,7 @@ const SCRIPT_ATTEMPTS: usize = 600;
 
 /// The numbers of the faults without which `plan` does not fail by `invariant`.
 #[must_use]
-pub fn shrink(plan: &Plan, manner: Manner, invariant: &str) -> BTreeSet<usize> {
+pub fn shrink(plan: &Plan, manner: RunOptions, invariant: &str) -> BTreeSet<usize> {
     minimise(plan.faults.len(), PLAN_ATTEMPTS, |kept| {
         breaks(&attempt(&plan.keeping(kept), manner), invariant)
     })
@@ -21,7 +21,7 @@ pub fn shrink(plan: &Plan, manner: Manner, invariant: &str) -> BTreeSet<usize> {
 
 impl Script {
     /// A copy without the statements that are not needed to break `invariant`.
-    pub(crate) fn shrunk(&self, manner: Manner, invariant: &str) -> Script {
+    pub(crate) fn shrunk(&self, manner: RunOptions, invariant: &str) -> Script {
         let all = self.statements();
         let keeping = |kept: &BTreeSet<usize>| {
             let lines = kept.iter().map(|&index| format!("{}\n", all[index]));

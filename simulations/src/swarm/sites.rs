@@ -9,7 +9,7 @@ use rand::{Rng, RngExt};
 use super::fault::{Slot, slot_of};
 use super::run::{Action, Run};
 use super::script::{Damage, LinkFault, Script, Step, Trial};
-use crate::net::rules::{Carried, Effect, Hosts, Rule};
+use crate::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use crate::rng::{Consumer, fork};
 
 /// The share of runs with sites.
@@ -88,10 +88,10 @@ impl Run<'_> {
         match fault.damage {
             Damage::Lose(share) => {
                 let rules = [(&near, &far), (&far, &near)].map(|(from, to)| {
-                    self.world.lay(Rule {
+                    self.world.add_rule(Rule {
                         from: from.clone(),
                         to: to.clone(),
-                        carried: Carried::Everything,
+                        carried: TransportFilter::Everything,
                         effect: Effect::Lose(share),
                     })
                 });

@@ -17,7 +17,7 @@ const RETENTION_MIN: Duration = Duration::from_secs(60);
 /// Bursts and long absences take long to simulate, so they occur only up to this cluster size.
 const SMALL_CLUSTER: usize = 8;
 
-struct Workload {
+struct ChangeWorkload {
     rng: Xoshiro256PlusPlus,
     nodes: usize,
     is_lossy: bool,
@@ -29,7 +29,7 @@ struct Workload {
 pub(super) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<Statement> {
     // A fourth stream of the event workload.
     let rng = fork(seed.rotate_left(48) ^ 2, Consumer::Sendings);
-    let mut workload = Workload {
+    let mut workload = ChangeWorkload {
         rng,
         nodes,
         is_lossy: link.loss.share() > 0.0,
@@ -43,18 +43,18 @@ pub(super) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<S
             0.0
         }
     };
-    workload.sometimes(0.7, Workload::slow_disks);
-    workload.sometimes(0.4, Workload::stalled_disk);
-    workload.sometimes(0.3, Workload::departure_after_events);
-    workload.sometimes(0.5, Workload::retried_keys);
-    workload.sometimes(0.2, Workload::short_retention);
-    workload.sometimes(if_small(0.5), Workload::burst);
-    workload.sometimes(if_small(0.3), Workload::long_absence);
-    workload.sometimes(0.25, Workload::simultaneous_leaves);
+    workload.sometimes(0.7, ChangeWorkload::slow_disks);
+    workload.sometimes(0.4, ChangeWorkload::stalled_disk);
+    workload.sometimes(0.3, ChangeWorkload::departure_after_events);
+    workload.sometimes(0.5, ChangeWorkload::retried_keys);
+    workload.sometimes(0.2, ChangeWorkload::short_retention);
+    workload.sometimes(if_small(0.5), ChangeWorkload::burst);
+    workload.sometimes(if_small(0.3), ChangeWorkload::long_absence);
+    workload.sometimes(0.25, ChangeWorkload::simultaneous_leaves);
     workload.statements
 }
 
-impl Workload {
+impl ChangeWorkload {
     fn sometimes(&mut self, share: f64, part: fn(&mut Self)) {
         if self.rng.random_bool(share) {
             part(self);

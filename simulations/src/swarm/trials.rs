@@ -93,7 +93,9 @@ impl Run<'_> {
             return Ok(());
         }
         for &id in demand.core.iter().filter(|&&it| has_neighbour(it)) {
-            let mut deaths = self.world.news_of(id, EventKind::MemberDead, began);
+            let mut deaths = self
+                .world
+                .member_events_of(id, EventKind::MemberDead, began);
             if let Some(death) = deaths.find(|it| site_of(it.observer) == site_of(id)) {
                 let detail = format!("{} at {:?}: {:?}", death.observer, death.at, death.event);
                 return Err(self.failed("a-site-keeps-its-members", detail));
@@ -122,7 +124,7 @@ impl Run<'_> {
         self.coverage.count("trial", "forget");
         match self
             .world
-            .news_of(member, EventKind::MemberForgotten, began)
+            .member_events_of(member, EventKind::MemberForgotten, began)
             .next()
         {
             Some(_) => Err(self.failed(

@@ -2,7 +2,7 @@
 
 use rumord::protocol::{Command, Config, Coordinates, Direction, Transport};
 use rumord::wire::MessageKind;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Hosts, Latency, Link, Options, ProcessId, World};
 
 use crate::support::{quiet_cluster, seconds, sent, settled};
@@ -17,7 +17,7 @@ const REGIONS: [[f64; 3]; 3] = [
 fn three_regions(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {
         config: Config::wan(),
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });

@@ -8,7 +8,7 @@ use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply, Versio
 use rumord::protocol::{Command, Notification, QueryAnswer, QueryToken};
 use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update};
 use rumord_sim::net::network::Dropped;
-use rumord_sim::{Carried, Link, ProcessId, Restart, World};
+use rumord_sim::{Link, ProcessId, Restart, TransportFilter, World};
 
 use crate::support::{quiet_cluster, seconds};
 
@@ -186,8 +186,8 @@ fn a_query_ends_as_soon_as_all_have_responded() {
 #[test]
 fn tcp_replaces_blocked_udp_and_a_small_mtu() {
     let (mut world, nodes) = quiet_cluster(1, 5);
-    world.cut(nodes[0], nodes[1], Carried::Datagrams);
-    world.cut(nodes[2], nodes[0], Carried::Datagrams);
+    world.cut(nodes[0], nodes[1], TransportFilter::Datagrams);
+    world.cut(nodes[2], nodes[0], TransportFilter::Datagrams);
     world.set_usual_link(Link {
         datagram_bytes_max: 600,
         ..Link::LAN

@@ -9,7 +9,7 @@ use rumord::member::Status;
 use rumord::protocol::{Config, Direction, EventKind, Transport};
 use rumord::time::Instant;
 use rumord_sim::commands::{CommandLine, run};
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Options, ProcessId, World};
 use tempfile::TempDir;
 
@@ -39,7 +39,7 @@ pub fn settled_with_watches(seed: u64, count: usize) -> (World, Vec<ProcessId>) 
 /// Members that know each other from the start.
 pub fn quiet_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: checking(count),
         ..Options::seeded(seed)
     });
@@ -79,12 +79,12 @@ pub fn evict(world: &mut World, members: &[ProcessId]) {
     let rules: Vec<_> = members.iter().map(|&id| world.lose(id, 0.8)).collect();
     let evicted = world.run_until(seconds(60.0), |world| {
         let knows = |id| world.process(id).node.state().quarantine_ends.is_some();
-        let gone = |&id: &ProcessId| knows(id) && world.everyone_buries(id);
+        let gone = |&id: &ProcessId| knows(id) && world.everyone_marks_dead(id);
         members.iter().all(gone)
     });
     assert!(evicted.is_some(), "{members:?} stay");
     for rule in rules.into_iter().flatten() {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     world.run_for(seconds(3.0));
 }
@@ -92,7 +92,7 @@ pub fn evict(world: &mut World, members: &[ProcessId]) {
 /// The members reported dead after `since`, with their observers.
 pub fn deaths(world: &World, since: Instant) -> Vec<String> {
     let dead = world
-        .news()
+        .member_events()
         .filter(|news| news.at >= since && news.event.kind == EventKind::MemberDead);
     dead.map(|news| {
         let (member, evidence) = (&news.event.member, &news.event.evidence);
@@ -104,7 +104,7 @@ pub fn deaths(world: &World, since: Instant) -> Vec<String> {
 /// The deaths after `since`, except those of `except`.
 pub fn other_deaths(world: &World, since: Instant, except: &[ProcessId]) -> Vec<String> {
     let names: Vec<_> = except.iter().map(|&id| &world.process(id).name).collect();
-    let dead = world.news().filter(|news| {
+    let dead = world.member_events().filter(|news| {
         news.at >= since
             && news.event.kind == EventKind::MemberDead
             && !names.contains(&&news.event.member)
@@ -123,7 +123,7 @@ pub fn counts(
     let name = &world.process(subject).name;
     let count = |observer: ProcessId| {
         world
-            .news_of(subject, kind, since)
+            .member_events_of(subject, kind, since)
             .filter(|news| news.observer == observer)
             .count()
     };

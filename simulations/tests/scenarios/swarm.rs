@@ -6,9 +6,9 @@ mod scripts;
 use std::ops::ControlFlow;
 
 use rumord_sim::engine::trace::Tracing;
-use rumord_sim::engine::world::Tampering;
+use rumord_sim::engine::world::InjectedBug;
 use rumord_sim::parallel::in_order;
-use rumord_sim::swarm::{Failure, Manner, Plan, attempt, shrink};
+use rumord_sim::swarm::{Failure, Plan, RunOptions, attempt, shrink};
 
 use crate::support::printed;
 
@@ -37,8 +37,8 @@ fn a_replay_is_deterministic() {
 }
 
 /// The failures of the first `seeds` seeds with this injected bug.
-fn failures(tampering: Tampering, seeds: u64) -> Vec<(u64, Failure)> {
-    let manner = Manner {
+fn failures(tampering: InjectedBug, seeds: u64) -> Vec<(u64, Failure)> {
+    let manner = RunOptions {
         tracing: Tracing::Off,
         tampering,
     };
@@ -55,9 +55,12 @@ fn failures(tampering: Tampering, seeds: u64) -> Vec<(u64, Failure)> {
 #[test]
 fn injected_bugs_violate_the_expected_invariants() {
     let mistakes = [
-        (Tampering::HeartbeatsReviveTheDead, "only-the-owner-refutes"),
-        (Tampering::RefutationsRaiseNothing, "the-core-agrees"),
-        (Tampering::SuspicionIsAVerdict, "nobody-alive-is-buried"),
+        (
+            InjectedBug::HeartbeatsReviveTheDead,
+            "only-the-owner-refutes",
+        ),
+        (InjectedBug::RefutationsRaiseNothing, "the-core-agrees"),
+        (InjectedBug::SuspicionIsAVerdict, "nobody-alive-is-buried"),
     ];
     for (tampering, invariant) in mistakes {
         let failures = failures(tampering, 16);
@@ -70,9 +73,9 @@ fn injected_bugs_violate_the_expected_invariants() {
 
 #[test]
 fn a_failing_schedule_is_shrunk() {
-    let manner = Manner {
+    let manner = RunOptions {
         tracing: Tracing::Off,
-        tampering: Tampering::HeartbeatsReviveTheDead,
+        tampering: InjectedBug::HeartbeatsReviveTheDead,
     };
     let mut sizes = Vec::new();
     for (seed, failure) in failures(manner.tampering, 6).iter().take(3) {

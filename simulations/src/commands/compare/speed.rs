@@ -2,13 +2,18 @@
 
 use std::io::Write;
 
-use crate::commands::Trouble;
+use crate::commands::CommandError;
 use crate::commands::progress::Progress;
 use crate::experiments::compare::speed::{Speeds, speeds};
 use crate::report::fit::Sample;
 
 /// Measures and prints the simulation speed of idle clusters.
-pub fn print(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn print(
+    sizes: &[usize],
+    turns: u64,
+    seed: u64,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
     writeln!(
         out,
         "thousands of idle member-seconds simulated per second, one thread, {turns} runs each; \

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use super::labels::{Missing, label, missing};
 use super::outcome::{Outcome, is_observable, median_of_unbounded, values_of};
-use crate::commands::Trouble;
+use crate::commands::CommandError;
 use crate::experiments::compare::measure::{Measure, Protocol, Unit};
 use crate::experiments::compare::swim;
 use crate::report::fit::Sample;
@@ -18,7 +18,7 @@ pub fn print(
     measures: &[Measure],
     outcomes: &[Outcome],
     out: &mut dyn Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     let percent = short(loss * 100.0);
     writeln!(
         out,
@@ -58,7 +58,7 @@ fn print_row(
     cells: &[String],
     formula: &str,
     out: &mut dyn Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CommandError> {
     write!(out, "{label:<42}")?;
     for cell in cells {
         write!(out, " {cell:>21}")?;

@@ -11,13 +11,13 @@ const RUNS_MAX: usize = 20;
 
 /// The user's overrides of the default workload.
 #[derive(Clone, Copy, Default)]
-pub struct Workload {
+pub struct ChangeWorkload {
     pub changes: Option<usize>,
     pub together: Option<usize>,
     pub runs: Option<u64>,
 }
 
-impl Workload {
+impl ChangeWorkload {
     /// The number of runs of one size.
     pub fn runs(self, nodes: usize) -> u64 {
         let default = (MEMBERS_PER_SIZE / nodes).clamp(1, RUNS_MAX);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cell::Cell;
 use crate::environment::Environment;
-use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::report::fit::Sample;
 

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::Run;
-use crate::experiments::detect::{Course, Crash, Finding, Mistakes, StallingTotals, Watchfulness};
+use crate::experiments::detect::{
+    Crash, DetectionTrial, Finding, Mistakes, StallingTotals, Workload,
+};
 use crate::report::fit::Sample;
 use crate::report::svg::short;
 
@@ -14,7 +16,7 @@ const SECONDS_PER_HOUR: f64 = 3600.0;
 /// Runs with the same parameters.
 pub struct Cell<'a> {
     /// The parameters, with the seed of the first run.
-    pub trial: Watchfulness,
+    pub trial: DetectionTrial,
     /// The runs.
     pub runs: &'a [Run],
 }
@@ -61,7 +63,7 @@ impl Quality {
 impl<'a> Cell<'a> {
     /// Groups consecutive runs that differ only in seed.
     pub fn all(runs: &'a [Run]) -> Vec<Self> {
-        let seedless = |(trial, _): &Run| Watchfulness { seed: 0, ..*trial };
+        let seedless = |(trial, _): &Run| DetectionTrial { seed: 0, ..*trial };
         let cells = runs.chunk_by(|one, other| seedless(one) == seedless(other));
         cells
             .map(|runs| Cell {
@@ -197,10 +199,10 @@ pub fn run_record((trial, observation): &Run) -> Value {
     record
 }
 
-fn parameters(trial: &Watchfulness) -> Value {
+fn parameters(trial: &DetectionTrial) -> Value {
     let (healthy, together) = match trial.course {
-        Course::Healthy(length) => (Some(length.as_secs_f64()), None),
-        Course::Crashes { together, .. } => (None, Some(together)),
+        Workload::Healthy(length) => (Some(length.as_secs_f64()), None),
+        Workload::Crashes { together, .. } => (None, Some(together)),
     };
     json!({
         "detector": trial.protocol.word(),

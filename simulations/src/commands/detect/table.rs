@@ -5,8 +5,8 @@ use std::io::Write;
 use rumord::wire::SEALING_BYTES;
 
 use super::cell::{Cell, Quality};
-use crate::commands::Trouble;
-use crate::experiments::detect::{Course, Failure, Method, Victim, Wrong};
+use crate::commands::CommandError;
+use crate::experiments::detect::{Failure, FalsePositive, Method, Victim, Workload};
 use crate::report::fit::Sample;
 use crate::report::number::{fixed, percent, significant};
 use crate::report::svg::short;
@@ -15,14 +15,14 @@ use crate::report::svg::short;
 const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
-pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
+pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), CommandError> {
     let nodes = cell.trial.nodes;
     let detector = cell.detector();
     let loss = cell.loss();
     write!(out, "{detector}, {nodes} members, {loss}: ")?;
     match cell.trial.course {
-        Course::Healthy(_) => writeln!(out, "no failures")?,
-        Course::Crashes { together, .. } => match (method.failure, together) {
+        Workload::Healthy(_) => writeln!(out, "no failures")?,
+        Workload::Crashes { together, .. } => match (method.failure, together) {
             (Failure::Host, 1) => writeln!(out, "one host fails silently")?,
             (Failure::Host, many) => writeln!(out, "{many} hosts fail silently within 1 s")?,
             (Failure::Process, 1) => writeln!(out, "one process is killed")?,
@@ -51,7 +51,7 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Tro
     Ok(writeln!(out)?)
 }
 
-fn print_method(method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_method(method: Method, out: &mut dyn Write) -> Result<(), CommandError> {
     if let Some(stalls) = method.stalls {
         let victims = match method.victim {
             Victim::Any => "",
@@ -66,7 +66,7 @@ fn print_method(method: Method, out: &mut dyn Write) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
     writeln!(
         out,
         "seconds until       failures     mean   median      p99    p99.9      max"
@@ -82,7 +82,7 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     print_times("dead on all members", &cell.times(|crash| crash.known), out)
 }
 
-fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), CommandError> {
     let [p99, p999] = [0.99, 0.999].map(|share| times.format_tail(share, 3));
     let [p50, max] = [0.5, 1.0].map(|share| times.format_quantile(share, 3));
     let mean = fixed(times.mean_or_nan(), 3);
@@ -94,7 +94,7 @@ fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), T
     Ok(())
 }
 
-fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
     let seconds = cell.member_seconds();
     writeln!(
         out,
@@ -109,7 +109,7 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     print_quality("false deaths", &deaths, out)
 }
 
-fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), CommandError> {
     let verdicts = quality.accusations;
     let mistakes = quality.mistakes();
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
@@ -128,7 +128,7 @@ fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<
     Ok(())
 }
 
-fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
     let examples = cell.runs.iter().flat_map(|(trial, observation)| {
         let seed = trial.seed;
         observation
@@ -142,7 +142,7 @@ fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble
 
     for (seed, mistake) in examples.iter().take(EXAMPLES_MAX) {
         let status = if mistake.dead { "dead" } else { "suspect" };
-        let Wrong {
+        let FalsePositive {
             observer,
             subject,
             why,

@@ -7,7 +7,7 @@ use super::thresholds::{Experiment, Point};
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, groups};
 use crate::experiments::converge::{Change, Dissemination, Trial};
-use crate::experiments::detect::{Finding, Watchfulness};
+use crate::experiments::detect::{DetectionTrial, Finding};
 use crate::experiments::idle::Load;
 use crate::report::fit::Sample;
 
@@ -16,7 +16,7 @@ use crate::report::fit::Sample;
 pub enum Job {
     Converge(Trial),
     Health(Trial),
-    Detect(Watchfulness),
+    Detect(DetectionTrial),
     Idle { nodes: usize, loss: f64 },
     Threshold(Experiment, f64),
 }

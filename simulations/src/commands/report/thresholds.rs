@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::environment::{Environment, PHI_MAX};
-use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::implementation::Profile;
 use crate::experiments::compare::measure::Protocol;
-use crate::experiments::detect::{Course, Method, Victim, Watchfulness, detect_in};
+use crate::experiments::detect::{DetectionTrial, Method, Victim, Workload, detect_in};
 use crate::experiments::stalls::Stalls;
 use crate::report::fit::Sample;
 use crate::report::html::Page;
@@ -54,7 +54,7 @@ impl Experiment {
         let environment = environment.with_phi_suspect(phi_suspect);
         let warm_up = self.stalls.warm_up();
         let run = |course, victim, number| {
-            let trial = Watchfulness {
+            let trial = DetectionTrial {
                 protocol: Protocol::Rumord,
                 profile: Profile::of(&environment),
                 nodes: self.nodes,
@@ -77,7 +77,7 @@ impl Experiment {
             if victim.candidates(self.nodes, Some(self.stalls)) == 0 {
                 return None;
             }
-            let course = Course::Crashes {
+            let course = Workload::Crashes {
                 times: 1,
                 together: 1,
             };
@@ -86,7 +86,11 @@ impl Experiment {
             (!times.is_empty()).then(|| times.mean())
         };
 
-        let healthy = run(Course::Healthy(HEALTHY_WARM_UPS * warm_up), Victim::Any, 0);
+        let healthy = run(
+            Workload::Healthy(HEALTHY_WARM_UPS * warm_up),
+            Victim::Any,
+            0,
+        );
         let member_hours = healthy.member_seconds / 3600.0;
         Point {
             phi_suspect,

@@ -8,7 +8,7 @@ use crate::engine::process::{Condition, ProcessId};
 use crate::engine::queue::Class;
 use crate::net::bottleneck::Bottleneck;
 use crate::net::link::Link;
-use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 impl World {
     /// Suspends a process for `length`. It then handles queued packets, followed by its timers.
@@ -84,18 +84,18 @@ impl World {
     }
 
     /// Adds a network rule.
-    pub fn lay(&mut self, rule: Rule) -> RuleId {
+    pub fn add_rule(&mut self, rule: Rule) -> RuleId {
         self.trace
             .note(self.now, None, "lay", format_args!("{rule:?}"));
-        self.network.lay(rule)
+        self.network.add_rule(rule)
     }
 
     /// Removes a rule and releases the packets it held.
-    pub fn lift(&mut self, rule: RuleId) {
+    pub fn remove_rule(&mut self, rule: RuleId) {
         self.trace
             .note(self.now, None, "lift", format_args!("{rule:?}"));
         self.rejecting.retain(|it| it.1 != rule);
-        for packet in self.network.lift(rule) {
+        for packet in self.network.remove_rule(rule) {
             let to = packet.to;
             let sending = self.network.resend(self.now, packet);
             self.dispatch(sending, to);
@@ -103,8 +103,8 @@ impl World {
     }
 
     /// Blocks traffic in one direction between two processes.
-    pub fn cut(&mut self, from: ProcessId, to: ProcessId, carried: Carried) -> RuleId {
-        self.lay(Rule {
+    pub fn cut(&mut self, from: ProcessId, to: ProcessId, carried: TransportFilter) -> RuleId {
+        self.add_rule(Rule {
             from: Hosts::one(self.address(from)),
             to: Hosts::one(self.address(to)),
             carried,
@@ -113,8 +113,8 @@ impl World {
     }
 
     /// Blocks a process's incoming traffic.
-    pub fn deafen(&mut self, id: ProcessId, carried: Carried) -> RuleId {
-        self.lay(Rule {
+    pub fn block_inbound(&mut self, id: ProcessId, carried: TransportFilter) -> RuleId {
+        self.add_rule(Rule {
             from: Hosts::All,
             to: Hosts::one(self.address(id)),
             carried,
@@ -123,8 +123,8 @@ impl World {
     }
 
     /// Blocks a process's outgoing traffic.
-    pub fn mute(&mut self, id: ProcessId, carried: Carried) -> RuleId {
-        self.lay(Rule {
+    pub fn block_outbound(&mut self, id: ProcessId, carried: TransportFilter) -> RuleId {
+        self.add_rule(Rule {
             from: Hosts::one(self.address(id)),
             to: Hosts::All,
             carried,
@@ -137,10 +137,10 @@ impl World {
     pub fn lose(&mut self, id: ProcessId, share: f64) -> [RuleId; 2] {
         let host = Hosts::one(self.address(id));
         [(host.clone(), Hosts::All), (Hosts::All, host)].map(|(from, to)| {
-            self.lay(Rule {
+            self.add_rule(Rule {
                 from,
                 to,
-                carried: Carried::Everything,
+                carried: TransportFilter::Everything,
                 effect: Effect::Lose(share),
             })
         })
@@ -152,10 +152,10 @@ impl World {
             side.iter().map(|&id| self.address(id)).collect();
         let [inside, outside] = [Hosts::Only(inside.clone()), Hosts::AllBut(inside)];
         [(&inside, &outside), (&outside, &inside)].map(|(from, to)| {
-            self.lay(Rule {
+            self.add_rule(Rule {
                 from: from.clone(),
                 to: to.clone(),
-                carried: Carried::Everything,
+                carried: TransportFilter::Everything,
                 effect: Effect::Lose(1.0),
             })
         })

@@ -14,7 +14,7 @@ use crate::net::network::Tally;
 
 /// A member event emitted by a node.
 #[derive(Clone, Copy, Debug)]
-pub struct MemberNews<'a> {
+pub struct ObservedEvent<'a> {
     /// The world time of the event.
     pub at: Instant,
     /// The emitting process.
@@ -102,13 +102,13 @@ impl World {
 
     /// Whether all other processes that are up show the member of `subject` as dead.
     #[must_use]
-    pub fn everyone_buries(&self, subject: ProcessId) -> bool {
+    pub fn everyone_marks_dead(&self, subject: ProcessId) -> bool {
         self.everyone_sees(subject, Status::Dead)
     }
 
     /// Whether all other processes that are up show this very process as alive.
     #[must_use]
-    pub fn everyone_sees_life(&self, subject: ProcessId) -> bool {
+    pub fn everyone_sees_process(&self, subject: ProcessId) -> bool {
         let subject = &self.processes[subject.0];
         self.up()
             .filter(|observer| observer.cluster == subject.cluster)
@@ -116,14 +116,14 @@ impl World {
     }
 
     /// All member events of all processes.
-    pub fn news(&self) -> impl Iterator<Item = MemberNews<'_>> {
+    pub fn member_events(&self) -> impl Iterator<Item = ObservedEvent<'_>> {
         self.processes.iter().flat_map(|process| {
             let observer = process.id;
             process.events.iter().filter_map(move |(at, event)| {
                 let Event::Member(event) = event else {
                     return None;
                 };
-                Some(MemberNews {
+                Some(ObservedEvent {
                     at: *at,
                     observer,
                     event,
@@ -133,7 +133,7 @@ impl World {
     }
 
     /// Drains all recorded member events in time order.
-    pub fn take_news(&mut self) -> Vec<(Instant, ProcessId, MemberEvent)> {
+    pub fn take_member_events(&mut self) -> Vec<(Instant, ProcessId, MemberEvent)> {
         let mut news = Vec::new();
         for process in &mut self.processes {
             let id = process.id;
@@ -148,14 +148,14 @@ impl World {
     }
 
     /// The events of `kind` about `subject` at or after `since`.
-    pub fn news_of(
+    pub fn member_events_of(
         &self,
         subject: ProcessId,
         kind: EventKind,
         since: Instant,
-    ) -> impl Iterator<Item = MemberNews<'_>> {
+    ) -> impl Iterator<Item = ObservedEvent<'_>> {
         let name = &self.processes[subject.0].name;
-        self.news().filter(move |news| {
+        self.member_events().filter(move |news| {
             news.at >= since && news.event.kind == kind && news.event.member == *name
         })
     }

@@ -9,7 +9,7 @@ use super::{Scheduled, World};
 use crate::engine::process::{Arrival, Condition, ProcessId};
 use crate::engine::queue::Class;
 use crate::engine::streams::{Connection, ConnectionId, Frames, Step};
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 
 impl World {
     /// A core opens a stream.
@@ -89,8 +89,8 @@ impl World {
             listener.is_some_and(|id| self.processes[id.0].condition == Condition::Outage)
                 || self.failed_hosts.contains(&address)
         };
-        rules.is_cut(from, to, Carried::Streams)
-            || rules.is_cut(to, from, Carried::Streams)
+        rules.is_cut(from, to, TransportFilter::Streams)
+            || rules.is_cut(to, from, TransportFilter::Streams)
             || silent(from)
             || silent(to)
     }

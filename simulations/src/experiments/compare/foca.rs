@@ -19,8 +19,8 @@ use rumord::time::Instant;
 
 pub use identity::Identity;
 
-use super::contender::{Change, Contender, Member, Sent, Setting};
 use super::host::{Condition, Cuts, Gate, address_of, member_at};
+use super::implementation::{Change, Implementation, Member, Sent, Setting};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Dropped, Network, Packet};
 use crate::rng::{Consumer, fork};
@@ -203,7 +203,7 @@ impl FocaWorld {
     }
 }
 
-impl Contender for FocaWorld {
+impl Implementation for FocaWorld {
     fn empty(setting: &Setting) -> Self {
         let nodes = u32::try_from(setting.nodes).unwrap_or(u32::MAX);
         FocaWorld {
@@ -270,7 +270,7 @@ impl Contender for FocaWorld {
     }
 
     fn reconnect(&mut self) {
-        self.cuts.lift(&mut self.network);
+        self.cuts.heal(&mut self.network);
     }
 
     /// An identity that carries something that changes is changed with `change_identity`: "intended

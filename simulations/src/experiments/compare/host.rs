@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{SocketAddr, SocketAddrV4};
 
-use super::contender::Member;
+use super::implementation::Member;
 use crate::engine::process::{SOCKET_PACKETS_MAX, UNSENT_PACKETS_MAX};
 use crate::net::network::{Dropped, Network, Packet};
-use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 /// The port of every member.
 const PORT: u16 = 7480;
@@ -173,20 +173,20 @@ impl Cuts {
         let addresses: BTreeSet<SocketAddr> = addresses.collect();
         let [inside, outside] = [Hosts::Only(addresses.clone()), Hosts::AllBut(addresses)];
         for (from, to) in [(&inside, &outside), (&outside, &inside)] {
-            self.0.push(network.lay(Rule {
+            self.0.push(network.add_rule(Rule {
                 from: from.clone(),
                 to: to.clone(),
-                carried: Carried::Everything,
+                carried: TransportFilter::Everything,
                 effect: Effect::Lose(1.0),
             }));
         }
     }
 
     /// Heals all partitions.
-    pub fn lift(&mut self, network: &mut Network) {
+    pub fn heal(&mut self, network: &mut Network) {
         for cut in self.0.drain(..) {
             // A cut loses datagrams and holds none back.
-            network.lift(cut);
+            network.remove_rule(cut);
         }
     }
 }

@@ -24,11 +24,11 @@ use self::host::{Host, Scheduled};
 use self::message::{Message, UPDATE_BYTES, Update};
 use self::node::{Node, Out, Timer};
 pub use self::settings::{Logarithm, Settings, Suspicion};
-use super::contender::{Change, Contender, Member, Sent, Setting, View};
 use super::host::{Condition, Cuts, Gate, address_of, member_at};
+use super::implementation::{Change, Implementation, Member, Sent, Setting, View};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Content, Dropped, Network, Packet};
-use crate::net::rules::Carried;
+use crate::net::rules::TransportFilter;
 use crate::rng::{Consumer, fork};
 
 /// The retry interval of a member without peers.
@@ -147,8 +147,8 @@ impl LifeguardWorld {
         self.stream_bytes += bytes as u64;
         let [from, address] = [from, to].map(|member| SocketAddr::V4(address_of(member)));
         let rules = self.network.rules();
-        let cut = rules.is_cut(from, address, Carried::Streams)
-            || rules.is_cut(address, from, Carried::Streams);
+        let cut = rules.is_cut(from, address, TransportFilter::Streams)
+            || rules.is_cut(address, from, TransportFilter::Streams);
         if !cut {
             let delay = self.network.stream_delay(from, address, bytes);
             let table = Scheduled::Table(to, run, table, asker);
@@ -265,7 +265,7 @@ impl LifeguardWorld {
     }
 }
 
-impl Contender for LifeguardWorld {
+impl Implementation for LifeguardWorld {
     fn empty(setting: &Setting) -> Self {
         LifeguardWorld::with(setting, Settings::lifeguard(setting.profile))
     }
@@ -320,7 +320,7 @@ impl Contender for LifeguardWorld {
     }
 
     fn reconnect(&mut self) {
-        self.cuts.lift(&mut self.network);
+        self.cuts.heal(&mut self.network);
     }
 
     fn tell_change(&mut self, member: Member) {

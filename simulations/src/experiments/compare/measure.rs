@@ -8,7 +8,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rumord::protocol::Schedule;
 use rumord::time::Instant;
 
-use super::contender::{Change, Contender, Member, Setting, View};
+use super::implementation::{Change, Implementation, Member, Setting, View};
 use super::lifeguard::Settings;
 use super::{FocaWorld, LifeguardWorld, RumordWorld};
 use crate::environment::Environment;
@@ -81,7 +81,7 @@ impl Protocol {
 
     /// Creates an empty world for this protocol.
     #[must_use]
-    pub fn empty(self, setting: &Setting) -> Box<dyn Contender> {
+    pub fn empty(self, setting: &Setting) -> Box<dyn Implementation> {
         self.empty_in(&setting.profile.environment(), setting)
     }
 
@@ -90,7 +90,7 @@ impl Protocol {
         self,
         environment: &Environment,
         setting: &Setting,
-    ) -> Box<dyn Contender> {
+    ) -> Box<dyn Implementation> {
         let rumord = |schedule| Box::new(RumordWorld::new(environment, setting, schedule));
         let model = |settings| {
             let mut world = LifeguardWorld::with(setting, settings);
@@ -205,7 +205,7 @@ impl Measure {
 /// A warmed-up cluster and its change log.
 pub struct Stage {
     /// The protocol in its world.
-    pub contender: Box<dyn Contender>,
+    pub contender: Box<dyn Implementation>,
     /// The members with which it began.
     pub members: Vec<Member>,
     log: Vec<Change>,
@@ -258,7 +258,7 @@ impl Stage {
     pub fn until(
         &mut self,
         limit: Duration,
-        mut holds: impl FnMut(&dyn Contender) -> bool,
+        mut holds: impl FnMut(&dyn Implementation) -> bool,
     ) -> Option<f64> {
         let start = self.contender.now();
         loop {

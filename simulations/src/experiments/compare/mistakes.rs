@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
-use crate::experiments::compare::contender::{Change, Member, View};
+pub use crate::compat::mistakes::*;
+use crate::experiments::compare::implementation::{Change, Member, View};
 
 /// Maximum false positives recorded individually per run.
 const EXAMPLES_MAX: usize = 20;
@@ -30,7 +31,7 @@ pub struct Mistakes {
 /// One false positive.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Wrong {
+pub struct FalsePositive {
     /// Seconds since the start of the run.
     pub at: f64,
     /// The observer's index.
@@ -98,7 +99,7 @@ pub struct Ledger {
     suspicions: Held,
     deaths: Held,
     down: BTreeSet<Member>,
-    told: Vec<Wrong>,
+    told: Vec<FalsePositive>,
 }
 
 impl Ledger {
@@ -130,7 +131,7 @@ impl Ledger {
             View::Suspect => self.suspicions.found.accusations += 1,
             View::Dead => self.deaths.found.accusations += 1,
         }
-        self.tell(Wrong {
+        self.tell(FalsePositive {
             at: at.since(Instant::ORIGIN).as_secs_f64(),
             observer: observer.0 + 1,
             subject: subject.0 + 1,
@@ -140,7 +141,7 @@ impl Ledger {
     }
 
     /// Records an example. When the list is full, a death replaces a suspicion.
-    fn tell(&mut self, wrong: Wrong) {
+    fn tell(&mut self, wrong: FalsePositive) {
         if self.told.len() == EXAMPLES_MAX {
             let suspicion = self.told.iter().rposition(|told| !told.dead);
             match suspicion {
@@ -177,7 +178,7 @@ impl Ledger {
     }
 
     /// Ends the run and returns the false suspicions, false deaths and examples.
-    pub fn close(mut self, at: Instant) -> (Mistakes, Mistakes, Vec<Wrong>) {
+    pub fn close(mut self, at: Instant) -> (Mistakes, Mistakes, Vec<FalsePositive>) {
         for held in [&mut self.suspicions, &mut self.deaths] {
             held.end_all(at, |_, _| true);
         }

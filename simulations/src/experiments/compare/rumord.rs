@@ -6,9 +6,9 @@ use rumord::member::{NodeName, Status};
 use rumord::protocol::{Config, Direction, EventKind, Evidence, MemberEvent, Schedule, Transport};
 use rumord::time::Instant;
 
-use super::contender::{Change, Contender, Member, Sent, Setting, View};
+use super::implementation::{Change, Implementation, Member, Sent, Setting, View};
 use crate::engine::process::ProcessId;
-use crate::engine::world::{Checking, Keeping, Options, Restart, Start, WatchId, World};
+use crate::engine::world::{Checking, Options, Recording, Restart, Start, WatchId, World};
 use crate::environment::Environment;
 use crate::net::rules::RuleId;
 
@@ -40,8 +40,8 @@ impl RumordWorld {
             config,
             link: setting.link,
             keeping: match setting.keeping {
-                true => Keeping::Events,
-                false => Keeping::Nothing,
+                true => Recording::Events,
+                false => Recording::Nothing,
             },
             checking: match setting.checked {
                 true => Checking::Everything,
@@ -99,7 +99,7 @@ fn why(event: &MemberEvent) -> Option<String> {
     ))
 }
 
-impl Contender for RumordWorld {
+impl Implementation for RumordWorld {
     fn empty(setting: &Setting) -> Self {
         RumordWorld::scheduled(setting, Schedule::Slots)
     }
@@ -143,7 +143,7 @@ impl Contender for RumordWorld {
 
     fn reconnect(&mut self) {
         for cut in std::mem::take(&mut self.cuts) {
-            self.world.lift(cut);
+            self.world.remove_rule(cut);
         }
     }
 
@@ -167,15 +167,15 @@ impl Contender for RumordWorld {
     }
 
     fn is_shown_alive(&self, member: Member) -> bool {
-        self.world.everyone_sees_life(self.run(member))
+        self.world.everyone_sees_process(self.run(member))
     }
 
     fn is_held_dead(&self, member: Member) -> bool {
-        self.world.everyone_buries(self.run(member))
+        self.world.everyone_marks_dead(self.run(member))
     }
 
     fn take_changes(&mut self) -> Vec<Change> {
-        let news = self.world.take_news();
+        let news = self.world.take_member_events();
         let change = |(at, observer, event): (Instant, ProcessId, MemberEvent)| {
             Some(Change {
                 at,

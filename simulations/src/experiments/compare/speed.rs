@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant as WallInstant};
 
-use super::contender::{Contender, Setting};
+use super::implementation::{Implementation, Setting};
 use super::{FocaWorld, RumordWorld};
 
 /// The probe interval of both protocols.
@@ -41,7 +41,7 @@ pub fn speeds(nodes: usize, turns: usize, seed: u64) -> Speeds {
     speeds
 }
 
-fn speed<C: Contender>(setting: &Setting) -> f64 {
+fn speed<C: Implementation>(setting: &Setting) -> f64 {
     let mut contender = C::empty(setting);
     contender.start_full(setting.nodes);
     contender.run_for(WARM_UP);

@@ -8,7 +8,7 @@ use rumord_scenario::{Fault, Kind, Timeline, Transport};
 
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::world::{GenerationChoice, NodeIdChoice, Restart, Start, World};
-use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 use crate::net::topology::Impairment;
 
 /// Larger clusters start with full tables instead of joining, and skip the invariant checks.
@@ -44,7 +44,7 @@ impl<'a> Cluster<'a> {
             join(world, nodes)?
         };
         world.run_for(WARM_UP);
-        world.take_news();
+        world.take_member_events();
         Ok(Cluster {
             timeline,
             processes,
@@ -108,13 +108,13 @@ impl<'a> Cluster<'a> {
             from: self.hosts(world, &fault.senders),
             to: self.hosts(world, &fault.nodes),
             carried: match only {
-                Some(Transport::Udp) => Carried::Datagrams,
-                Some(Transport::Tcp) => Carried::Streams,
-                None => Carried::Everything,
+                Some(Transport::Udp) => TransportFilter::Datagrams,
+                Some(Transport::Tcp) => TransportFilter::Streams,
+                None => TransportFilter::Everything,
             },
             effect: Effect::Lose(share),
         };
-        vec![world.lay(rule)]
+        vec![world.add_rule(rule)]
     }
 
     fn hosts(&self, world: &World, members: &[usize]) -> Hosts {
@@ -138,7 +138,7 @@ impl<'a> Cluster<'a> {
     pub fn end(&mut self, world: &mut World, index: usize) {
         world.network.topology.impairments.remove(&index);
         for rule in self.rules.remove(&index).unwrap_or_default() {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let fault = &self.timeline.faults[index];
         for &member in &*fault.nodes {

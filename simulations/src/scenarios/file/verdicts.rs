@@ -47,7 +47,7 @@ impl<'a> Verdicts<'a> {
     /// process starts or ends.
     pub fn collect(&mut self, world: &mut World, start: Instant) {
         use EventKind::{MemberDead, MemberSuspect};
-        for (at, observer, event) in world.take_news() {
+        for (at, observer, event) in world.take_member_events() {
             let observer = index(world.process(observer).name.as_str());
             let was_alive = event.from == Some(Status::Alive);
             if at >= start

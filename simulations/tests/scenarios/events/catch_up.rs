@@ -6,7 +6,7 @@ use std::time::Duration;
 use rumord::member::{Delivery, EventRef};
 use rumord::protocol::Config;
 use rumord_sim::world::{AddressChoice, GenerationChoice, NodeIdChoice};
-use rumord_sim::{Carried, Link, Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Link, Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{cluster, seconds};
 
@@ -57,7 +57,7 @@ fn every_generation_is_delivered_with_or_without_the_origin() {
             world.crash(sender);
         }
         world.set_usual_link(Link::LAN.losing(0.02));
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         wait_for(&mut world, nodes[3], &last, 120.0);
         assert_eq!(
             totals(&world, nodes[3]),
@@ -83,7 +83,7 @@ fn order_holds_when_the_origin_has_no_data_directory() {
             .run_until(seconds(30.0), |it| it.process(sender).node.state().ready)
             .unwrap();
         let second = send(&mut world, sender, 1, 50);
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         wait_for(&mut world, nodes[2], &second, 30.0);
         assert_eq!(totals(&world, nodes[2]), (2, 0), "seed {seed}");
     }
@@ -149,7 +149,7 @@ fn expired_generations_become_gaps_together_and_reach_the_origin() {
 #[test]
 fn an_event_that_cannot_be_fetched_blocks_for_ten_minutes() {
     let (mut world, nodes) = cluster(1, 3);
-    world.mute(nodes[2], Carried::Streams);
+    world.block_outbound(nodes[2], TransportFilter::Streams);
     send(&mut world, nodes[0], 1, 5000);
     let small = send(&mut world, nodes[0], 1, 50);
     assert!(wait_for(&mut world, nodes[2], &small, 630.0) >= seconds(600.0));
@@ -159,7 +159,7 @@ fn an_event_that_cannot_be_fetched_blocks_for_ten_minutes() {
 #[test]
 fn an_event_that_died_with_its_origin_blocks_for_thirty_seconds() {
     let (mut world, nodes) = cluster(1, 4);
-    world.deafen(nodes[0], Carried::Streams);
+    world.block_inbound(nodes[0], TransportFilter::Streams);
     send(&mut world, nodes[0], 1, 5000);
     let small = send(&mut world, nodes[0], 1, 50);
     world.run_for(seconds(0.1));
@@ -173,9 +173,9 @@ fn a_silent_peer_is_awaited_only_if_it_has_the_event() {
     for (seed, is_holder) in (1..=10).zip([false, true].into_iter().cycle()) {
         let (mut world, nodes) = cluster(seed, 5);
         let (origin, silent, member) = (nodes[0], nodes[1], nodes[2]);
-        let rules = [2, 3, 4].map(|it| world.cut(nodes[it], silent, Carried::Streams));
+        let rules = [2, 3, 4].map(|it| world.cut(nodes[it], silent, TransportFilter::Streams));
         for &id in &nodes[1 + usize::from(is_holder)..] {
-            world.cut(id, origin, Carried::Streams);
+            world.cut(id, origin, TransportFilter::Streams);
         }
         send(&mut world, origin, 1, 5000);
         let small = send(&mut world, origin, 1, 50);
@@ -184,7 +184,7 @@ fn a_silent_peer_is_awaited_only_if_it_has_the_event() {
         world.crash(origin);
         if is_holder {
             world.run_for(seconds(300.0));
-            rules.into_iter().for_each(|rule| world.lift(rule));
+            rules.into_iter().for_each(|rule| world.remove_rule(rule));
         }
         wait_for(&mut world, member, &small, 70.0);
         assert_eq!(
@@ -219,7 +219,7 @@ fn a_silent_peer_is_not_awaited_for_expired_events() {
     world.run_for(seconds(1.0));
     let origin = restart(&mut world, nodes[1], NodeIdChoice::Kept);
     world.run_for(seconds(70.0));
-    world.deafen(nodes[2], Carried::Streams);
+    world.block_inbound(nodes[2], TransportFilter::Streams);
     let back = world.restart(nodes[3], Restart::default());
     let last = send(&mut world, origin, 1, 50);
     wait_for(&mut world, back, &last, 45.0);
@@ -251,7 +251,7 @@ fn a_publisher_that_returns_after_every_retention_is_heard_at_once() {
             .unwrap();
         let last = send(&mut world, back, 1, 50);
         for (member, count) in [(nodes[0], 4), (newcomer, 1)] {
-            world.mute(member, Carried::Streams);
+            world.block_outbound(member, TransportFilter::Streams);
             wait_for(&mut world, member, &last, 1.0);
             assert_eq!(totals(&world, member), (count, 0), "{behind:?}");
         }

@@ -236,7 +236,7 @@ fn expired_events_are_reported_as_missed() {
     let last = world.publish(nodes[0], Delivery::AtLeastOnce, bodies(1, 50))[0];
     world.run_for(seconds(1.0));
     assert_eq!(world.process(nodes[7]).store.events().len(), 2);
-    rules.into_iter().for_each(|rule| world.lift(rule));
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
     settle(&mut world, nodes[0], &last, 20.0);
     let store = &world.process(nodes[7]).store;
     assert_eq!((store.events().len(), store.missed()), (3, 5));

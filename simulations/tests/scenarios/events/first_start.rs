@@ -1,7 +1,7 @@
 //! A member without a seed gets the events since its first start, and no earlier ones.
 
 use rumord::member::{Delivery, EventRef};
-use rumord_sim::{Carried, ProcessId, Restart, Start, World};
+use rumord_sim::{ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{seconds, settled};
 
@@ -71,14 +71,14 @@ fn an_age_keeps_running_on_a_member_that_got_the_event_late() {
     let member = world.start(Start::named("new"));
     world.run_for(seconds(1.0));
     // Only a retry can bring the event.
-    let no_streams = world.mute(nodes[1], Carried::Streams);
-    rules.into_iter().for_each(|rule| world.lift(rule));
+    let no_streams = world.block_outbound(nodes[1], TransportFilter::Streams);
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
     assert!(
         world
             .run_until(seconds(5.0), |it| it.process(nodes[1]).store.has(&old))
             .is_some()
     );
-    world.lift(no_streams);
+    world.remove_rule(no_streams);
     world.crash(nodes[0]);
     world.join(nodes[1], &[world.address(member)]);
     world.run_for(seconds(60.0));

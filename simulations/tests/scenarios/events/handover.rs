@@ -2,7 +2,7 @@
 
 use rumord::member::{Delivery, Status};
 use rumord::protocol::{Command, Event, Notification};
-use rumord_sim::{Carried, ProcessId, Restart, Start, World};
+use rumord_sim::{ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{seconds, settled};
 
@@ -33,7 +33,7 @@ fn a_leave_waits_out_an_outage_or_reports_the_events() {
             let state = world.process(nodes[0]).node.state();
             assert!(state.leaving && !state.ready);
             world.run_for(seconds(outage));
-            rules.into_iter().for_each(|rule| world.lift(rule));
+            rules.into_iter().for_each(|rule| world.remove_rule(rule));
             assert_eq!(finish_leave(&mut world, nodes[0], 1.0), lost);
             world.run_for(seconds(20.0));
             assert_eq!(world.everyone_has(&events[1]), lost == 0, "seed {seed}");
@@ -95,7 +95,7 @@ fn an_ack_outlasts_the_restart_of_its_sender() {
     world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
     world.run_for(seconds(1.0));
     world.crash(nodes[1]);
-    world.mute(nodes[0], Carried::Datagrams);
+    world.block_outbound(nodes[0], TransportFilter::Datagrams);
     let peer = world.restart(nodes[1], Restart::default());
     world.run_for(seconds(1.0));
     world.crash(peer);
@@ -117,7 +117,7 @@ fn origins_that_leave_together_deliver_or_report_their_events() {
             world.run_for(seconds(leave_after));
             origins.iter().for_each(|&it| world.leave(it, seconds(5.0)));
             world.run_for(seconds(outage));
-            rules.into_iter().for_each(|rule| world.lift(rule));
+            rules.into_iter().for_each(|rule| world.remove_rule(rule));
             let reported: usize = origins
                 .iter()
                 .map(|&it| finish_leave(&mut world, it, 1.0))

@@ -89,7 +89,7 @@ fn check(revert: Revert) {
         let mut accepted = publish(&mut world, copy, discarded..rest, LARGE);
         accepted.extend(publish(&mut world, copy, rest..end, bytes));
         world.run_for(seconds(revert.isolated_seconds));
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         world.run_for(seconds(30.0));
         publish(&mut world, copy, end..end + 1, bytes);
         world.run_for(seconds(5.0));

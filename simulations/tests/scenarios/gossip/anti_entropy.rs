@@ -5,7 +5,9 @@ use std::time::Duration;
 use rumord::member::Status;
 use rumord::protocol::{Direction, EventKind, Transport};
 use rumord::wire::MessageKind;
-use rumord_sim::{Carried, Effect, Hosts, Link, Options, ProcessId, Restart, Rule, Start, World};
+use rumord_sim::{
+    Effect, Hosts, Link, Options, ProcessId, Restart, Rule, Start, TransportFilter, World,
+};
 
 use crate::support::{deaths, printed, seconds, settled};
 
@@ -22,7 +24,7 @@ fn messages(world: &World, kind: MessageKind, by: Transport) -> u64 {
 
 /// Makes `count` of `nodes` refute a suspicion while `deaf` receives nothing.
 fn change_unheard(world: &mut World, nodes: &[ProcessId], deaf: ProcessId, count: usize) {
-    let rule = world.deafen(deaf, Carried::Everything);
+    let rule = world.block_inbound(deaf, TransportFilter::Everything);
     for (subject, accuser) in nodes.iter().zip(nodes.iter().skip(1)).take(count) {
         world
             .accuse(*accuser, *subject)
@@ -30,7 +32,7 @@ fn change_unheard(world: &mut World, nodes: &[ProcessId], deaf: ProcessId, count
         world.run_for(Duration::from_millis(1));
     }
     world.run_for(Duration::from_millis(300));
-    world.lift(rule);
+    world.remove_rule(rule);
 }
 
 /// The member missed more than recent gossip holds, and piggybacked updates keep its table
@@ -106,16 +108,16 @@ fn a_reply_to_an_old_digest_restores_no_stale_state() {
     for seed in 1..=20 {
         let (mut world, nodes) = settled(seed, 3);
         let [one, other, third] = [nodes[0], nodes[1], nodes[2]];
-        let deaf = world.deafen(one, Carried::Everything);
+        let deaf = world.block_inbound(one, TransportFilter::Everything);
         world.accuse(other, third).unwrap();
         world.run_for(Duration::from_millis(300));
-        let held = world.lay(Rule {
+        let held = world.add_rule(Rule {
             from: Hosts::one(world.address(other)),
             to: Hosts::one(world.address(one)),
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Hold,
         });
-        world.lift(deaf);
+        world.remove_rule(deaf);
         world.run_for(seconds(1.5));
         late += world.held();
         // The third member restarts twice meanwhile.
@@ -125,8 +127,8 @@ fn a_reply_to_an_old_digest_restores_no_stale_state() {
         world.crash(second_life);
         let third_life = world.restart(second_life, Restart::default());
         world.run_for(seconds(1.0));
-        world.lift(held);
-        let agreed = |world: &World| equal(world) && world.everyone_sees_life(third_life);
+        world.remove_rule(held);
+        let agreed = |world: &World| equal(world) && world.everyone_sees_process(third_life);
         assert!(
             world.run_until(seconds(5.0), agreed).is_some(),
             "seed {seed}"
@@ -145,7 +147,7 @@ fn a_partial_table_and_a_stale_peer_revive_no_member() {
         let (mut world, nodes) = settled(seed, 40);
         let (stale, partial) = (nodes[0], nodes[1]);
         let cut = world.partition(&[stale]);
-        let deaf = world.deafen(partial, Carried::Everything);
+        let deaf = world.block_inbound(partial, TransportFilter::Everything);
         for &node in &nodes[20..30] {
             world.leave(node, seconds(1.0));
         }
@@ -153,25 +155,27 @@ fn a_partial_table_and_a_stale_peer_revive_no_member() {
         let since = world.now();
         nodes[20..30].iter().for_each(|&node| world.crash(node));
         // Half of the datagrams that would complete its table are lost, and TCP is blocked.
-        world.lift(deaf);
-        let streams = world.deafen(partial, Carried::Streams);
-        let lossy = world.lay(Rule {
+        world.remove_rule(deaf);
+        let streams = world.block_inbound(partial, TransportFilter::Streams);
+        let lossy = world.add_rule(Rule {
             from: Hosts::All,
             to: Hosts::one(world.address(partial)),
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Lose(0.5),
         });
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         world.run_for(seconds(2.0));
-        world.lift(streams);
-        world.lift(lossy);
+        world.remove_rule(streams);
+        world.remove_rule(lossy);
         assert!(
             world.run_until(seconds(10.0), equal).is_some(),
             "seed {seed}"
         );
         for &node in &nodes[20..30] {
             assert!(world.everyone_sees(node, Status::Left), "seed {seed}");
-            let back = world.news_of(node, EventKind::MemberUp, since).next();
+            let back = world
+                .member_events_of(node, EventKind::MemberUp, since)
+                .next();
             assert!(back.is_none(), "seed {seed}: {back:?}");
         }
     }
@@ -243,7 +247,7 @@ fn a_joiner_with_many_addresses_takes_one_table() {
     let before = messages(&world, MessageKind::Table, Transport::Stream);
     let addresses: Vec<_> = nodes.iter().map(|&node| world.address(node)).collect();
     let joiner = world.start(Start::named("late").joining(addresses));
-    let joined = world.run_until(seconds(2.0), |world| world.everyone_sees_life(joiner));
+    let joined = world.run_until(seconds(2.0), |world| world.everyone_sees_process(joiner));
     assert!(joined.is_some());
     world.run_for(seconds(10.0));
     let after = messages(&world, MessageKind::Table, Transport::Stream);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::protocol::Rejection;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Link, Options, ProcessId, Start, World};
 
 use crate::support::{evict, seconds, settled};
@@ -42,7 +42,7 @@ fn times(world: &mut World, nodes: &[ProcessId], bound: Duration) -> Vec<Duratio
 fn after_a_change(seed: u64, count: usize, loss: f64, waits: bool) -> (Duration, Duration) {
     let mut world = World::new(Options {
         link: Link::LAN.losing(loss),
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });

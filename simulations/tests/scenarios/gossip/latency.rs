@@ -30,7 +30,7 @@ fn one_at_a_time(count: usize, changes: usize) {
             world.crash(*node);
             *node = world.restart(*node, Restart::default());
             returns.push(known(&mut world, "a return", |world| {
-                world.everyone_sees_life(*node)
+                world.everyone_sees_process(*node)
             }));
             world.run_for(seconds(1.5));
         }

@@ -4,7 +4,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, RngExt, SeedableRng};
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, METADATA_BYTES_MAX, Tags};
 use rumord::protocol::{EventCount, MetadataChange};
-use rumord_sim::engine::world::Keeping;
+use rumord_sim::engine::world::Recording;
 use rumord_sim::{Link, Options, ProcessId, Start, World};
 
 use crate::support::{checking, seconds, settled};
@@ -79,7 +79,7 @@ fn size(rng: &mut Xoshiro256PlusPlus) -> usize {
 #[test]
 fn ten_thousand_events_of_any_size_arrive_intact() {
     let mut world = World::new(Options {
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         ..Options::seeded(1)
     });
     let nodes = world.start_cluster(8);
@@ -125,7 +125,7 @@ fn ten_thousand_events_of_any_size_arrive_intact() {
 /// All members start within half a second and set their tags at once.
 fn cold_start(seed: u64, count: usize, bytes: usize, bound: f64) {
     let mut world = World::new(Options {
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: checking(count),
         ..Options::seeded(seed)
     });

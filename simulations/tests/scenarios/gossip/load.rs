@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumord::protocol::{Config, Direction, Transport};
 use rumord::wire::MessageKind;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Options, World};
 
 use crate::support::{seconds, sent, settled};
@@ -59,7 +59,7 @@ fn news_of_a_mass_death(window: Duration) -> f64 {
             push_window: window,
             ..Config::lan()
         },
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(3)
     });

@@ -5,9 +5,9 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::index::sample;
 use rumord::protocol::Config;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::experiments::converge::{Spreader, Trial, converge};
-use rumord_sim::{Carried, Latency, Link, Options, ProcessId, World};
+use rumord_sim::{Latency, Link, Options, ProcessId, TransportFilter, World};
 
 use crate::support::seconds;
 
@@ -16,7 +16,7 @@ fn world(seed: u64, count: usize, config: Config, link: Link) -> (World, Vec<Pro
     let mut world = World::new(Options {
         config,
         link,
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });
@@ -124,7 +124,7 @@ fn cutting_a_tenth_of_the_links_delays_changes_by_under_a_second() {
     for &from in &nodes {
         for &to in &nodes {
             if from != to && rng.random_bool(0.1) {
-                world.cut(from, to, Carried::Datagrams);
+                world.cut(from, to, TransportFilter::Datagrams);
             }
         }
     }
@@ -148,7 +148,7 @@ fn the_next_round_reaches_a_member_after_a_short_outage() {
     let mut later = 0;
     for subject in 0..30 {
         let deaf = nodes[subject + 100];
-        let rule = world.deafen(deaf, Carried::Everything);
+        let rule = world.block_inbound(deaf, TransportFilter::Everything);
         let watch = world.accuse(nodes[subject + 1], nodes[subject]);
         let watch = watch.unwrap();
         world.run_for(100 * MS);
@@ -157,7 +157,7 @@ fn the_next_round_reaches_a_member_after_a_short_outage() {
             None,
             "the member must miss the first round"
         );
-        world.lift(rule);
+        world.remove_rule(rule);
         // The bound covers the round's delay, one window and the latency.
         let known = world.run_until(config.push_gap + 20 * MS, |world| {
             world.known_after(watch).is_some()
@@ -184,11 +184,11 @@ fn scattered_outages_delay_changes_by_under_a_second() {
             let deaf = sample(&mut rng, nodes.len(), 9);
             let rules: Vec<_> = deaf
                 .iter()
-                .map(|place| world.deafen(nodes[place], Carried::Everything))
+                .map(|place| world.block_inbound(nodes[place], TransportFilter::Everything))
                 .collect();
             world.run_for(100 * MS);
             for rule in rules {
-                world.lift(rule);
+                world.remove_rule(rule);
             }
         }
         lengths.extend(world.known_after(watch));

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom;
 use rumord::member::Lease;
 use rumord::protocol::{Command, Direction, MetadataChange, Transport};
 use rumord::wire::MessageKind;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::net::rules::Hosts;
 use rumord_sim::rng::{Consumer, fork};
 use rumord_sim::{Link, Options, ProcessId, Start, World};
@@ -27,7 +27,7 @@ impl Cluster {
     fn new(seed: u64, size: usize, zones: usize, loss: f64) -> Self {
         let mut world = World::new(Options {
             link: Link::LAN.losing(loss),
-            keeping: Keeping::Nothing,
+            keeping: Recording::Nothing,
             checking: Checking::Nothing,
             ..Options::seeded(seed)
         });

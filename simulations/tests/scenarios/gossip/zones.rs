@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status, keyed_hash};
 use rumord::protocol::{Command, Config, Direction, MetadataChange, Notification, Transport};
 use rumord::wire::MessageKind;
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Latency, Link, Options, ProcessId, World};
 
 use crate::support::seconds;
@@ -101,8 +101,8 @@ impl Cluster {
 
     fn lose(&mut self, one: usize, other: usize, share: f64) {
         for (from, to) in self.directions(one, other) {
-            let (carried, effect) = (Carried::Everything, Effect::Lose(share));
-            self.world.lay(Rule {
+            let (carried, effect) = (TransportFilter::Everything, Effect::Lose(share));
+            self.world.add_rule(Rule {
                 from,
                 to,
                 carried,

@@ -23,7 +23,7 @@ fn the_former_owner_of_an_address_is_declared_dead() {
                 ..Start::named("heir")
             };
             let heir = world.start(heir.joining([world.address(nodes[0])]));
-            let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_life(heir));
+            let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_process(heir));
             assert!(seen.is_some(), "{count}, {absence} s: {:?}", world.matrix());
             let gone = |world: &World| world.everyone_sees(former, Status::Dead);
             let buried = world.run_until(seconds(12.0), gone);
@@ -49,14 +49,14 @@ fn the_former_owner_of_an_address_is_declared_dead() {
 /// must decide, whatever arrived first.
 #[test]
 fn late_gossip_about_the_former_owner_evicts_no_member() {
-    use rumord_sim::{Carried, Effect, Hosts, Rule};
+    use rumord_sim::{Effect, Hosts, Rule, TransportFilter};
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let (former, since) = (nodes[1], world.now());
-        let rule = world.lay(Rule {
+        let rule = world.add_rule(Rule {
             from: Hosts::one(world.address(former)),
             to: Hosts::All,
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Hold,
         });
         world.run_for(seconds(1.0));
@@ -69,15 +69,15 @@ fn late_gossip_about_the_former_owner_evicts_no_member() {
         let heir = world.start(heir.joining([world.address(nodes[0])]));
         world.run_for(seconds(1.0));
         assert!(world.held() > 0);
-        world.lift(rule);
+        world.remove_rule(rule);
         world.run_for(seconds(60.0));
         assert!(
-            world.everyone_sees_life(heir),
+            world.everyone_sees_process(heir),
             "seed {seed}: {:?}",
             world.matrix()
         );
         assert!(
-            world.everyone_buries(former),
+            world.everyone_marks_dead(former),
             "seed {seed}: {:?}",
             world.matrix()
         );

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumord::member::{Status, Tags};
 use rumord::protocol::{Config, Event, EventKind, MetadataChange};
 use rumord_sim::engine::world::AddressChoice;
-use rumord_sim::{Carried, Link, Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Link, Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{assert_each_said, seconds};
 
@@ -110,7 +110,7 @@ fn a_member_that_does_not_return_is_detected_after_the_grace_period() {
         assert_each_said(&world, nodes[1], EventKind::MemberSuspect, 1, since);
         assert_each_said(&world, nodes[1], EventKind::MemberDead, 0, since);
         world.run_for(Config::lan().pause_tolerance + seconds(0.5));
-        assert!(world.everyone_buries(nodes[1]), "N = {count}");
+        assert!(world.everyone_marks_dead(nodes[1]), "N = {count}");
     }
 }
 
@@ -118,7 +118,7 @@ fn a_member_that_does_not_return_is_detected_after_the_grace_period() {
 fn members_that_missed_the_announcement_find_no_witnesses() {
     let (mut world, nodes) = watched(1, 6);
     let since = world.now();
-    world.cut(nodes[1], nodes[2], Carried::Datagrams);
+    world.cut(nodes[1], nodes[2], TransportFilter::Datagrams);
     assert_eq!(announce_and_exit(&mut world, nodes[1]), 4);
     let seed = world.address(nodes[0]);
     world.start(Start::named("n7").joining([seed]));

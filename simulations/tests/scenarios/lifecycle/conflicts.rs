@@ -134,7 +134,7 @@ fn the_original_stays_silent_while_a_later_copy_runs() {
         assert!(more(&world) < 800, "seed {seed}: {} messages", more(&world));
         assert_both_report(&world, original, clone);
         world.crash(clone);
-        let back = world.run_until(seconds(60.0), |world| world.everyone_sees_life(original));
+        let back = world.run_until(seconds(60.0), |world| world.everyone_sees_process(original));
         assert!(back.is_some(), "seed {seed}: {:?}", world.matrix());
         world.run_for(seconds(60.0));
         assert_eq!(world.process(original).node.rival(), None);
@@ -229,7 +229,7 @@ fn a_silent_node_announces_no_leave() {
     world.run_for(seconds(1.0));
     world.crash(nodes[2]);
     world.run_for(seconds(60.0));
-    assert!(world.everyone_sees_life(clone), "{:?}", world.matrix());
+    assert!(world.everyone_sees_process(clone), "{:?}", world.matrix());
     assert_eq!(deaths(&world, since), [""; 0]);
 }
 
@@ -245,7 +245,7 @@ fn a_silent_node_rejoins_on_request_once_the_name_is_free() {
     world.crash(clone);
     let address = world.address(nodes[4]);
     world.join(nodes[2], &[address]);
-    let back = world.run_until(seconds(2.0), |world| world.everyone_sees_life(nodes[2]));
+    let back = world.run_until(seconds(2.0), |world| world.everyone_sees_process(nodes[2]));
     assert!(back.is_some(), "{:?}", world.matrix());
     let raised = world.process(nodes[2]).node.state().generation;
     assert!(raised > world.process(clone).generation);

@@ -200,7 +200,7 @@ fn a_host_reverted_to_an_earlier_run_is_back_within_seconds() {
             state.ready && state.generation > world.process(later).generation && world.all_alive()
         };
         assert!(world.run_until(seconds(5.0), is_back).is_some(), "{seed}");
-        let mut events = world.news();
+        let mut events = world.member_events();
         assert!(events.all(|it| it.event.kind != EventKind::Conflict));
     }
 }

@@ -31,7 +31,7 @@ fn is_gone(world: &World, whom: ProcessId) -> bool {
 /// Crashes `whom` and waits until all members mark it dead.
 fn bury(world: &mut World, whom: ProcessId) {
     world.crash(whom);
-    let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(whom));
+    let buried = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(whom));
     assert!(buried.is_some(), "{:?}", world.matrix());
 }
 
@@ -176,12 +176,12 @@ fn removal_waits_for_the_pause_tolerance() {
 fn a_deaf_node_forgets_no_member() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
-        let rule = world.deafen(nodes[0], rumord_sim::Carried::Everything);
+        let rule = world.block_inbound(nodes[0], rumord_sim::TransportFilter::Everything);
         forget(&mut world, nodes[0], nodes[3]);
         world.run_for(seconds(60.0));
         let answer = forget(&mut world, nodes[0], nodes[3]);
         assert_eq!(answer, Forgetting::Isolated);
-        world.lift(rule);
+        world.remove_rule(rule);
         world.run_for(seconds(30.0));
         assert!(world.all_alive(), "{:?}", world.matrix());
         let answer = forget(&mut world, nodes[0], nodes[3]);
@@ -255,7 +255,7 @@ fn a_forgotten_process_returns_with_a_new_generation() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 6);
         world.pause(nodes[3], seconds(30.0));
-        let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[3]));
+        let buried = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(nodes[3]));
         assert!(buried.is_some());
         forget(&mut world, nodes[1], nodes[3]);
         world.run_for(seconds(2.0));
@@ -359,7 +359,7 @@ fn running_members_outlast_a_cleanup_across_a_partition() {
         world.run_for(seconds(5.0));
         assert_eq!(world.status(small[1], large[0]), None);
         assert_eq!(world.status(large[1], nodes[6]), Some(Status::Dead));
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         let since = world.now();
         let healed = world.run_until(seconds(10.0), |world| {
             for &id in large {
@@ -417,7 +417,7 @@ fn ephemeral_members_that_have_forgotten_each_other_meet_again_without_a_seed() 
         world.run_for(seconds(60.0));
         assert_eq!(views(&world, nodes[0], &nodes[2..]), [None; 3]);
         assert_eq!(views(&world, nodes[2], &nodes[..2]), [None; 2]);
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         let healed = world.run_until(seconds(15.0), World::all_alive);
         assert!(healed.is_some(), "seed {seed}: {:?}", world.matrix());
     }

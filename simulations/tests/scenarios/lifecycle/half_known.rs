@@ -2,7 +2,7 @@
 
 use rumord::member::{Status, Tags};
 use rumord::protocol::{ClusterView, MetadataChange};
-use rumord_sim::net::rules::Carried;
+use rumord_sim::net::rules::TransportFilter;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
@@ -71,7 +71,7 @@ fn readers_keep_metadata_through_a_restart_but_not_through_a_death() {
 fn changes_that_no_patch_can_carry_arrive_without_tcp() {
     for (blocked, count) in [(0, 100), (1, 100), (0, 400)] {
         let (mut world, nodes) = settled(1, 5);
-        world.deafen(nodes[blocked], Carried::Streams);
+        world.block_inbound(nodes[blocked], TransportFilter::Streams);
         world.lose(nodes[0], 0.05);
         for value in ["passing", "critical"] {
             set_tags(&mut world, nodes[0], count, value);
@@ -85,16 +85,16 @@ fn changes_that_no_patch_can_carry_arrive_without_tcp() {
 fn a_member_that_does_not_list_a_leaver_yet_applies_the_leave_that_it_acknowledges() {
     let (mut world, nodes) = settled(1, 8);
     let (unaware, leaver) = (nodes[1], world.start(Start::named("leaver")));
-    let rule = world.deafen(unaware, Carried::Everything);
+    let rule = world.block_inbound(unaware, TransportFilter::Everything);
     world.join(leaver, &[world.address(nodes[0])]);
     world.run_for(seconds(4.5));
     for &id in &nodes {
-        world.cut(id, unaware, Carried::Everything);
+        world.cut(id, unaware, TransportFilter::Everything);
     }
     world.leave(leaver, seconds(1.0));
     world.run_for(seconds(0.05));
     assert_eq!(world.status(unaware, leaver), None);
-    world.lift(rule);
+    world.remove_rule(rule);
     world.run_for(seconds(0.1));
     assert_eq!(world.status(unaware, leaver), Some(Status::Left));
 }

@@ -7,7 +7,7 @@ use rumord::protocol::{Event, EventKind};
 use rumord::time::Instant;
 use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update};
 use rumord_sim::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice};
-use rumord_sim::{Carried, Link, Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Link, Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{assert_each_said, deaths, other_deaths, seconds, settled};
 
@@ -53,7 +53,7 @@ fn a_name_is_free_as_soon_as_its_holder_has_left() {
         world.run_for(seconds(1.0));
         let start = Start::named("n4").joining([world.address(nodes[0])]);
         let heir = world.start(start);
-        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_life(heir));
+        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_process(heir));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
         world.run_for(seconds(30.0));
         let expected = [EventKind::MemberLeft, EventKind::MemberUp];
@@ -149,10 +149,10 @@ fn a_restart_joins_despite_differing_views_and_a_lost_response() {
         };
         let back = world.start(start.joining([world.address(nodes[0])]));
         // All responses are lost for a second, including the first.
-        let mute = world.mute(nodes[0], Carried::Streams);
+        let mute = world.block_outbound(nodes[0], TransportFilter::Streams);
         world.run_for(seconds(1.0));
-        world.lift(mute);
-        let seen = world.run_until(seconds(20.0), |world| world.everyone_sees_life(back));
+        world.remove_rule(mute);
+        let seen = world.run_until(seconds(20.0), |world| world.everyone_sees_process(back));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
         let ready = |world: &World| world.process(back).node.state().ready;
         assert!(
@@ -221,10 +221,10 @@ fn a_crash_right_after_joining_is_detected() {
         let (mut world, nodes) = settled(seed, 5);
         let join = [world.address(nodes[0])];
         let short = world.start(Start::named("short").joining(join));
-        let seen = world.run_until(seconds(1.0), |world| world.everyone_sees_life(short));
+        let seen = world.run_until(seconds(1.0), |world| world.everyone_sees_process(short));
         assert!(seen.is_some(), "seed {seed}");
         world.crash(short);
-        let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(short));
+        let buried = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(short));
         assert!(buried.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
@@ -279,7 +279,7 @@ fn a_restart_within_a_period_names_the_new_generation_once() {
         world.run_for(seconds(20.0));
         assert_each_said(&world, back, EventKind::MemberRestarted, 1, since);
         let generation = world.process(back).generation;
-        for news in world.news_of(back, EventKind::MemberRestarted, since) {
+        for news in world.member_events_of(back, EventKind::MemberRestarted, since) {
             assert_eq!(news.event.generation, generation, "seed {seed}");
         }
         assert_eq!(deaths(&world, since), [""; 0], "seed {seed}");

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Generation, Status};
-use rumord_sim::net::rules::Carried;
+use rumord_sim::net::rules::TransportFilter;
 use rumord_sim::{Options, ProcessId, Start, World};
 
 use crate::support::{cluster, seconds, summary};
@@ -122,14 +122,14 @@ fn an_unjoined_node_joins_through_a_member_that_pings_it() {
         let again = again.joining([world.address(seed_node)]);
         world.crash(nodes[3]);
         let back = world.start(again);
-        let deaf = world.deafen(back, Carried::Streams);
+        let deaf = world.block_inbound(back, TransportFilter::Streams);
         let listed = |world: &World| nodes[..3].iter().all(|&node| lists(world, node, back));
         let listed = world.run_until(seconds(8.0), listed);
         assert!(listed.is_some(), "seed {seed}");
         assert!(!world.process(back).node.state().ready);
         world.crash(seed_node);
         world.run_for(seconds(1.0));
-        world.lift(deaf);
+        world.remove_rule(deaf);
         let ready = world.run_until(seconds(15.0), |world| {
             world.process(back).node.state().ready
         });

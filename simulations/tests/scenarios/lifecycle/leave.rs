@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumord::member::Status;
 use rumord::protocol::{Event, EventKind};
 use rumord::time::Instant;
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{assert_each_said, deaths, seconds, settled, summary};
@@ -81,7 +81,7 @@ fn a_member_that_left_rejoins_once() {
         world.run_for(seconds(3.0));
         let since = world.now();
         let back = world.restart(nodes[3], Restart::default());
-        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_life(back));
+        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_process(back));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
         world.run_for(seconds(20.0));
         assert!(world.all_alive());
@@ -110,7 +110,7 @@ fn a_leave_overrides_a_dead_verdict() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 12);
         world.outage(nodes[4], seconds(30.0));
-        let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[4]));
+        let buried = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(nodes[4]));
         assert!(buried.is_some(), "seed {seed}");
         world.set_usual_link(Link::LAN.losing(0.3));
         world.resume(nodes[4]);
@@ -132,7 +132,7 @@ fn a_leave_overrides_a_dead_verdict() {
 #[test]
 fn a_leave_overtakes_a_full_queue_and_is_idempotent() {
     let mut world = World::new(Options {
-        keeping: Keeping::Events,
+        keeping: Recording::Events,
         checking: Checking::Nothing,
         ..Options::seeded(6)
     });

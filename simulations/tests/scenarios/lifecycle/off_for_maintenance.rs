@@ -121,7 +121,7 @@ fn a_leave_waits_for_the_member_if_no_other_can_tell_it() {
     world.run_for(seconds(1.0));
     assert_eq!(completed(&world, leaver), None);
 
-    cut.into_iter().for_each(|rule| world.lift(rule));
+    cut.into_iter().for_each(|rule| world.remove_rule(rule));
     world.run_for(seconds(3.5));
     assert_eq!(completed(&world, leaver), Some((1, 1)));
     assert_eq!(world.status(member, leaver), Some(Status::Left));

@@ -197,7 +197,7 @@ fn islands_merge_after_their_records_of_each_other_expire() {
                 "seed {seed}: nothing is left in the table"
             );
         }
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         let together = world.run_until(seconds(30.0), World::all_alive);
         assert!(together.is_some(), "seed {seed}: {:?}", world.matrix());
     }
@@ -214,7 +214,7 @@ fn islands_remember_each_other_across_restarts() {
         world.restart_through(node, Restart::default(), Vec::new());
     }
     world.run_for(seconds(30.0));
-    rules.into_iter().for_each(|rule| world.lift(rule));
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
     let together = world.run_until(seconds(30.0), World::all_alive);
     assert!(together.is_some(), "{:?}", world.matrix());
 }
@@ -244,6 +244,8 @@ fn left_members_and_diskless_nodes_leave_no_cache() {
     let together = world.run_until(seconds(20.0), World::all_alive);
     assert!(together.is_some(), "{:?}", world.matrix());
     assert_eq!(world.status(kept, fresh), Some(Status::Alive));
-    let ups = world.news_of(fresh, EventKind::MemberUp, since).count();
+    let ups = world
+        .member_events_of(fresh, EventKind::MemberUp, since)
+        .count();
     assert_eq!(ups, 1, "expected one up event and no restart");
 }

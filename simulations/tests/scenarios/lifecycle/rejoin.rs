@@ -16,7 +16,8 @@ fn a_generation_that_was_declared_dead_is_superseded_once() {
         for node_id in [NodeIdChoice::Kept, NodeIdChoice::Fresh] {
             let (mut world, nodes) = settled(seed, 5);
             world.crash(nodes[1]);
-            let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(nodes[1]));
+            let buried =
+                world.run_until(seconds(10.0), |world| world.everyone_marks_dead(nodes[1]));
             assert!(buried.is_some());
             world.run_for(seconds(1.0));
             let (dead, since) = (world.process(nodes[1]).generation, world.now());
@@ -98,7 +99,7 @@ fn an_initially_isolated_seed_forms_no_separate_cluster() {
         world.run_for(seconds(8.0));
         assert!(!world.process(back).node.state().ready, "seed {seed}");
         for rule in rules {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let together = world.run_until(seconds(30.0), World::all_alive);
         assert!(together.is_some(), "seed {seed}: {:?}", world.matrix());

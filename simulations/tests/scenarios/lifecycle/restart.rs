@@ -6,7 +6,7 @@ use rumord::member::{Generation, Status};
 use rumord::protocol::{Event, EventKind, JoinOutcome, RELEASE_UNIX_SECONDS, RefusalReason};
 use rumord::time::Instant;
 use rumord_sim::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice};
-use rumord_sim::{Carried, Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{assert_each_said, deaths, other_deaths, seconds, settled, summary};
 
@@ -34,7 +34,7 @@ fn ways() -> Vec<Restart> {
 fn come_back(world: &mut World, victim: ProcessId, way: Restart) -> (ProcessId, Duration) {
     let earlier = world.process(victim).node.state().generation;
     let back = world.restart(victim, way);
-    let seen = world.run_until(SEEN_LATEST, |world| world.everyone_sees_life(back));
+    let seen = world.run_until(SEEN_LATEST, |world| world.everyone_sees_process(back));
     let seen = seen.unwrap_or_else(|| panic!("{way:?}: {:?}", world.matrix()));
     assert!(
         world.process(back).node.state().generation > earlier,
@@ -96,7 +96,7 @@ fn restarting_a_dead_member_emits_one_event() {
     for (seed, way) in (1..).zip(ways()) {
         let (mut world, nodes) = settled(seed, 6);
         world.crash(nodes[1]);
-        let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(nodes[1]));
+        let buried = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(nodes[1]));
         assert!(buried.is_some());
         world.run_for(seconds(5.0));
         let since = world.now();
@@ -208,7 +208,7 @@ fn a_node_whose_clock_is_behind_may_serve_joins_before_it_is_admitted() {
         world.join(nodes[2], &[address]);
         world.run_for(seconds(1.0));
         world.crash(victim);
-        let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(victim));
+        let buried = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(victim));
         assert!(buried.is_some());
         let back = world.restart(
             victim,
@@ -218,12 +218,12 @@ fn a_node_whose_clock_is_behind_may_serve_joins_before_it_is_admitted() {
                 ..Restart::default()
             },
         );
-        let deaf = world.deafen(back, Carried::Streams);
+        let deaf = world.block_inbound(back, TransportFilter::Streams);
         world.run_for(seconds(0.5));
-        world.lift(deaf);
+        world.remove_rule(deaf);
         let served = world.run_until(seconds(9.0), |world| world.process(back).node.state().ready);
         assert!(served.is_some(), "seed {seed}: the node served no join");
-        let seen = world.run_until(seconds(30.0), |world| world.everyone_sees_life(back));
+        let seen = world.run_until(seconds(30.0), |world| world.everyone_sees_process(back));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
@@ -272,11 +272,11 @@ fn a_death_after_an_expired_tombstone_is_listed_everywhere() {
         world.run_for(seconds(2.0));
         world.crash(back);
         world.run_for(seconds(8.0));
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         let agreed = world.run_until(seconds(20.0), |world| {
             let mut tables = world.up().map(|process| process.node.fingerprint());
             let first = tables.next();
-            tables.all(|table| Some(table) == first) && world.everyone_buries(back)
+            tables.all(|table| Some(table) == first) && world.everyone_marks_dead(back)
         });
         assert!(agreed.is_some(), "seed {seed}: {:?}", world.matrix());
     }

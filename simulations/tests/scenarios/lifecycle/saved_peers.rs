@@ -78,7 +78,7 @@ fn expired_ephemeral_peers_return_if_they_were_only_cut_off() {
     world.run_for(seconds(40.0));
     add_worker(&mut world, seed);
     assert_becomes(&mut world, seed, Whole, 0.05);
-    rules.into_iter().for_each(|it| world.lift(it));
+    rules.into_iter().for_each(|it| world.remove_rule(it));
     assert!(world.run_until(seconds(10.0), World::all_alive).is_some());
 }
 

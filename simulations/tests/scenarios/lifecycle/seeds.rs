@@ -3,7 +3,7 @@
 use rumord::member::{Generation, Status};
 use rumord::protocol::Command;
 use rumord_sim::engine::world::{GenerationChoice, NodeIdChoice};
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
@@ -48,10 +48,10 @@ fn a_restart_joins_through_stored_peers_while_the_seed_is_silent() {
 fn a_seed_that_cannot_reach_its_own_address_is_ready_within_two_seconds() {
     let mut world = World::new(Options::seeded(1));
     let address = ([10, 1, 0, 1], 7480).into();
-    world.lay(Rule {
+    world.add_rule(Rule {
         from: Hosts::All,
         to: Hosts::All,
-        carried: Carried::Everything,
+        carried: TransportFilter::Everything,
         effect: Effect::Lose(1.0),
     });
 
@@ -97,7 +97,7 @@ fn a_newcomer_does_not_complete_the_table_of_a_node_that_is_cut_off() {
         let waiting = &[back, new, second][..if are_together { 1 } else { 3 }];
         world.run_for(seconds(20.0));
         assert!(waiting.iter().all(|&id| !serves(&world, id)), "seed {seed}");
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         assert_serve_whole(&mut world, waiting, &nodes[1..], 5.0);
     }
 }
@@ -197,7 +197,7 @@ fn a_partition_heals_within_five_seconds_beside_six_hundred_dead_members() {
         for _ in 0..5 {
             let rules = world.partition(&nodes[..2]);
             world.run_for(seconds(60.0));
-            rules.into_iter().for_each(|rule| world.lift(rule));
+            rules.into_iter().for_each(|rule| world.remove_rule(rule));
             let healed = world.run_until(seconds(5.0), World::all_alive);
             assert!(healed.is_some(), "seed {seed}");
             world.run_for(seconds(30.0));

@@ -4,7 +4,7 @@ use rumord::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
 use rumord::protocol::{Command, Config, EventKind, Forgetting};
 use rumord_sim::engine::world::NodeIdChoice;
-use rumord_sim::{Carried, Options, ProcessId, Restart, RuleId, Start, World};
+use rumord_sim::{Options, ProcessId, Restart, RuleId, Start, TransportFilter, World};
 
 use crate::support::seconds;
 
@@ -73,10 +73,10 @@ fn a_rejecting_firewall_isolates_and_leads_to_no_accusation() {
         let rules = world.reject(nodes[0]);
         world.run_for(seconds(length));
         assert_eq!(view(&world, nodes[0]) == Alone, length > 10.0);
-        rules.into_iter().for_each(|it| world.lift(it));
+        rules.into_iter().for_each(|it| world.remove_rule(it));
         world.run_for(seconds(20.0));
         assert!(world.all_alive() && view(&world, nodes[0]) == Whole);
-        let mut accused = world.news().filter(|it| {
+        let mut accused = world.member_events().filter(|it| {
             matches!(
                 it.event.kind,
                 EventKind::MemberSuspect | EventKind::MemberDead
@@ -140,7 +140,7 @@ fn neither_time_nor_restarts_make_a_cut_off_node_certain() {
                 .count(),
             2
         );
-        rules.into_iter().for_each(|it| world.lift(it));
+        rules.into_iter().for_each(|it| world.remove_rule(it));
         assert_becomes(&mut world, id, Whole, 40.0);
         assert!(world.run_until(seconds(5.0), World::all_alive).is_some());
     }
@@ -179,8 +179,8 @@ fn restart_without_data(world: &mut World, id: ProcessId) -> ProcessId {
 /// Restarts a cluster whose first node has lost its data and TCP. The others can ping it, but not join it.
 fn restart_with_blocked_seed(world: &mut World, nodes: &mut [ProcessId]) -> [RuleId; 2] {
     let rules = [
-        world.deafen(nodes[0], Carried::Streams),
-        world.mute(nodes[0], Carried::Streams),
+        world.block_inbound(nodes[0], TransportFilter::Streams),
+        world.block_outbound(nodes[0], TransportFilter::Streams),
     ];
     nodes.iter().for_each(|&id| world.fail_host(id));
 
@@ -200,7 +200,7 @@ fn a_seed_stays_alone_while_its_cluster_can_only_ping_it() {
         assert_becomes(&mut world, nodes[0], Alone, 12.0);
         assert_stays(&mut world, nodes[0], Alone, 900.0);
 
-        rules.into_iter().for_each(|it| world.lift(it));
+        rules.into_iter().for_each(|it| world.remove_rule(it));
         assert_becomes(&mut world, nodes[0], Whole, 40.0);
         assert!(world.run_until(seconds(5.0), World::all_alive).is_some());
     }
@@ -258,13 +258,13 @@ fn a_forgotten_seed_waits_to_be_joined_once_it_is_rebuilt() {
         force_forget(&mut world, nodes[1], nodes[0]);
         world.run_for(seconds(1.0));
 
-        let rule = world.deafen(nodes[0], Carried::Streams);
+        let rule = world.block_inbound(nodes[0], TransportFilter::Streams);
         let rebuilt = restart_without_data(&mut world, nodes[0]);
         assert_becomes(&mut world, rebuilt, Searching, 2.0);
         assert_becomes(&mut world, rebuilt, Alone, 12.0);
         assert_stays(&mut world, rebuilt, Alone, 60.0);
 
-        world.lift(rule);
+        world.remove_rule(rule);
         assert_becomes(&mut world, rebuilt, Whole, 50.0);
         assert_eq!(world.status(rebuilt, nodes[1]), Some(Status::Alive));
     }
@@ -294,7 +294,7 @@ fn a_clone_that_has_served_alone_does_not_take_the_name() {
     let rules = world.partition(&nodes);
     let clone = world.boot_clone(nodes[1], vec![world.address(nodes[0])]);
     assert_becomes(&mut world, clone, Alone, 11.0);
-    rules.into_iter().for_each(|it| world.lift(it));
+    rules.into_iter().for_each(|it| world.remove_rule(it));
     assert_stays(&mut world, nodes[1], Whole, 30.0);
     assert_eq!(view(&world, clone), Outsider);
 }
@@ -368,7 +368,7 @@ fn a_cut_of_any_length_heals_without_a_false_claim() {
         let (mut world, nodes) = watching(1, 3);
         let rules = world.partition(&nodes[..1]);
         world.run_for(seconds(length));
-        rules.into_iter().for_each(|it| world.lift(it));
+        rules.into_iter().for_each(|it| world.remove_rule(it));
         assert_becomes(&mut world, nodes[0], Whole, 45.0);
         assert!(
             nodes
@@ -438,7 +438,7 @@ fn ephemeral_members_that_restart_during_a_partition_rejoin() {
                 world.run_for(seconds(3.0));
             }
             world.run_for(seconds(40.0));
-            rules.into_iter().for_each(|it| world.lift(it));
+            rules.into_iter().for_each(|it| world.remove_rule(it));
             let rejoined = world.run_until(seconds(40.0), World::all_alive);
             assert!(rejoined.is_some(), "{side} of {count}, {node_id:?}");
         }
@@ -451,13 +451,13 @@ fn an_evicted_node_is_alone_only_while_it_is_cut_off() {
     let (id, loss) = (nodes[7], world.lose(nodes[7], 0.8));
     let is_evicted = |world: &World| world.process(id).node.state().quarantine_ends.is_some();
     assert!(world.run_until(seconds(20.0), is_evicted).is_some());
-    loss.into_iter().for_each(|it| world.lift(it));
+    loss.into_iter().for_each(|it| world.remove_rule(it));
     assert_becomes(&mut world, id, Whole, 2.0);
     assert_stays(&mut world, id, Whole, 20.0);
     let cut = world.partition(&[id]);
     assert_becomes(&mut world, id, Alone, 12.0);
     assert_stays(&mut world, id, Alone, 100.0);
-    cut.into_iter().for_each(|it| world.lift(it));
+    cut.into_iter().for_each(|it| world.remove_rule(it));
     assert_becomes(&mut world, id, Whole, 3.0);
     assert!(world.run_until(seconds(40.0), World::all_alive).is_some());
 }
@@ -491,7 +491,7 @@ fn a_member_that_has_just_joined_takes_over_from_peers_that_exit() {
         nodes.iter().for_each(|&id| world.exit(id));
         world.run_for(seconds(30.0));
         assert_eq!(view(&world, new), Whole, "seed {seed}");
-        assert!(nodes.iter().all(|&id| world.everyone_buries(id)));
+        assert!(nodes.iter().all(|&id| world.everyone_marks_dead(id)));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use rumord::member::Status;
 use rumord::protocol::{Config, MemberState};
-use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Link, Loss, Options, World};
 
 use crate::support::{seconds, settled};
@@ -23,7 +23,7 @@ fn assert_calibrated(members: usize, loss: f64, samples: usize) {
             loss: Loss::Independent(loss),
             ..Link::LAN
         },
-        keeping: Keeping::Nothing,
+        keeping: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(members as u64)
     });
@@ -89,6 +89,6 @@ fn the_phi_of_a_failed_member_rises_through_the_thresholds_on_every_node() {
                 seen.push(row.status);
             }
         }
-        assert!(seen.contains(&Status::Suspect) && world.everyone_buries(nodes[1]));
+        assert!(seen.contains(&Status::Suspect) && world.everyone_marks_dead(nodes[1]));
     }
 }

@@ -7,7 +7,7 @@ use rumord::protocol::{Config, EventKind, Schedule, SuspicionOutcome};
 use rumord::time::Instant;
 use rumord_sim::experiments::compare::measure::Protocol;
 use rumord_sim::experiments::interval::{Anomaly, Experiment, interval};
-use rumord_sim::{Carried, Options, ProcessId, Restart, Start, World};
+use rumord_sim::{Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{other_deaths, seconds, settled, summary, views};
 
@@ -87,7 +87,7 @@ fn crash_one(promise: &Promise, seed: u64, count: usize, found: &mut Found) {
             first(world, victim, EventKind::MemberDead, crashed).is_some()
         })
         .unwrap_or_else(|| panic!("seed {seed}, N = {count}: no verdict"));
-    let known = world.run_until(KNOWN_LATEST, |world| world.everyone_buries(victim));
+    let known = world.run_until(KNOWN_LATEST, |world| world.everyone_marks_dead(victim));
     found
         .known
         .push(known.unwrap_or_else(|| panic!("seed {seed}, N = {count}: {:?}", world.matrix())));
@@ -109,7 +109,7 @@ fn the_tenth_crash_of_a_member_is_detected_as_quickly_as_the_first() {
         for crash in 1..=10 {
             let crashed = world.now();
             world.crash(victim);
-            let buried = world.run_until(seconds(6.5), |world| world.everyone_buries(victim));
+            let buried = world.run_until(seconds(6.5), |world| world.everyone_marks_dead(victim));
             assert!(
                 buried.is_some(),
                 "crash {crash} of one in {count}: {:?}",
@@ -154,7 +154,7 @@ fn a_member_that_never_answered_is_declared_dead() {
             let nodes = world.start_cluster(count);
             let victim = nodes[count - 1];
             world.crash(victim);
-            let buried = world.run_until(seconds(12.0), |world| world.everyone_buries(victim));
+            let buried = world.run_until(seconds(12.0), |world| world.everyone_marks_dead(victim));
             assert!(
                 buried.is_some(),
                 "seed {seed}, N = {count}: {:?}",
@@ -168,7 +168,7 @@ fn a_member_that_never_answered_is_declared_dead() {
 /// The time of the first `kind` event about `subject`.
 fn first(world: &World, subject: ProcessId, kind: EventKind, since: Instant) -> Option<Instant> {
     world
-        .news_of(subject, kind, since)
+        .member_events_of(subject, kind, since)
         .map(|news| news.at)
         .min()
 }
@@ -196,7 +196,7 @@ fn the_only_peer_that_ever_acked_is_declared_dead_too() {
         assert!(one.is_some(), "seed {seed}: {:?}", answered(&world));
         others.iter().for_each(|&id| world.crash(id));
         let found = world.run_until(seconds(30.0), |world| {
-            others.iter().all(|&id| world.everyone_buries(id))
+            others.iter().all(|&id| world.everyone_marks_dead(id))
         });
         let seen = views(&world, first, &others);
         assert!(found.is_some(), "seed {seed}: {seen:?}");
@@ -232,7 +232,7 @@ fn the_last_of_three_reaches_local_verdicts() {
         world.crash(one);
         world.crash(other);
         let alone = world.run_until(seconds(16.0), |world| {
-            [one, other].iter().all(|&id| world.everyone_buries(id))
+            [one, other].iter().all(|&id| world.everyone_marks_dead(id))
         });
         let alone = alone
             .unwrap_or_else(|| panic!("seed {seed}: {:?}", views(&world, survivor, &[one, other])));
@@ -277,7 +277,9 @@ fn a_quarter_of_the_cluster_crashes() {
         world.crash(victim);
     }
     let buried = world.run_until(seconds(20.0), |world| {
-        victims.iter().all(|&victim| world.everyone_buries(victim))
+        victims
+            .iter()
+            .all(|&victim| world.everyone_marks_dead(victim))
     });
     let buried = buried.unwrap_or_else(|| panic!("{:?}", world.matrix()));
     println!("10 of 40 crash: all dead everywhere after {buried:?}");
@@ -293,13 +295,13 @@ fn members_that_were_never_reachable_are_detected() {
         let first = world.address(nodes[0]);
         let unheard = ["u1", "u2", "u3", "u4"].map(|name| {
             let id = world.start(Start::named(name).joining([first]));
-            world.deafen(id, Carried::Datagrams);
+            world.block_inbound(id, TransportFilter::Datagrams);
             id
         });
         world.run_for(seconds(1.0));
         unheard.iter().for_each(|&id| world.crash(id));
         let buried = world.run_until(seconds(20.0), |world| {
-            unheard.iter().all(|&id| world.everyone_buries(id))
+            unheard.iter().all(|&id| world.everyone_marks_dead(id))
         });
         assert!(buried.is_some(), "seed {seed}: {:?}", world.matrix());
     }
@@ -406,7 +408,7 @@ fn a_second_failure_needs_as_few_accusers_as_the_first() {
 
     world.fail_host(victim);
     world.run_for(seconds(13.0));
-    assert!(world.everyone_buries(victim));
+    assert!(world.everyone_marks_dead(victim));
 
     // Twice the tolerance gives twice as many members their regular turn to probe.
     let second = raised(&world) - first;
@@ -430,5 +432,5 @@ fn a_second_failure_ends_in_a_death_although_its_accusers_fail() {
     }
 
     world.run_for(seconds(20.0));
-    assert!(world.everyone_buries(victim));
+    assert!(world.everyone_marks_dead(victim));
 }

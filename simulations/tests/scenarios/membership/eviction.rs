@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rumord::member::Status;
 use rumord::protocol::{Config, EventKind, MetadataChange};
-use rumord_sim::engine::world::{MemberNews, Restart};
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::engine::world::{ObservedEvent, Restart};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::report::fit::Sample;
 use rumord_sim::{Options, ProcessId, World};
 
@@ -13,12 +13,12 @@ use crate::support::{deaths, evict, other_deaths, quiet_cluster, seconds, settle
 
 /// The rules by which any member declared `subject` dead.
 fn rules(world: &World, subject: ProcessId) -> Vec<String> {
-    let news = world.news_of(
+    let news = world.member_events_of(
         subject,
         EventKind::MemberDead,
         rumord::time::Instant::ORIGIN,
     );
-    let rule = |news: MemberNews<'_>| {
+    let rule = |news: ObservedEvent<'_>| {
         let evidence = news.event.evidence.as_ref().expect("a verdict");
         (evidence.rule != "told").then(|| evidence.rule.to_string())
     };
@@ -33,15 +33,17 @@ fn a_lossy_member_is_evicted_once_and_returns_after_recovery() {
         let (mut world, nodes) = settled(seed, 40);
         let (victim, since) = (nodes[7], world.now());
         let rules_laid = world.lose(victim, 0.8);
-        let evicted = world.run_until(seconds(20.0), |world| world.everyone_buries(victim));
+        let evicted = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(victim));
         assert!(
             evicted.is_some(),
             "seed {seed}: {:?}",
             rules(&world, victim)
         );
         world.run_for(seconds(200.0));
-        assert!(world.everyone_buries(victim), "seed {seed}");
-        let ups = world.news_of(victim, EventKind::MemberUp, since).count();
+        assert!(world.everyone_marks_dead(victim), "seed {seed}");
+        let ups = world
+            .member_events_of(victim, EventKind::MemberUp, since)
+            .count();
         let back = world.process(victim).node.state().quarantine_ends;
         if rules(&world, victim).contains(&"degraded".to_owned()) {
             assert_eq!(
@@ -55,7 +57,7 @@ fn a_lossy_member_is_evicted_once_and_returns_after_recovery() {
             assert_eq!(world.status(victim, victim), Some(Status::Dead));
         }
         for rule in rules_laid {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let well = world.run_until(seconds(90.0), World::all_alive);
         assert!(well.is_some(), "seed {seed}: the member did not return");
@@ -71,13 +73,13 @@ fn heavy_outgoing_loss_is_detected_quickly() {
     let evicted_after = |seed| {
         let (mut world, nodes) = quiet_cluster(seed, 40);
         let victim = nodes[7];
-        world.lay(Rule {
+        world.add_rule(Rule {
             from: Hosts::one(world.address(victim)),
             to: Hosts::All,
-            carried: Carried::Everything,
+            carried: TransportFilter::Everything,
             effect: Effect::Lose(0.8),
         });
-        let evicted = world.run_until(seconds(60.0), |world| world.everyone_buries(victim));
+        let evicted = world.run_until(seconds(60.0), |world| world.everyone_marks_dead(victim));
         evicted.expect("the member is evicted").as_secs_f64()
     };
     let times = Sample::new((1..=200).map(evicted_after).collect());
@@ -123,7 +125,7 @@ fn eviction_time(seed: u64, count: usize, load: Load) -> f64 {
 
     world.lose(victim, 0.8);
     let mut elapsed = 0.0;
-    while elapsed < 60.0 && !world.everyone_buries(victim) {
+    while elapsed < 60.0 && !world.everyone_marks_dead(victim) {
         run_step(&mut world);
         elapsed += STEP;
     }
@@ -158,18 +160,22 @@ fn a_survivor_beside_an_evicted_member_reaches_final_verdicts() {
         let rules_laid = world.lose(victim, 0.8);
         let evicted = |world: &World| world.process(victim).node.state().quarantine_ends.is_some();
         assert!(world.run_until(seconds(20.0), evicted).is_some());
-        rules_laid.into_iter().for_each(|rule| world.lift(rule));
+        rules_laid
+            .into_iter()
+            .for_each(|rule| world.remove_rule(rule));
         let (mut gone, left) = (nodes.clone(), [victim, survivor]);
         gone.retain(|id| !left.contains(id));
         gone.iter().for_each(|&id| world.crash(id));
         // The evicted member learns this when the survivor's random probes of dead members reach
         // it.
         let found = world.run_until(seconds(180.0), |world| {
-            gone.iter().all(|&id| world.everyone_buries(id))
+            gone.iter().all(|&id| world.everyone_marks_dead(id))
         });
         assert!(found.is_some(), "seed {seed}");
         assert!(world.run_until(seconds(150.0), World::all_alive).is_some());
-        let flaps = world.news_of(survivor, EventKind::Isolated, since).count();
+        let flaps = world
+            .member_events_of(survivor, EventKind::Isolated, since)
+            .count();
         // Contact is lost and regained before the other crashes are detected, and again before the
         // last is.
         assert!(flaps <= 4, "seed {seed}: {flaps}");
@@ -184,7 +190,7 @@ fn evicted_members_return_if_they_are_the_only_survivors() {
         evict(&mut world, survivors);
         gone.iter().for_each(|&id| world.crash(id));
         let agreed = world.run_until(seconds(180.0), |world| {
-            world.all_alive() && gone.iter().all(|&id| world.everyone_buries(id))
+            world.all_alive() && gone.iter().all(|&id| world.everyone_marks_dead(id))
         });
         assert!(agreed.is_some(), "seed {seed}");
     }
@@ -198,11 +204,11 @@ fn a_restart_ends_the_quarantine() {
     let rules_laid = world.lose(victim, 0.8);
     let evicted = |world: &World| {
         let state = world.process(victim).node.state();
-        state.quarantine_ends.is_some() && world.everyone_buries(victim)
+        state.quarantine_ends.is_some() && world.everyone_marks_dead(victim)
     };
     assert!(world.run_until(seconds(60.0), evicted).is_some());
     for rule in rules_laid {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     world.crash(victim);
     world.restart(victim, Restart::default());
@@ -219,7 +225,7 @@ fn uniform_or_moderate_loss_evicts_no_member() {
     world.run_for(seconds(300.0));
     assert_eq!(deaths(&world, since), Vec::<String>::new());
     for rule in rules_laid {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     for &node in &nodes {
         world.lose(node, 0.1);
@@ -235,7 +241,7 @@ fn pause(world: &mut World, member: ProcessId, length: Duration) -> Option<Durat
     world.pause(member, length);
     world.run_for(length + seconds(5.0));
     let first = world
-        .news_of(member, EventKind::MemberDead, since)
+        .member_events_of(member, EventKind::MemberDead, since)
         .map(|news| news.at)
         .min();
     first.map(|at| at.since(since))
@@ -254,8 +260,13 @@ fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     let crashed = world.now();
     world.crash(other);
     world.run_for(seconds(6.3));
-    assert!(world.everyone_buries(other));
-    assert!(world.news_of(other, EventKind::MemberDead, crashed).count() > 0);
+    assert!(world.everyone_marks_dead(other));
+    assert!(
+        world
+            .member_events_of(other, EventKind::MemberDead, crashed)
+            .count()
+            > 0
+    );
     world.crash(sleeper);
     let sleeper = world.restart(sleeper, Restart::default());
     world.run_for(seconds(20.0));
@@ -295,13 +306,13 @@ fn a_healed_partition_lengthens_no_tolerance() {
     let rules_laid = world.partition(&nodes[..10]);
     world.run_for(seconds(20.0));
     for rule in rules_laid {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     assert!(world.run_until(seconds(30.0), World::all_alive).is_some());
     world.run_for(seconds(20.0));
     world.crash(nodes[3]);
     world.run_for(seconds(6.4));
-    assert!(world.everyone_buries(nodes[3]));
+    assert!(world.everyone_marks_dead(nodes[3]));
 }
 
 /// A member that receives a suspicion measures silence from its own first missed probe.
@@ -312,12 +323,12 @@ fn each_observer_measures_silence_itself() {
         let since = world.now();
         let (accuser, accused) = (nodes[0], nodes[1]);
         for round in 0..5 {
-            let rule = world.deafen(accused, Carried::Everything);
+            let rule = world.block_inbound(accused, TransportFilter::Everything);
             for &listener in &nodes[2..] {
                 world.tell_suspicion(accuser, listener, accused);
             }
             world.run_for(seconds(0.05));
-            world.lift(rule);
+            world.remove_rule(rule);
             world.run_for(seconds(3.5));
             world.pause(accused, seconds(2.0 + 0.5 * f64::from(round)));
             world.run_for(seconds(10.0));
@@ -335,10 +346,10 @@ fn a_suspicion_ends_after_its_origin_crashes() {
     let patience = config.pause_tolerance + 2 * config.probe_period;
     for listener in 20..30 {
         let (suspect, listener) = (nodes[listener + 30], nodes[listener]);
-        let rule = world.mute(listener, Carried::Everything);
+        let rule = world.block_outbound(listener, TransportFilter::Everything);
         world.tell_suspicion(nodes[0], listener, suspect);
         world.run_for(seconds(0.5));
-        world.lift(rule);
+        world.remove_rule(rule);
         assert_eq!(world.status(listener, suspect), Some(Status::Suspect));
         world.run_for(patience);
         assert_eq!(world.status(listener, suspect), Some(Status::Alive));
@@ -376,10 +387,10 @@ fn a_lossy_link_between_two_zones_causes_no_deaths() {
     };
     let (east, west) = (sites(&nodes[..20], &world), sites(&nodes[20..], &world));
     for (from, to) in [(east.clone(), west.clone()), (west, east)] {
-        world.lay(Rule {
+        world.add_rule(Rule {
             from,
             to,
-            carried: Carried::Everything,
+            carried: TransportFilter::Everything,
             effect: Effect::Lose(0.7),
         });
     }

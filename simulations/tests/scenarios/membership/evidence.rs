@@ -99,9 +99,9 @@ fn the_evidence_for_a_death_is_complete_and_retained() {
         let victim = nodes[1];
         let crashed = world.now();
         world.crash(victim);
-        let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(victim));
+        let buried = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(victim));
         assert!(buried.is_some(), "seed {seed}");
-        let told = world.news_of(victim, EventKind::MemberDead, crashed);
+        let told = world.member_events_of(victim, EventKind::MemberDead, crashed);
         let verdicts: Vec<(ProcessId, Evidence)> = told
             .map(|news| (news.observer, news.event.evidence.clone().unwrap()))
             .collect();
@@ -160,7 +160,7 @@ fn a_refuted_suspicion_records_its_origin_and_refutation() {
         world.pause(sleeper, seconds(3.0));
         world.run_for(seconds(20.0));
         assert!(world.all_alive(), "seed {seed}");
-        let raised = world.news_of(sleeper, EventKind::MemberSuspect, since);
+        let raised = world.member_events_of(sleeper, EventKind::MemberSuspect, since);
         let raised: Vec<(ProcessId, Evidence)> = raised
             .map(|news| (news.observer, news.event.evidence.clone().unwrap()))
             .collect();
@@ -234,7 +234,7 @@ fn an_isolated_node_reports_its_isolation() {
             assert_consistent(verdict.evidence.report.as_ref().unwrap());
         }
         for rule in rules {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let back = world.run_until(seconds(20.0), World::all_alive);
         assert!(back.is_some(), "seed {seed}: {:?}", world.matrix());
@@ -273,7 +273,7 @@ fn false_deaths_are_counted_with_their_duration() {
     }
     let victim = nodes[2];
     world.crash(victim);
-    world.run_until(seconds(10.0), |world| world.everyone_buries(victim));
+    world.run_until(seconds(10.0), |world| world.everyone_marks_dead(victim));
     let phi = |world: &World| shown_phi(world, nodes[0], victim);
     let early = phi(&world);
     world.run_for(seconds(600.0));

@@ -8,7 +8,7 @@ use rumord::time::Instant;
 use rumord::wire::SealingMode;
 use rumord_sim::engine::world::AddressChoice;
 use rumord_sim::scenarios::{SCENARIOS, Stage};
-use rumord_sim::{Carried, Link, Options, ProcessId, Restart, World};
+use rumord_sim::{Link, Options, ProcessId, Restart, TransportFilter, World};
 
 use crate::support::{
     assert_each_said, checking, datagrams_per_second, deaths, other_deaths, seconds,
@@ -45,7 +45,7 @@ fn informed(world: &World, subject: ProcessId) -> usize {
 
 #[track_caller]
 fn until_dead(world: &mut World, subject: ProcessId) -> Duration {
-    let dead = world.run_until(seconds(20.0), |world| world.everyone_buries(subject));
+    let dead = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(subject));
     dead.expect("dead everywhere")
 }
 
@@ -70,7 +70,7 @@ fn an_exit_is_known_at_once_and_the_death_still_waits() {
             world.exit(victim);
             world.run_for(seconds(bound));
             assert_eq!(informed(&world, victim), count - 1, "seed {seed}");
-            for news in world.news_of(victim, EventKind::MemberSuspect, since) {
+            for news in world.member_events_of(victim, EventKind::MemberSuspect, since) {
                 assert!(news.event.evidence.as_ref().is_some_and(|it| it.is_exit()));
             }
             world.run_for(Config::lan().pause_tolerance - seconds(bound));
@@ -103,7 +103,7 @@ fn every_node_knows_who_decided_a_host_failure_and_why() {
         for &victim in &nodes[..failed] {
             until_dead(&mut world, victim);
             let events: Vec<_> = world
-                .news_of(victim, EventKind::MemberDead, since)
+                .member_events_of(victim, EventKind::MemberDead, since)
                 .collect();
             for news in &events {
                 let observer = world.process(news.observer);
@@ -175,7 +175,7 @@ fn a_late_fin_does_not_affect_the_next_generation() {
     };
     let fresh = world.restart(nodes[5], restart);
     world
-        .run_until(seconds(1.0), |world| world.everyone_sees_life(fresh))
+        .run_until(seconds(1.0), |world| world.everyone_sees_process(fresh))
         .unwrap();
     world.pause(fresh, seconds(1.0));
     world.forge_exit(nodes[5]);
@@ -188,7 +188,7 @@ fn a_late_fin_does_not_affect_the_next_generation() {
 fn a_leave_raises_no_suspicion_even_if_its_datagrams_are_lost() {
     let (mut world, nodes) = watched(1, 20);
     let since = world.now();
-    world.mute(nodes[5], Carried::Datagrams);
+    world.block_outbound(nodes[5], TransportFilter::Datagrams);
     world.leave(nodes[5], seconds(1.0));
     world.exit(nodes[5]);
     world.run_for(seconds(10.0));
@@ -226,7 +226,7 @@ fn members_that_exit_with_their_watchers_are_still_declared_dead() {
         };
         victims.iter().for_each(|&id| world.exit(id));
         world.run_for(seconds(15.0));
-        assert!(victims.iter().all(|&id| world.everyone_buries(id)));
+        assert!(victims.iter().all(|&id| world.everyone_marks_dead(id)));
         assert_eq!(other_deaths(&world, Instant::ORIGIN, &victims), [""; 0]);
         assert_eq!(world.watch_connections(), 2 * (40 - victims.len()));
     }
@@ -236,7 +236,7 @@ fn members_that_exit_with_their_watchers_are_still_declared_dead() {
 fn any_answer_vetoes_a_forged_exit() {
     let (mut world, nodes) = watched(1, 20);
     for watcher in watchers(&world, nodes[5]) {
-        world.cut(watcher, nodes[5], Carried::Datagrams);
+        world.cut(watcher, nodes[5], TransportFilter::Datagrams);
     }
     world.forge_exit(nodes[5]);
     world.run_for(seconds(10.0));
@@ -253,7 +253,7 @@ fn any_answer_vetoes_a_forged_exit() {
 fn a_watcher_without_witnesses_concludes_nothing() {
     let (mut world, nodes) = watched(1, 20);
     for watcher in watchers(&world, nodes[5]) {
-        world.deafen(watcher, Carried::Datagrams);
+        world.block_inbound(watcher, TransportFilter::Datagrams);
     }
     world.forge_exit(nodes[5]);
     assert_eq!(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rumord::member::{Attribute, Status};
 use rumord::protocol::EventKind;
 use rumord_sim::net::link::{Bursts, Loss};
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 use rumord_sim::{Link, Options, ProcessId, World};
 
 use super::stalls::{MINIMUM, allowance};
@@ -55,7 +55,7 @@ impl Seen {
     fn cut(&mut self, world: &mut World, side: &[ProcessId], down: f64, up: f64) {
         let rules = world.partition(side);
         self.watch(world, down);
-        lift(world, rules);
+        remove_rules(world, rules);
         self.watch(world, up);
     }
 }
@@ -84,7 +84,7 @@ fn lose(
     world: &mut World,
     from: &[ProcessId],
     to: &[ProcessId],
-    carried: Carried,
+    carried: TransportFilter,
     share: f64,
 ) -> RuleId {
     let hosts = |ids: &[ProcessId]| Hosts::from_iter(ids.iter().map(|&id| world.address(id)));
@@ -94,16 +94,16 @@ fn lose(
         carried,
         effect: Effect::Lose(share),
     };
-    world.lay(rule)
+    world.add_rule(rule)
 }
 
 fn lose_between(world: &mut World, one: &[ProcessId], other: &[ProcessId], share: f64) {
-    lose(world, one, other, Carried::Everything, share);
-    lose(world, other, one, Carried::Everything, share);
+    lose(world, one, other, TransportFilter::Everything, share);
+    lose(world, other, one, TransportFilter::Everything, share);
 }
 
-fn lift(world: &mut World, rules: impl IntoIterator<Item = RuleId>) {
-    rules.into_iter().for_each(|rule| world.lift(rule));
+fn remove_rules(world: &mut World, rules: impl IntoIterator<Item = RuleId>) {
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
 }
 
 /// A cluster whose members have these zones.
@@ -124,8 +124,8 @@ fn a_lossy_host_is_marked_in_either_direction() {
             let (mut world, nodes) = settled(seed, 6);
             let (host, others) = nodes.split_at(1);
             match seed % 2 {
-                0 => lose(&mut world, host, others, Carried::Everything, share),
-                _ => lose(&mut world, others, host, Carried::Everything, share),
+                0 => lose(&mut world, host, others, TransportFilter::Everything, share),
+                _ => lose(&mut world, others, host, TransportFilter::Everything, share),
             };
 
             let time =
@@ -157,7 +157,7 @@ fn the_mark_lasts_as_long_as_the_loss_and_ends_within_two_minutes() {
         let share = world.process(nodes[0]).node.host_loss().unwrap();
         assert!((0.3..0.6).contains(&share), "{share}");
 
-        lift(&mut world, rules);
+        remove_rules(&mut world, rules);
         world.run_for(seconds(125.0));
         assert_eq!(watch(&mut world, 10.0), Seen::default());
         assert!(nodes.iter().all(|&id| !is_marked(&world, id, nodes[0])));
@@ -188,7 +188,7 @@ fn a_flapping_host_is_marked_and_earns_no_allowance() {
             for _ in 0..30 {
                 let since = world.now();
                 seen.cut(&mut world, &nodes[..1], 2.0, 4.3);
-                let suspicions = world.news_of(nodes[0], EventKind::MemberSuspect, since);
+                let suspicions = world.member_events_of(nodes[0], EventKind::MemberSuspect, since);
                 assert!(suspicions.count() > 0);
                 assert!(is_marked_everywhere(&world, nodes[0]));
             }
@@ -273,8 +273,20 @@ fn two_agents_behind_one_bad_card_report_it_without_a_mark() {
         for (incoming, outgoing) in [(0.3, 0.0), (0.6, 0.0), (0.4, 0.4)] {
             let (mut world, nodes) = settled(1, count);
             let (behind, others) = nodes.split_at(2);
-            lose(&mut world, others, behind, Carried::Everything, incoming);
-            lose(&mut world, behind, others, Carried::Everything, outgoing);
+            lose(
+                &mut world,
+                others,
+                behind,
+                TransportFilter::Everything,
+                incoming,
+            );
+            lose(
+                &mut world,
+                behind,
+                others,
+                TransportFilter::Everything,
+                outgoing,
+            );
             let seen = watch(&mut world, 180.0);
             assert_eq!(
                 seen,
@@ -292,7 +304,7 @@ fn a_bad_switch_under_most_hosts_marks_nobody() {
             let (mut world, nodes) = settled(seed, 6);
             let (others, behind) = nodes.split_at(sound);
             lose_between(&mut world, behind, others, 0.2);
-            lose(&mut world, behind, behind, Carried::Everything, 0.2);
+            lose(&mut world, behind, behind, TransportFilter::Everything, 0.2);
             assert!(
                 watch(&mut world, 600.0).marked.is_empty(),
                 "{sound}, {seed}"
@@ -323,7 +335,7 @@ fn hosts_that_turn_lossy_in_turn_mark_no_other() {
             for id in nodes[2..].repeat(3) {
                 let rules = world.lose(id, 0.3);
                 seen.watch(&mut world, length);
-                lift(&mut world, rules);
+                remove_rules(&mut world, rules);
             }
             assert!(nodes[..2].iter().all(|id| !seen.marked.contains(id)));
         }
@@ -340,7 +352,7 @@ fn switches_that_reboot_in_turn_twice_mark_nobody() {
                 for hosts in nodes.chunks(per_switch) {
                     let cuts = Vec::from_iter(hosts.iter().flat_map(|&id| world.partition(&[id])));
                     seen.watch(&mut world, length);
-                    lift(&mut world, cuts);
+                    remove_rules(&mut world, cuts);
                     seen.watch(&mut world, 4.0);
                 }
             }
@@ -403,7 +415,7 @@ fn a_starved_host_that_drops_datagrams_is_not_marked() {
             &mut world,
             &nodes[1..],
             &nodes[..1],
-            Carried::Datagrams,
+            TransportFilter::Datagrams,
             0.3,
         );
         world.starve(nodes[0], seconds(600.0));
@@ -416,10 +428,10 @@ fn lossy_udp_is_reported_without_a_mark() {
     for share in [0.25, 0.5] {
         let (mut world, nodes) = settled(1, 6);
         let (host, others) = nodes.split_at(1);
-        let rule = lose(&mut world, others, host, Carried::Datagrams, share);
+        let rule = lose(&mut world, others, host, TransportFilter::Datagrams, share);
         assert_eq!(watch(&mut world, 600.0), Seen::reports(host));
 
-        world.lift(rule);
+        world.remove_rule(rule);
         world.run_for(seconds(120.0));
         assert_eq!(watch(&mut world, 10.0), Seen::default());
     }
@@ -432,12 +444,12 @@ fn blocked_udp_is_no_packet_loss() {
             let (mut world, nodes) = settled(1, 4);
             let mut rules = Vec::new();
             for &id in &nodes[..blocked] {
-                rules.push(world.deafen(id, Carried::Datagrams));
-                rules.extend(is_mute.then(|| world.mute(id, Carried::Datagrams)));
+                rules.push(world.block_inbound(id, TransportFilter::Datagrams));
+                rules.extend(is_mute.then(|| world.block_outbound(id, TransportFilter::Datagrams)));
             }
             assert_eq!(watch(&mut world, 150.0), Seen::default());
 
-            lift(&mut world, rules);
+            remove_rules(&mut world, rules);
             assert_eq!(watch(&mut world, 60.0), Seen::default());
         }
     }
@@ -469,7 +481,7 @@ fn an_overloaded_host_starts_no_test() {
             &mut world,
             &nodes[1..],
             &nodes[..1],
-            Carried::Everything,
+            TransportFilter::Everything,
             0.3,
         );
         world.run_for(seconds(200.0));

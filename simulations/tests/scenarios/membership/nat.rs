@@ -38,7 +38,10 @@ fn an_unreachable_member_stays_dead_and_still_follows_the_cluster() {
         let syncs = world.total(|stats| stats.exchanges);
         world.run_for(seconds(300.0));
         assert_eq!(world.total(|stats| stats.exchanges), syncs);
-        assert_eq!(world.news().filter(|news| news.at > since).count(), 0);
+        assert_eq!(
+            world.member_events().filter(|news| news.at > since).count(),
+            0
+        );
 
         let tags = [("role".to_owned(), "db".to_owned())].into();
         world.describe(nodes[0], &MetadataChange::Tags(tags));
@@ -94,7 +97,7 @@ fn its_lost_events_are_retried_and_it_is_dead_again_afterwards() {
         let cut = world.partition(&[container]);
         let event = world.publish(container, Delivery::AtLeastOnce, vec![vec![7]])[0];
         world.run_for(seconds(1.0));
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
 
         world.run_for(seconds(15.0));
         assert!(world.everyone_has(&event), "round {round}");
@@ -124,9 +127,9 @@ fn a_member_that_is_cut_off_again_and_again_always_returns_at_once() {
     for _ in 0..6 {
         let cut = world.partition(&nodes[7..]);
         world.run_for(seconds(60.0));
-        assert!(world.everyone_buries(nodes[7]));
+        assert!(world.everyone_marks_dead(nodes[7]));
 
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         assert!(world.run_until(seconds(2.0), World::all_alive).is_some());
     }
 }
@@ -145,13 +148,13 @@ fn hosts_that_reach_only_the_join_address_settle() {
         world.run_for(seconds(120.0));
         let late = Vec::from_iter(
             world
-                .news()
+                .member_events()
                 .filter(|news| news.at > since)
                 .map(|news| news.event),
         );
         assert!(late.is_empty(), "{count}: {late:?}");
         let isolations = world
-            .news()
+            .member_events()
             .filter(|news| news.event.kind == EventKind::Isolated);
         assert!(isolations.count() <= count.into());
 
@@ -177,6 +180,6 @@ fn an_isolated_member_rejoins_through_a_balancer_after_all_others_have_moved() {
         world.change_address(id, private(host));
     }
     world.change_address(member, private(9));
-    cut.into_iter().for_each(|rule| world.lift(rule));
+    cut.into_iter().for_each(|rule| world.remove_rule(rule));
     assert!(world.run_until(seconds(30.0), World::all_alive).is_some());
 }

@@ -2,7 +2,7 @@
 
 use rumord::member::{Delivery, Status};
 use rumord::protocol::{Event, EventKind, MetadataChange};
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{other_deaths, seconds};
@@ -66,7 +66,7 @@ impl Cluster {
         self.wait("resume", 30.0, World::all_alive);
 
         self.world.exit(id);
-        self.wait("death", 30.0, |world| world.everyone_buries(id));
+        self.wait("death", 30.0, |world| world.everyone_marks_dead(id));
         self.nodes[index] = self
             .world
             .restart_through(id, Restart::default(), Vec::new());
@@ -86,7 +86,8 @@ impl Cluster {
         let cut = self.world.partition(side);
         self.world.run_for(seconds(25.0));
 
-        cut.into_iter().for_each(|rule| self.world.lift(rule));
+        cut.into_iter()
+            .for_each(|rule| self.world.remove_rule(rule));
         self.wait("heal", 60.0, World::all_alive);
         self.world.run_for(seconds(20.0));
     }
@@ -104,7 +105,9 @@ impl Cluster {
         self.world.exit(id);
         self.wait("left", 0.0, |world| world.everyone_sees(id, Status::Left));
         assert_eq!(
-            self.world.news_of(id, EventKind::MemberDead, since).count(),
+            self.world
+                .member_events_of(id, EventKind::MemberDead, since)
+                .count(),
             0
         );
     }
@@ -141,8 +144,8 @@ fn life_cycle(udp: Udp, shape: impl Fn(&mut World, &[Hosts])) {
     }
 }
 
-fn block(world: &mut World, from: &Hosts, to: &Hosts, carried: Carried) {
-    world.lay(Rule {
+fn block(world: &mut World, from: &Hosts, to: &Hosts, carried: TransportFilter) {
+    world.add_rule(Rule {
         from: from.clone(),
         to: to.clone(),
         carried,
@@ -151,8 +154,8 @@ fn block(world: &mut World, from: &Hosts, to: &Hosts, carried: Carried) {
 }
 
 fn block_udp(world: &mut World, one: &Hosts, other: &Hosts) {
-    block(world, one, other, Carried::Datagrams);
-    block(world, other, one, Carried::Datagrams);
+    block(world, one, other, TransportFilter::Datagrams);
+    block(world, other, one, TransportFilter::Datagrams);
 }
 
 #[test]
@@ -182,7 +185,7 @@ fn only_tcp_passes_between_two_sites() {
 #[test]
 fn a_link_works_one_way() {
     life_cycle(Udp::Blocked, |world, hosts| {
-        block(world, &hosts[1], &hosts[4], Carried::Everything)
+        block(world, &hosts[1], &hosts[4], TransportFilter::Everything)
     });
 }
 

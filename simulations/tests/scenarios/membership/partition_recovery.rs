@@ -58,7 +58,7 @@ fn within(
 
 fn heal(world: &mut World, cut: &Cut) -> Instant {
     for rule in cut.rules {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     world.now()
 }
@@ -70,7 +70,7 @@ fn false_deaths(world: &World, cut: &Cut, since: Instant) -> usize {
             .iter()
             .map(|&id| world.process(id).name.clone())
             .collect();
-        let said = world.news().filter(|news| {
+        let said = world.member_events().filter(|news| {
             news.at >= since
                 && news.event.kind == EventKind::MemberDead
                 && side.contains(&news.observer)
@@ -175,7 +175,7 @@ fn real_deaths_are_learnt_when_a_partition_heals() {
         }
         let known = world.run_until(seconds(20.0), |world| {
             let buried = [nodes[5], nodes[11]];
-            buried.iter().all(|&gone| world.everyone_buries(gone)) && world.all_alive()
+            buried.iter().all(|&gone| world.everyone_marks_dead(gone)) && world.all_alive()
         });
         assert!(known.is_some(), "seed {seed}: {:?}", world.matrix());
         let wrong = other_deaths(&world, healed, &[nodes[5], nodes[11]]);
@@ -233,7 +233,7 @@ fn a_pause_does_not_use_up_the_time_for_refutations() {
         world.run_for(seconds(10.0));
         assert!(world.all_alive(), "seed {seed}");
         for &id in side {
-            let deaths = world.news_of(id, EventKind::MemberDead, healed);
+            let deaths = world.member_events_of(id, EventKind::MemberDead, healed);
             assert_eq!(deaths.count(), 0, "seed {seed}");
         }
     }

@@ -12,7 +12,7 @@ fn cut_off(world: &mut World, side: &[ProcessId], length: Duration) -> Duration 
     let rules = world.partition(side);
     world.run_for(length);
     for rule in rules {
-        world.lift(rule);
+        world.remove_rule(rule);
     }
     world
         .run_until(seconds(10.0), World::all_alive)
@@ -46,7 +46,7 @@ fn halves_merge_after_a_partition() {
 fn accusations_within(world: &World, side: &[ProcessId], since: rumord::time::Instant) -> usize {
     let accused = |&subject: &ProcessId| {
         world
-            .news_of(subject, EventKind::MemberDead, since)
+            .member_events_of(subject, EventKind::MemberDead, since)
             .filter(|news| side.contains(&news.observer))
             .count()
     };

@@ -73,7 +73,9 @@ fn a_minute_long_pause_causes_a_death_that_is_refuted() {
         );
         let woke = world.process(sleeper).node.stats();
         assert_eq!(woke.suspicions.get(SuspicionOutcome::Confirmed), 0);
-        let twice = world.news_of(sleeper, EventKind::MemberDead, since).count();
+        let twice = world
+            .member_events_of(sleeper, EventKind::MemberDead, since)
+            .count();
         assert_eq!(twice, count - 1, "seed {seed}: once per observer");
     }
     println!("back after a pause of 60 s: {}", summary(times));

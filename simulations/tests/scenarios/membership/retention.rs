@@ -101,7 +101,7 @@ fn lowering_it_host_by_host_converges_at_every_step() {
                 EventKind::MemberDead,
                 EventKind::MemberLeft,
             ];
-            let news = kinds.map(|kind| world.news_of(id, kind, since).count());
+            let news = kinds.map(|kind| world.member_events_of(id, kind, since).count());
             assert_eq!(news, [0; 3], "seed {seed}");
         }
     }
@@ -156,7 +156,7 @@ fn one_short_retention_does_not_weaken_the_others_tombstones() {
         let since = world.now();
         assert_settles(&mut world, seconds(6.0 * SHORT), &format!("seed {seed}"));
         assert!(world.everyone_sees(nodes[5], Status::Dead), "seed {seed}");
-        let risings = world.news_of(nodes[5], EventKind::MemberUp, since);
+        let risings = world.member_events_of(nodes[5], EventKind::MemberUp, since);
         assert_eq!(risings.count(), 0, "seed {seed}");
     }
 }

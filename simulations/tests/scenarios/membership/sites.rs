@@ -3,7 +3,7 @@
 use rumord::member::Status;
 use rumord::protocol::{Config, EventKind};
 use rumord::time::Instant;
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Latency, Link, Options, ProcessId, Restart, RuleId, World};
 
 use crate::support::seconds;
@@ -88,8 +88,8 @@ impl Sites {
     fn impair(&mut self, others: &[usize], share: f64) {
         for &other in others {
             for (from, to) in self.directions(other, self.members.len() - 1) {
-                let (carried, effect) = (Carried::Everything, Effect::Lose(share));
-                self.rules.push(self.world.lay(Rule {
+                let (carried, effect) = (TransportFilter::Everything, Effect::Lose(share));
+                self.rules.push(self.world.add_rule(Rule {
                     from,
                     to,
                     carried,
@@ -100,7 +100,9 @@ impl Sites {
     }
 
     fn repair(&mut self) {
-        self.rules.drain(..).for_each(|it| self.world.lift(it));
+        self.rules
+            .drain(..)
+            .for_each(|it| self.world.remove_rule(it));
     }
 
     fn observe(&mut self, length: f64) {
@@ -135,7 +137,7 @@ impl Sites {
         for site in &self.members {
             let deaths = site.iter().flat_map(|&id| {
                 self.world
-                    .news_of(id, EventKind::MemberDead, Instant::ORIGIN)
+                    .member_events_of(id, EventKind::MemberDead, Instant::ORIGIN)
             });
             let mut inside = deaths.filter(|it| site.contains(&it.observer));
             assert_eq!(inside.next().map(|it| (it.at, it.event)), None, "{case}");
@@ -221,12 +223,14 @@ fn a_site_survives_the_return_of_members_that_it_no_longer_knows() {
         let nodes = world.start_full(6);
         let rules = world.partition(&nodes[..3]);
         world.run_for(seconds(160.0));
-        rules.into_iter().for_each(|it| world.lift(it));
+        rules.into_iter().for_each(|it| world.remove_rule(it));
         let repaired = world.now();
         assert!(world.run_until(seconds(30.0), World::all_alive).is_some());
         for &id in &nodes[..3] {
             assert_eq!(
-                world.news_of(id, EventKind::MemberDead, repaired).count(),
+                world
+                    .member_events_of(id, EventKind::MemberDead, repaired)
+                    .count(),
                 0,
                 "seed {seed}"
             );
@@ -303,7 +307,7 @@ fn a_lossy_host_is_evicted_from_a_site_of_any_size() {
             let lossy = members[1][0];
             world.lose(lossy, 0.8);
             let evicted = world.run_until(seconds(60.0), |world| {
-                world.everyone_buries(lossy) && world.total(|it| it.evictions) > 0
+                world.everyone_marks_dead(lossy) && world.total(|it| it.evictions) > 0
             });
             assert!(evicted.is_some(), "{case}");
         }
@@ -325,7 +329,7 @@ fn a_host_that_dies_during_a_cut_is_dead_everywhere_soon_after_the_repair() {
             sites
                 .world
                 .run_for(seconds(f64::max(14.0 - length, 0.0) + 5.0));
-            let are_buried = failed.iter().all(|&id| sites.world.everyone_buries(id));
+            let are_buried = failed.iter().all(|&id| sites.world.everyone_marks_dead(id));
             assert!(are_buried && sites.world.all_alive(), "{}", sites.case);
         }
     }

@@ -124,7 +124,7 @@ fn single_cuts_loss_distance_and_long_pauses_teach_nothing() {
     for &member in &nodes {
         let cut = world.partition(&[member]);
         world.run_for(seconds(2.0));
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         world.pause(nodes[1], seconds(4.0));
         world.run_for(seconds(10.3));
     }
@@ -186,7 +186,7 @@ fn a_cut_within_the_minimum_causes_no_suspicion() {
     for _ in 0..100 {
         let cut = world.partition(&nodes[..1]);
         world.run_for(seconds(0.2));
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         world.run_for(seconds(3.13));
     }
     assert_eq!(suspicions(&world), 0);
@@ -228,7 +228,7 @@ fn a_member_within_its_allowance_shows_a_phi_below_the_threshold() {
     world.run_for(seconds(5.0));
     assert_eq!(
         world
-            .news_of(nodes[1], EventKind::MemberSuspect, since)
+            .member_events_of(nodes[1], EventKind::MemberSuspect, since)
             .count(),
         0
     );
@@ -312,7 +312,7 @@ fn a_stall_of_the_observer_does_not_use_up_the_allowance() {
     }
     assert_eq!(
         world
-            .news_of(nodes[1], EventKind::MemberSuspect, since)
+            .member_events_of(nodes[1], EventKind::MemberSuspect, since)
             .count(),
         0
     );

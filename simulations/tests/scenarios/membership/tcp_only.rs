@@ -3,7 +3,7 @@
 use rumord::protocol::{Direction, EventKind, SuspicionOutcome, Transport};
 use rumord::time::Instant;
 use rumord::wire::MessageKind;
-use rumord_sim::net::rules::Carried;
+use rumord_sim::net::rules::TransportFilter;
 use rumord_sim::{ProcessId, Restart, World};
 
 use crate::support::{deaths, other_deaths, seconds, settled_with_watches, summary};
@@ -26,8 +26,8 @@ const LAYOUTS: [(usize, usize); 10] = [
 fn firewalled(seed: u64, count: usize, blocked: usize) -> (World, Vec<ProcessId>) {
     let (mut world, nodes) = settled_with_watches(seed, count);
     for &id in &nodes[..blocked] {
-        world.deafen(id, Carried::Datagrams);
-        world.mute(id, Carried::Datagrams);
+        world.block_inbound(id, TransportFilter::Datagrams);
+        world.block_outbound(id, TransportFilter::Datagrams);
     }
     (world, nodes)
 }
@@ -44,7 +44,8 @@ fn a_failed_member_is_dead_everywhere_within_15_seconds() {
 
                 let failed = nodes[count - 1];
                 fail(&mut world, failed);
-                let time = world.run_until(seconds(60.0), |world| world.everyone_buries(failed));
+                let time =
+                    world.run_until(seconds(60.0), |world| world.everyone_marks_dead(failed));
                 times.push(time.unwrap_or(seconds(60.0)));
                 assert_eq!(other_deaths(&world, Instant::ORIGIN, &[failed]), [""; 0]);
             }
@@ -90,7 +91,7 @@ fn a_pause_within_the_tolerance_is_no_death() {
 #[test]
 fn a_relay_vouches_for_a_member_that_it_reaches_only_over_udp() {
     let (mut world, nodes) = firewalled(1, 3, 1);
-    world.deafen(nodes[2], Carried::Streams);
+    world.block_inbound(nodes[2], TransportFilter::Streams);
     world.run_for(seconds(120.0));
     assert_eq!(
         world
@@ -112,13 +113,13 @@ fn a_healing_partition_kills_no_neighbour() {
         let cut = world.partition(sides[0]);
         world.run_for(seconds(40.0));
 
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         world.run_for(seconds(60.0));
         assert!(world.all_alive());
         for side in sides {
             let deaths = side
                 .iter()
-                .flat_map(|&id| world.news_of(id, EventKind::MemberDead, Instant::ORIGIN));
+                .flat_map(|&id| world.member_events_of(id, EventKind::MemberDead, Instant::ORIGIN));
             assert_eq!(
                 deaths.filter(|news| side.contains(&news.observer)).count(),
                 0,
@@ -143,8 +144,8 @@ fn a_restarted_cluster_finds_its_saved_peers() {
 fn sites_with_only_tcp_between_them_merge_after_restarts_during_a_cut() {
     let (mut world, nodes) = firewalled(1, 4, 0);
     for (one, other) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-        world.cut(nodes[one], nodes[other], Carried::Datagrams);
-        world.cut(nodes[other], nodes[one], Carried::Datagrams);
+        world.cut(nodes[one], nodes[other], TransportFilter::Datagrams);
+        world.cut(nodes[other], nodes[one], TransportFilter::Datagrams);
     }
 
     let cut = world.partition(&nodes[..2]);
@@ -155,7 +156,7 @@ fn sites_with_only_tcp_between_them_merge_after_restarts_during_a_cut() {
     }
     world.run_for(seconds(20.0));
 
-    cut.into_iter().for_each(|rule| world.lift(rule));
+    cut.into_iter().for_each(|rule| world.remove_rule(rule));
     assert!(world.run_until(seconds(60.0), World::all_alive).is_some());
 }
 

@@ -32,7 +32,9 @@ fn settled(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
 
 /// Counts alive events for `whom` after `since`.
 fn risings(world: &World, whom: ProcessId, since: Instant) -> usize {
-    world.news_of(whom, EventKind::MemberUp, since).count()
+    world
+        .member_events_of(whom, EventKind::MemberUp, since)
+        .count()
 }
 
 fn is_listed(world: &World, whom: ProcessId) -> bool {
@@ -54,7 +56,7 @@ fn forwarding_a_tombstone_preserves_its_age() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.crash(nodes[4]);
-        world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[4]));
+        world.run_until(seconds(20.0), |world| world.everyone_marks_dead(nodes[4]));
         // A new member joins every ten seconds and receives the tombstone.
         let mut newcomers = Vec::new();
         for n in 0..8 {
@@ -121,7 +123,7 @@ fn isolation_beyond_the_tombstone_lifetime_revives_no_member() {
         world.run_for(seconds(3.0 * RETENTION));
         let since = world.now();
         for rule in rules {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let healed = world.run_until(seconds(35.0), World::all_alive);
         assert!(healed.is_some(), "seed {seed}: {:?}", world.matrix());
@@ -151,7 +153,7 @@ fn halves_that_have_forgotten_each_other_merge_and_revive_no_member() {
         );
         let since = world.now();
         for rule in rules {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let healed = world.run_until(seconds(60.0), World::all_alive);
         assert!(healed.is_some(), "seed {seed}: {:?}", world.matrix());
@@ -188,7 +190,11 @@ fn expiring_dead_members_causes_no_syncs() {
             world.run_for(seconds(8.0));
         }
         world.run_for(seconds(15.0));
-        assert!(nodes[3..].iter().all(|&gone| world.everyone_buries(gone)));
+        assert!(
+            nodes[3..]
+                .iter()
+                .all(|&gone| world.everyone_marks_dead(gone))
+        );
         let before = world.total(|stats| stats.exchanges);
         world.run_for(seconds(RETENTION));
         assert!(!nodes[3..].iter().any(|&gone| is_listed(&world, gone)));
@@ -254,7 +260,7 @@ fn a_dead_members_final_update_reaches_all() {
         });
         assert!(first.is_some());
         world.crash(brief);
-        let known = world.run_until(seconds(20.0), |world| world.everyone_buries(brief));
+        let known = world.run_until(seconds(20.0), |world| world.everyone_marks_dead(brief));
         assert!(known.is_some(), "seed {seed}: {:?}", world.matrix());
         let words = |id: &ProcessId| {
             let node = &world.process(*id).node;
@@ -286,7 +292,7 @@ fn a_recovered_member_keeps_its_metadata() {
         });
         assert!(buried.is_some());
         for rule in rules {
-            world.lift(rule);
+            world.remove_rule(rule);
         }
         let complete = |world: &World| {
             world.up().all(|observer| {
@@ -299,7 +305,7 @@ fn a_recovered_member_keeps_its_metadata() {
                 complete(world),
                 "metadata must survive a death and a recovery"
             );
-            world.everyone_sees_life(nodes[2])
+            world.everyone_sees_process(nodes[2])
         });
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
     }

@@ -45,7 +45,7 @@ fn a_planned_stop_within_its_time_is_no_failure() {
         });
         assert!(suspected, "of {count}");
         let fresh = world.restart(away, Restart::default());
-        let back = world.run_until(seconds(1.0), |world| world.everyone_sees_life(fresh));
+        let back = world.run_until(seconds(1.0), |world| world.everyone_sees_process(fresh));
         assert!(back.is_some(), "of {count}");
         assert_each_said(&world, fresh, EventKind::MemberRestarted, 1, stopped);
         assert_eq!(
@@ -98,7 +98,7 @@ fn a_stop_longer_than_its_time_is_a_death_afterwards() {
         );
         let early = announced + seconds(19.9);
         let before = |at: Instant| at < early;
-        let mut news = world.news_of(away, EventKind::MemberDead, announced);
+        let mut news = world.member_events_of(away, EventKind::MemberDead, announced);
         assert!(!news.any(|news| before(news.at)), "of {count}");
     }
 }
@@ -201,7 +201,9 @@ fn many_planned_absences_do_not_hide_a_crash() {
     let buried = world.run_until(bound, |world| world.everyone_sees(crashed, Status::Dead));
     assert!(buried.is_some());
     for &id in away {
-        let dead = world.news_of(id, EventKind::MemberDead, stopped).count();
+        let dead = world
+            .member_events_of(id, EventKind::MemberDead, stopped)
+            .count();
         assert_eq!(dead, 0, "{id} is excused");
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumord::member::{Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash};
 use rumord::protocol::{Command, Direction, MetadataChange, Notification, Rejection, Transport};
-use rumord_sim::{Carried, Link, ProcessId, Start, World};
+use rumord_sim::{Link, ProcessId, Start, TransportFilter, World};
 
 use crate::support::{quiet_cluster, seconds, sent};
 
@@ -149,7 +149,7 @@ fn the_cost_of_a_change_does_not_grow_with_other_instances_and_tags() {
 fn single_changes_need_no_tcp() {
     let mut fleet = Fleet::new(2, 40, 50);
     for &node in &fleet.nodes {
-        fleet.world.mute(node, Carried::Streams);
+        fleet.world.block_outbound(node, TransportFilter::Streams);
     }
     for change in [
         register(50),
@@ -275,12 +275,14 @@ fn a_change_passes_members_that_have_crashed_unnoticed() {
 #[test]
 fn a_member_that_missed_versions_catches_up() {
     let mut fleet = Fleet::new(7, 20, 50);
-    let deaf = fleet.world.deafen(fleet.nodes[5], Carried::Everything);
+    let deaf = fleet
+        .world
+        .block_inbound(fleet.nodes[5], TransportFilter::Everything);
     for number in 0..6 {
         fleet.change(report(number, Health::Critical));
         fleet.world.run_for(seconds(0.1));
     }
-    fleet.world.lift(deaf);
+    fleet.world.remove_rule(deaf);
     fleet.change(report(6, Health::Critical));
     fleet.assert_known_within(0.03);
     assert!(fleet.transfers()[1] >= 1);
@@ -413,8 +415,8 @@ fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() 
     let mut fleet = Fleet::new(11, 20, 10);
     let (owner, slow) = (fleet.owner, fleet.nodes[7]);
     let no_fetches = [
-        fleet.world.mute(slow, Carried::Streams),
-        fleet.world.deafen(slow, Carried::Streams),
+        fleet.world.block_outbound(slow, TransportFilter::Streams),
+        fleet.world.block_inbound(slow, TransportFilter::Streams),
     ];
     // These tags are too large to be fetched over UDP.
     fleet
@@ -446,7 +448,7 @@ fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() 
     assert_eq!(laggards, [fleet.world.process(slow).name.clone()]);
     no_fetches
         .into_iter()
-        .for_each(|rule| fleet.world.lift(rule));
+        .for_each(|rule| fleet.world.remove_rule(rule));
     assert!(churn(&mut fleet));
     let length = Duration::ZERO;
     fleet

@@ -105,7 +105,7 @@ fn small_updates_overtake_a_large_one() {
     world.crash(nodes[3]);
     let fresh = world.restart(nodes[3], Restart::default());
     let small = world.run_until(seconds(0.3), |world| {
-        world.everyone_reads(nodes[2]) && world.everyone_sees_life(fresh)
+        world.everyone_reads(nodes[2]) && world.everyone_sees_process(fresh)
     });
     assert!(small.is_some(), "in milliseconds");
     let large = world.run_until(seconds(3.0), |world| world.everyone_reads(nodes[1]));
@@ -124,7 +124,7 @@ fn a_status_is_adopted_before_the_metadata_has_come() {
     let old = tags(&[("zone", "a")]);
     set_tags(&mut world, nodes[1], old.clone());
     world.run_for(seconds(1.0));
-    let cut = world.mute(nodes[1], rumord_sim::Carried::Streams);
+    let cut = world.block_outbound(nodes[1], rumord_sim::TransportFilter::Streams);
     set_tags(&mut world, nodes[1], large(2000, 1));
     // A leave would give the change this long to spread.
     world.run_for(seconds(0.5));
@@ -138,7 +138,7 @@ fn a_status_is_adopted_before_the_metadata_has_come() {
         Some(old),
         "the last complete"
     );
-    world.lift(cut);
+    world.remove_rule(cut);
 }
 
 /// The holder that was asked first is gone before it answers: another is asked.
@@ -234,7 +234,7 @@ fn large_metadata_is_there_after_a_join() {
     });
     assert!(known.is_some());
     for &id in &nodes {
-        let up = world.news_of(late, EventKind::MemberUp, rumord::time::Instant::ORIGIN);
+        let up = world.member_events_of(late, EventKind::MemberUp, rumord::time::Instant::ORIGIN);
         assert_eq!(up.filter(|news| news.observer == id).count(), 1, "{id}");
     }
 }

@@ -73,7 +73,7 @@ fn half_a_minute_of_skew_only_causes_a_warning() {
         }
         world.crash(nodes[1]);
         let back = world.restart(nodes[1], Restart::default());
-        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_life(back));
+        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_process(back));
         assert!(seen.is_some(), "{skew} s: {:?}", world.matrix());
         world.run_for(seconds(60.0));
         world.correct_wall_clock(back);
@@ -108,7 +108,7 @@ fn a_node_rejoins_with_its_clock_less_than_a_day_behind() {
             world.step_wall_clock(nodes[2], -back);
             let since = world.now();
             let late = come_back(&mut world, nodes[2], seconds(absence), BY_THE_CLOCK);
-            let seen = world.run_until(seconds(3.0), |world| world.everyone_sees_life(late));
+            let seen = world.run_until(seconds(3.0), |world| world.everyone_sees_process(late));
             assert!(
                 seen.is_some(),
                 "-{back} s, {absence} s: {:?}",
@@ -189,7 +189,7 @@ fn a_node_hours_ahead_is_admitted_and_can_restart() {
         let (mut world, nodes) = settled(seed, 5);
         world.step_wall_clock(nodes[2], 20 * HOUR);
         let ahead = come_back(&mut world, nodes[2], seconds(1.0), BY_THE_CLOCK);
-        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_life(ahead));
+        let seen = world.run_until(seconds(2.0), |world| world.everyone_sees_process(ahead));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
         world.run_for(seconds(10.0));
         world.correct_wall_clock(ahead);
@@ -229,7 +229,7 @@ fn a_seed_is_not_ready_while_its_peers_refuse_its_clock() {
             world.start(rumord_sim::Start::named("new").joining([world.address(ahead)]));
         }
         // With the newcomer, the seed can outvote the clocks of its peers.
-        let is_wrong = |world: &World| is_ready(world) && !world.everyone_sees_life(ahead);
+        let is_wrong = |world: &World| is_ready(world) && !world.everyone_sees_process(ahead);
         assert_eq!(
             world.run_until(seconds(200.0), is_wrong),
             None,

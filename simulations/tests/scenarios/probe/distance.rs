@@ -40,7 +40,7 @@ fn a_distant_member_is_not_suspected() {
             let (mut world, _) = with_distant_member(seed, count, path);
             let since = world.now();
             world.run_for(seconds(180.0));
-            let news = world.news().filter(|it| it.at >= since);
+            let news = world.member_events().filter(|it| it.at >= since);
             let suspicions = news.filter(|it| it.event.kind == EventKind::MemberSuspect);
             let incarnations = suspicions.map(|it| it.event.incarnation);
             let incarnations: std::collections::BTreeSet<_> = incarnations.collect();
@@ -57,7 +57,7 @@ fn the_crash_of_a_distant_member_is_detected() {
     for (seed, count) in (1..).zip([2, 3, 5, 10, 30]) {
         let (mut world, distant) = with_distant_member(seed, count, PATHS[0]);
         world.crash(distant);
-        times.push(world.run_until(seconds(60.0), |world| world.everyone_buries(distant)));
+        times.push(world.run_until(seconds(60.0), |world| world.everyone_marks_dead(distant)));
     }
     println!("dead everywhere after {times:?}");
     let bound = 2 * Config::wan().pause_tolerance;
@@ -85,7 +85,7 @@ fn a_slow_period_on_a_lan_delays_a_later_verdict_by_little() {
             world.set_link(hosts, Hosts::All, Link::LAN);
             world.run_for(seconds(2.0));
             world.crash(slow);
-            let time = world.run_until(seconds(60.0), |world| world.everyone_buries(slow));
+            let time = world.run_until(seconds(60.0), |world| world.everyone_marks_dead(slow));
             let bound = Config::lan().pause_tolerance + seconds(2.5);
             let case = format!("{count} members, {round_trip} s: {time:?}");
             assert!(time.is_some_and(|time| time < bound), "{case}");

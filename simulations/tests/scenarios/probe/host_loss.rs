@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Link, Options, ProcessId, World};
 
 use crate::support::{seconds, settled};
@@ -26,10 +26,10 @@ fn lose(world: &mut World, from: &[ProcessId], to: &[ProcessId], share: f64) {
     let rule = Rule {
         from: hosts(from),
         to: hosts(to),
-        carried: Carried::Everything,
+        carried: TransportFilter::Everything,
         effect: Effect::Lose(share),
     };
-    world.lay(rule);
+    world.add_rule(rule);
 }
 
 /// Twelve members, of which the first `remote` have a zone of their own.
@@ -56,7 +56,7 @@ fn only_the_lossy_host_reports_and_only_while_the_loss_lasts() {
         let share = world.process(nodes[0]).node.host_loss().unwrap();
         assert!((0.3..0.6).contains(&share), "{share}");
 
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         world.run_for(seconds(120.0));
         assert_eq!(reporters(&mut world, 10), []);
     }
@@ -114,7 +114,7 @@ fn stalls_a_cut_failures_and_slight_loss_blame_no_host() {
 
         let cut = world.partition(&nodes[..1]);
         assert_eq!(reporters(&mut world, 40), [], "during a cut");
-        cut.into_iter().for_each(|rule| world.lift(rule));
+        cut.into_iter().for_each(|rule| world.remove_rule(rule));
         assert_eq!(reporters(&mut world, 130), [], "after a cut");
 
         nodes[2..].iter().for_each(|&id| world.fail_host(id));
@@ -127,8 +127,8 @@ fn blocked_udp_is_no_packet_loss() {
     for blocked in 1..=3 {
         let (mut world, nodes) = settled(1, 4);
         for &id in &nodes[..blocked] {
-            world.deafen(id, Carried::Datagrams);
-            world.mute(id, Carried::Datagrams);
+            world.block_inbound(id, TransportFilter::Datagrams);
+            world.block_outbound(id, TransportFilter::Datagrams);
         }
         assert_eq!(reporters(&mut world, 150), []);
     }
@@ -137,9 +137,9 @@ fn blocked_udp_is_no_packet_loss() {
 #[test]
 fn udp_that_is_blocked_in_one_direction_is_no_packet_loss() {
     let (mut world, nodes) = settled(1, 4);
-    let rules = [nodes[2], nodes[3]].map(|id| world.deafen(id, Carried::Datagrams));
+    let rules = [nodes[2], nodes[3]].map(|id| world.block_inbound(id, TransportFilter::Datagrams));
     assert_eq!(reporters(&mut world, 150), []);
 
-    rules.into_iter().for_each(|rule| world.lift(rule));
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
     assert_eq!(reporters(&mut world, 60), []);
 }

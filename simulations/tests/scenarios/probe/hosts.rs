@@ -87,7 +87,7 @@ fn late_timers_cause_no_deaths_and_crashes_are_detected() {
             assert_eq!(deaths(&world, since), [""; 0], "{count}, {late} {lateness}");
             let victim = nodes[count - 1];
             world.crash(victim);
-            let found = world.run_until(seconds(30.0), |world| world.everyone_buries(victim));
+            let found = world.run_until(seconds(30.0), |world| world.everyone_marks_dead(victim));
             assert!(found.is_some(), "{count}, {late} {lateness}");
             world.run_for(seconds(10.0));
             let others = other_deaths(&world, since, &[victim]);

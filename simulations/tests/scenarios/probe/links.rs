@@ -2,7 +2,7 @@
 
 use rumord::protocol::EventKind;
 use rumord::time::Instant;
-use rumord_sim::{Carried, Effect, Hosts, ProcessId, Rule, World};
+use rumord_sim::{Effect, Hosts, ProcessId, Rule, TransportFilter, World};
 
 use crate::support::{datagrams_per_second, deaths, other_deaths, seconds, settled};
 
@@ -28,14 +28,14 @@ fn assert_bridged(count: usize, break_links: impl Fn(&mut World, &[ProcessId])) 
 fn indirect_probes_bridge_a_one_way_cut() {
     for count in [3, 5] {
         assert_bridged(count, |world, nodes| {
-            world.cut(nodes[0], nodes[1], Carried::Datagrams);
+            world.cut(nodes[0], nodes[1], TransportFilter::Datagrams);
         });
     }
 }
 
 #[test]
 fn two_members_without_a_direct_link_stay_alive() {
-    for carried in [Carried::Datagrams, Carried::Everything] {
+    for carried in [TransportFilter::Datagrams, TransportFilter::Everything] {
         assert_bridged(5, |world, nodes| {
             world.cut(nodes[0], nodes[1], carried);
             world.cut(nodes[1], nodes[0], carried);
@@ -51,12 +51,12 @@ fn a_broken_link_causes_a_death_only_without_a_third_member() {
         let since = world.now();
         let rules = [(0, 1), (1, 0)].map(|(from, to)| {
             let (from, to) = (nodes[from], nodes[to]);
-            world.cut(from, to, Carried::Everything)
+            world.cut(from, to, TransportFilter::Everything)
         });
         world.run_for(seconds(10.0));
         let expected = if count == 2 { 2 } else { 0 };
         assert_eq!(deaths(&world, since).len(), expected, "N = {count}");
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         let healed = world.run_until(seconds(10.0), World::all_alive);
         assert!(healed.is_some(), "N = {count}: {:?}", world.matrix());
     }
@@ -66,8 +66,8 @@ fn a_broken_link_causes_a_death_only_without_a_third_member() {
 fn tcp_probes_keep_members_alive_when_udp_is_blocked() {
     for count in [2, 3, 5] {
         assert_bridged(count, |world, nodes| {
-            world.deafen(nodes[1], Carried::Datagrams);
-            world.mute(nodes[1], Carried::Datagrams);
+            world.block_inbound(nodes[1], TransportFilter::Datagrams);
+            world.block_outbound(nodes[1], TransportFilter::Datagrams);
         });
     }
 }
@@ -79,8 +79,8 @@ fn a_deaf_node_is_declared_dead_and_spreads_no_verdicts() {
         for seed in 1..=5 {
             let (mut world, nodes) = settled(seed, count);
             let (deaf, since) = (nodes[2], world.now());
-            world.deafen(deaf, Carried::Everything);
-            let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(deaf));
+            world.block_inbound(deaf, TransportFilter::Everything);
+            let buried = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(deaf));
             assert!(buried.is_some(), "seed {seed}: {:?}", world.matrix());
             world.run_for(seconds(60.0));
             assert_eq!(other_deaths(&world, since, &[deaf]), [""; 0], "seed {seed}");
@@ -100,10 +100,10 @@ fn a_reconnected_node_does_not_bury_a_member_that_has_resumed() {
             world.pause(nodes[0], seconds(pause));
             world.run_for(seconds(pause - 0.05));
 
-            let rule = world.deafen(deaf, Carried::Everything);
+            let rule = world.block_inbound(deaf, TransportFilter::Everything);
             world.run_for(seconds(outage));
             let reconnected = world.now();
-            world.lift(rule);
+            world.remove_rule(rule);
             world.run_for(seconds(10.0));
 
             let wrong = other_deaths(&world, reconnected, &[deaf]);
@@ -120,12 +120,15 @@ fn a_reconnected_node_completes_the_verdict_on_a_crashed_member() {
             world.fail_host(nodes[0]);
             world.run_for(seconds(2.5));
 
-            let rule = world.deafen(nodes[2], Carried::Everything);
+            let rule = world.block_inbound(nodes[2], TransportFilter::Everything);
             world.run_for(seconds(outage));
-            world.lift(rule);
+            world.remove_rule(rule);
             world.run_for(seconds(5.0));
 
-            assert!(world.everyone_buries(nodes[0]), "seed {seed}, {outage} s");
+            assert!(
+                world.everyone_marks_dead(nodes[0]),
+                "seed {seed}, {outage} s"
+            );
             assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
         }
     }
@@ -137,8 +140,8 @@ fn a_mute_node_is_declared_dead_and_spreads_no_verdicts() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 20);
         let (mute, since) = (nodes[2], world.now());
-        world.mute(mute, Carried::Everything);
-        let buried = world.run_until(seconds(10.0), |world| world.everyone_buries(mute));
+        world.block_outbound(mute, TransportFilter::Everything);
+        let buried = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(mute));
         assert!(buried.is_some(), "seed {seed}: {:?}", world.matrix());
         world.run_for(seconds(60.0));
         assert_eq!(other_deaths(&world, since, &[mute]), [""; 0], "seed {seed}");
@@ -150,18 +153,19 @@ fn a_mute_node_is_declared_dead_and_spreads_no_verdicts() {
 fn held_datagrams_that_arrive_late_cause_no_deaths() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 10);
-        let hold = world.lay(Rule {
+        let hold = world.add_rule(Rule {
             from: Hosts::All,
             to: Hosts::one(world.address(nodes[4])),
-            carried: Carried::Datagrams,
+            carried: TransportFilter::Datagrams,
             effect: Effect::Hold,
         });
         world.run_for(seconds(3.0));
-        world.lift(hold);
+        world.remove_rule(hold);
         world.run_for(seconds(20.0));
         assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "seed {seed}");
         assert!(world.all_alive());
-        let restarted = world.news_of(nodes[4], EventKind::MemberRestarted, Instant::ORIGIN);
+        let restarted =
+            world.member_events_of(nodes[4], EventKind::MemberRestarted, Instant::ORIGIN);
         assert_eq!(restarted.count(), 0);
     }
 }

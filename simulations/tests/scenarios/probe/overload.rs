@@ -64,7 +64,7 @@ fn crash_quarter(world: &mut World, nodes: &[ProcessId], bound: f64) -> Duration
     let victims = &nodes[..nodes.len() / 4];
     victims.iter().for_each(|&id| world.crash(id));
     let elapsed = wait(world, bound, |world| {
-        victims.iter().all(|&id| world.everyone_buries(id))
+        victims.iter().all(|&id| world.everyone_marks_dead(id))
     });
     assert_eq!(other_deaths(world, Instant::ORIGIN, victims), [""; 0]);
     elapsed
@@ -225,10 +225,10 @@ fn a_partition_on_slow_links_causes_no_deaths_within_the_minority() {
         let minority = &nodes[4..];
         let rules = world.partition(minority);
         world.run_for(seconds(12.0));
-        rules.into_iter().for_each(|rule| world.lift(rule));
+        rules.into_iter().for_each(|rule| world.remove_rule(rule));
         wait(&mut world, 10.0, World::all_alive);
         for &id in minority {
-            let mut verdicts = world.news_of(id, EventKind::MemberDead, Instant::ORIGIN);
+            let mut verdicts = world.member_events_of(id, EventKind::MemberDead, Instant::ORIGIN);
             assert!(
                 !verdicts.any(|it| minority.contains(&it.observer)),
                 "seed {seed}"
@@ -256,7 +256,7 @@ fn two_survivors_that_back_off_find_each_other() {
         victims.iter().for_each(|&id| world.crash(id));
         wait(&mut world, 90.0, |world| {
             world.up().all(|it| !it.node.state().isolated)
-                && victims.iter().all(|&id| world.everyone_buries(id))
+                && victims.iter().all(|&id| world.everyone_marks_dead(id))
         });
     }
 }

@@ -3,7 +3,7 @@
 use rumord::protocol::{Reach, ReachCause, UnreachedPair};
 use rumord::time::Instant;
 use rumord::wire::{self, ClusterTag, Extension, Message};
-use rumord_sim::{Carried, Hosts, Link, Options, ProcessId, World};
+use rumord_sim::{Hosts, Link, Options, ProcessId, TransportFilter, World};
 
 use crate::support::{cluster, deaths, seconds, settled};
 
@@ -65,8 +65,8 @@ fn blocked_udp_is_reported_everywhere_and_causes_no_deaths() {
             let (mut world, nodes) = settled(seed, count);
             let (a, b) = (nodes[0], nodes[1]);
             let cuts = [
-                world.cut(a, b, Carried::Datagrams),
-                world.cut(b, a, Carried::Datagrams),
+                world.cut(a, b, TransportFilter::Datagrams),
+                world.cut(b, a, TransportFilter::Datagrams),
             ];
             let blocked = ReachCause::UdpBlocked;
             // In a large cluster, a given pair rarely probes each other.
@@ -80,7 +80,7 @@ fn blocked_udp_is_reported_everywhere_and_causes_no_deaths() {
                 (pair.datagram, pair.stream),
                 (Reach::Unreachable, Reach::Reachable)
             );
-            cuts.into_iter().for_each(|cut| world.lift(cut));
+            cuts.into_iter().for_each(|cut| world.remove_rule(cut));
             let took = await_listed(&mut world, GONE, &[]);
             println!("N = {count}: mended after {took:.1} s");
             assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "seed {seed}");
@@ -90,7 +90,7 @@ fn blocked_udp_is_reported_everywhere_and_causes_no_deaths() {
 
 #[test]
 fn one_way_and_two_way_cuts_are_distinguished() {
-    for carried in [Carried::Datagrams, Carried::Everything] {
+    for carried in [TransportFilter::Datagrams, TransportFilter::Everything] {
         for count in [3, 10] {
             let (mut world, nodes) = settled(7, count);
             let (a, b) = (nodes[0], nodes[1]);
@@ -102,7 +102,7 @@ fn one_way_and_two_way_cuts_are_distinguished() {
             await_listed(&mut world, 60.0, &expected);
             world.run_for(seconds(60.0));
             assert!(all_list(&world, &expected), "{:#?}", pairs(&world, a));
-            world.lift(cut);
+            world.remove_rule(cut);
             await_listed(&mut world, GONE, &[]);
             assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
         }
@@ -117,15 +117,15 @@ fn blocked_tcp_is_reported() {
         let (mut world, nodes) = settled(3, count);
         let (a, b) = (nodes[0], nodes[1]);
         let cuts = [
-            world.cut(a, b, Carried::Streams),
-            world.cut(b, a, Carried::Streams),
+            world.cut(a, b, TransportFilter::Streams),
+            world.cut(b, a, TransportFilter::Streams),
         ];
         let expected = [
             (a, b, ReachCause::TcpBlocked),
             (b, a, ReachCause::TcpBlocked),
         ];
         await_listed(&mut world, SHOWN_IN_TURN, &expected);
-        cuts.into_iter().for_each(|cut| world.lift(cut));
+        cuts.into_iter().for_each(|cut| world.remove_rule(cut));
         await_listed(&mut world, GONE, &[]);
         assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
     }
@@ -136,8 +136,8 @@ fn blocked_tcp_is_reported() {
 fn a_fully_blocked_path_is_reported() {
     let (mut world, nodes) = settled(4, 5);
     let (a, b) = (nodes[0], nodes[1]);
-    world.cut(a, b, Carried::Everything);
-    world.cut(b, a, Carried::Everything);
+    world.cut(a, b, TransportFilter::Everything);
+    world.cut(b, a, TransportFilter::Everything);
     let expected = [(a, b, ReachCause::NoPath), (b, a, ReachCause::NoPath)];
     await_listed(&mut world, 90.0, &expected);
     assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
@@ -168,7 +168,7 @@ fn members_stay_alive_where_only_streams_pass() {
         for seed in 1..=3 {
             let (mut world, nodes) = settled(seed, count);
             for &node in &nodes {
-                world.deafen(node, Carried::Datagrams);
+                world.block_inbound(node, TransportFilter::Datagrams);
             }
             world.run_for(seconds(120.0));
             assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "seed {seed}");
@@ -186,8 +186,8 @@ fn blocking_one_direction_of_a_members_udp_causes_no_deaths() {
         for deaf in [true, false] {
             let (mut world, nodes) = settled(8, count);
             match deaf {
-                true => world.deafen(nodes[1], Carried::Datagrams),
-                false => world.mute(nodes[1], Carried::Datagrams),
+                true => world.block_inbound(nodes[1], TransportFilter::Datagrams),
+                false => world.block_outbound(nodes[1], TransportFilter::Datagrams),
             };
             world.run_for(seconds(120.0));
             assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "N = {count}");
@@ -223,8 +223,8 @@ fn reports_expire_with_their_observer() {
     let (mut world, nodes) = cluster(6, 5);
     world.run_for(seconds(30.0));
     let (a, b) = (nodes[0], nodes[1]);
-    world.cut(a, b, Carried::Datagrams);
-    world.cut(b, a, Carried::Datagrams);
+    world.cut(a, b, TransportFilter::Datagrams);
+    world.cut(b, a, TransportFilter::Datagrams);
     let blocked = ReachCause::UdpBlocked;
     await_listed(&mut world, SHOWN, &[(a, b, blocked), (b, a, blocked)]);
     world.crash(a);

@@ -29,7 +29,7 @@ fn a_recycled_address_merges_nothing() {
         world.run_for(seconds(60.0));
         assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
         assert!(
-            world.everyone_buries(blue[2]),
+            world.everyone_marks_dead(blue[2]),
             "seed {seed}: {:?}",
             world.matrix()
         );

@@ -215,7 +215,7 @@ fn a_failed_host_refuses_no_connection() {
         let nodes = world.start_cluster(5);
         world.run_for(seconds(5.0));
         fail(&mut world, nodes[2]);
-        let dead = world.run_until(seconds(10.0), |world| world.everyone_buries(nodes[2]));
+        let dead = world.run_until(seconds(10.0), |world| world.everyone_marks_dead(nodes[2]));
         assert!(dead.is_some());
         let refusals = world.trace().to_lowercase().matches("refused").count();
         world.restart(nodes[2], Restart::default());

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use rumord_sim::experiments::compare::contender::{
-    Change, Contender, Member, Profile, Setting, View,
+use rumord_sim::experiments::compare::implementation::{
+    Change, Implementation, Member, Profile, Setting, View,
 };
 use rumord_sim::experiments::compare::lifeguard::Settings;
 use rumord_sim::experiments::compare::{FocaWorld, LifeguardWorld, RumordWorld};
 
 use crate::support::{directory, printed, seconds};
 
-fn settled<C: Contender>(nodes: usize, loss: f64, seed: u64) -> (C, Vec<Member>) {
+fn settled<C: Implementation>(nodes: usize, loss: f64, seed: u64) -> (C, Vec<Member>) {
     let mut contender = C::empty(&Setting::lan(nodes, loss, seed));
     let members = contender.start_full(nodes);
     contender.run_for(seconds(10.0));
@@ -18,14 +18,14 @@ fn settled<C: Contender>(nodes: usize, loss: f64, seed: u64) -> (C, Vec<Member>)
 }
 
 /// The number of dead verdicts so far.
-fn verdicts(contender: &mut impl Contender) -> Vec<Change> {
+fn verdicts(contender: &mut impl Implementation) -> Vec<Change> {
     let mut changes = contender.take_changes();
     changes.retain(|change| change.to == View::Dead);
     changes
 }
 
 /// The time from the crash of `victim` until all members declare it dead.
-fn crash<C: Contender>(seed: u64) -> Duration {
+fn crash<C: Implementation>(seed: u64) -> Duration {
     let (mut contender, members) = settled::<C>(10, 0.0, seed);
     let crashed = contender.now();
     contender.crash(members[3]);
@@ -74,7 +74,7 @@ fn lifeguard_is_wrong_less_often_than_swim() {
     assert!(swim > 500 && lifeguard < swim / 20, "{swim}, {lifeguard}");
 }
 
-fn comes_back<C: Contender>() {
+fn comes_back<C: Implementation>() {
     let (mut contender, members) = settled::<C>(8, 0.0, 1);
     contender.crash(members[2]);
     contender.run_for(seconds(2.0));
@@ -99,7 +99,7 @@ fn all_protocols_recover_from_a_restart_and_a_pause() {
     comes_back::<LifeguardWorld>();
 }
 
-fn knows_change_and_newcomer<C: Contender>() {
+fn knows_change_and_newcomer<C: Implementation>() {
     let (mut contender, members) = settled::<C>(8, 0.0, 3);
     assert!(
         !contender.is_change_known(),
@@ -122,7 +122,7 @@ fn all_protocols_disseminate_a_change_and_a_join() {
     knows_change_and_newcomer::<LifeguardWorld>();
 }
 
-fn parts_and_meets<C: Contender>() {
+fn parts_and_meets<C: Implementation>() {
     let (mut contender, members) = settled::<C>(8, 0.0, 2);
     contender.isolate(&members[..4]);
     contender.run_for(seconds(30.0));

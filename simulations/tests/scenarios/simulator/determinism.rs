@@ -1,7 +1,7 @@
 //! The same seed gives the same bytes.
 
 use rumord_sim::engine::trace::Tracing;
-use rumord_sim::{Carried, Link, Options, Restart, World};
+use rumord_sim::{Link, Options, Restart, TransportFilter, World};
 
 use crate::support::seconds;
 
@@ -21,9 +21,9 @@ fn eventful_run(seed: u64) -> String {
     world.pause(nodes[1], seconds(3.0));
     world.run_for(seconds(5.0));
     world.crash(nodes[2]);
-    let cut = world.cut(nodes[3], nodes[4], Carried::Everything);
+    let cut = world.cut(nodes[3], nodes[4], TransportFilter::Everything);
     world.run_for(seconds(10.0));
-    world.lift(cut);
+    world.remove_rule(cut);
     world.restart(nodes[2], Restart::default());
     world.leave(nodes[5], seconds(1.0));
     world.run_for(seconds(10.0));

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 
 use rumord_sim::parallel::in_order;
-use rumord_sim::swarm::{Manner, Script};
+use rumord_sim::swarm::{RunOptions, Script};
 
 const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
 /// Maximum runs of one script. Any change of the protocol shifts the timing of a run, so a rare
@@ -19,7 +19,7 @@ fn check(text: &str) -> Result<(), String> {
         return Err("it has no `expect` line".into());
     }
     for variation in script.variations().take(VARIATIONS_MAX) {
-        let outcome = variation.run(Manner::PLAIN);
+        let outcome = variation.run(RunOptions::PLAIN);
         if let Some(failure) = outcome.failure {
             return Err(format!("{failure}\n{variation}"));
         }
@@ -64,7 +64,7 @@ fn the_known_faults_are_still_open() {
     ] {
         let file = format!("{TESTS}/known-faults/{name}.script");
         let script: Script = fs::read_to_string(&file).unwrap().parse().unwrap();
-        let outcome = script.run(Manner::PLAIN);
+        let outcome = script.run(RunOptions::PLAIN);
         assert_eq!(script.missed(&outcome), None, "{name}");
         assert_eq!(outcome.failure.expect(name).invariant, invariant);
     }

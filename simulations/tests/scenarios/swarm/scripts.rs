@@ -1,6 +1,6 @@
 //! The text form of a run.
 
-use rumord_sim::swarm::{Manner, Plan, Script};
+use rumord_sim::swarm::{Plan, RunOptions, Script};
 
 const PAIR: &str = "at 0s start n1\nat 0s start n2 joining n1\nheal at 9s\n";
 
@@ -44,7 +44,7 @@ fn a_wrong_script_is_refused_with_the_cause() {
 fn a_verdict_is_judged_by_the_tolerance_of_its_observer() {
     let text =
         format!("{PAIR}n1 has pause_tolerance 2s and dead_retention 1h\nat 2s pause n2 for 3.9s");
-    let outcome = text.parse::<Script>().unwrap().run(Manner::PLAIN);
+    let outcome = text.parse::<Script>().unwrap().run(RunOptions::PLAIN);
     assert_eq!(outcome.failure, None);
     assert!(outcome.coverage.counts().any(|it| it.1 == "member-dead"));
 }

@@ -9,8 +9,8 @@ use rumord::time::Instant;
 
 use super::identity::Identity;
 use crate::engine::queue::{Class, Queue};
-use crate::experiments::compare::contender::{Change, Member, View};
 use crate::experiments::compare::host::{Gate, address_of, member_at};
+use crate::experiments::compare::implementation::{Change, Member, View};
 use crate::net::network::{Content, Network, Packet};
 
 /// The protocol, of one member.

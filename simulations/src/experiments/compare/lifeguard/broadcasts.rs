@@ -42,7 +42,7 @@ impl Broadcasts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::experiments::compare::contender::{Member, View};
+    use crate::experiments::compare::implementation::{Member, View};
 
     #[test]
     fn updates_are_sent_least_sent_first_up_to_the_limit() {

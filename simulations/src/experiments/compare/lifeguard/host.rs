@@ -2,8 +2,8 @@
 
 use super::message::Update;
 use super::node::{Node, Timer};
-use crate::experiments::compare::contender::Member;
 use crate::experiments::compare::host::Gate;
+use crate::experiments::compare::implementation::Member;
 use crate::net::network::Packet;
 
 /// A scheduled event. Ignored if the member has restarted since.

@@ -1,6 +1,6 @@
 //! Messages, encoded at their estimated size: 24 bytes plus 18 per update.
 
-use crate::experiments::compare::contender::{Member, View};
+use crate::experiments::compare::implementation::{Member, View};
 
 /// Bytes of a message without updates.
 const HEADER_BYTES: usize = 24;

@@ -13,7 +13,7 @@ use rumord::time::Instant;
 use super::broadcasts::Broadcasts;
 use super::message::{Kind, Message, Update};
 use super::settings::Settings;
-use crate::experiments::compare::contender::{Member, View};
+use crate::experiments::compare::implementation::{Member, View};
 
 /// The time for which dead members still receive gossip, as in memberlist.
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::implementation::Profile;
 
 /// Maximum updates in memberlist's 1,400-byte datagram.
 const UPDATES_MAX: usize = 76;

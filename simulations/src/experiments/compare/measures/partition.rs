@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::experiments::compare::contender::{Contender, Member};
+use crate::experiments::compare::implementation::{Implementation, Member};
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
 /// The duration of the partition.
@@ -31,7 +31,7 @@ fn take(stage: &mut Stage) -> Values {
 }
 
 /// Whether all members list each other. `missing` caches the last failure, which is checked first.
-fn one_view(contender: &dyn Contender, members: &[Member], missing: &mut usize) -> bool {
+fn one_view(contender: &dyn Implementation, members: &[Member], missing: &mut usize) -> bool {
     if !contender.is_shown_alive(members[*missing]) {
         return false;
     }

@@ -3,7 +3,7 @@
 use rumord::time::Instant;
 
 use super::{Entry, Node, Out, Timer};
-use crate::experiments::compare::contender::{Member, View};
+use crate::experiments::compare::implementation::{Member, View};
 use crate::experiments::compare::lifeguard::message::Update;
 
 impl Node {

@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+pub use crate::compat::in_flight::*;
 use rumord::protocol::{ExchangeId, StreamId};
 use rumord::time::Instant;
 
@@ -39,7 +40,7 @@ pub enum Content {
 
 /// A message in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Flight {
+pub struct InFlightMessage {
     /// The destination address.
     pub to: SocketAddr,
     /// The payload.
@@ -48,14 +49,14 @@ pub struct Flight {
     key: u64,
 }
 
-impl Flight {
+impl InFlightMessage {
     /// Creates a message for `to`.
     #[must_use]
     pub fn new(to: SocketAddr, content: Content) -> Self {
         let mut hasher = DefaultHasher::new();
         (to, &content).hash(&mut hasher);
         let key = hasher.finish();
-        Flight { to, content, key }
+        InFlightMessage { to, content, key }
     }
 
     /// The connection that it belongs to.
@@ -91,35 +92,35 @@ impl Flight {
 
 /// The unordered set of messages in flight.
 #[derive(Clone, Default, Debug)]
-pub struct Flights {
-    flights: Vec<Rc<Flight>>,
+pub struct InFlight {
+    flights: Vec<Rc<InFlightMessage>>,
 }
 
-impl Flights {
+impl InFlight {
     /// Adds a message.
-    pub fn send(&mut self, flight: Flight) {
+    pub fn send(&mut self, flight: InFlightMessage) {
         let place = self.flights.partition_point(|other| other.key < flight.key);
         self.flights.insert(place, Rc::new(flight));
     }
 
     /// The message at an index.
     #[must_use]
-    pub fn get(&self, place: usize) -> Option<&Rc<Flight>> {
+    pub fn get(&self, place: usize) -> Option<&Rc<InFlightMessage>> {
         self.flights.get(place)
     }
 
     /// Removes the message at an index.
-    pub fn take(&mut self, place: usize) -> Rc<Flight> {
+    pub fn take(&mut self, place: usize) -> Rc<InFlightMessage> {
         self.flights.remove(place)
     }
 
     /// Removes all messages.
-    pub fn take_all(&mut self) -> Vec<Rc<Flight>> {
+    pub fn take_all(&mut self) -> Vec<Rc<InFlightMessage>> {
         std::mem::take(&mut self.flights)
     }
 
     /// Removes the messages that match `dropped`.
-    pub fn drop_where(&mut self, dropped: impl Fn(&Flight) -> bool) {
+    pub fn drop_where(&mut self, dropped: impl Fn(&InFlightMessage) -> bool) {
         self.flights.retain(|flight| !dropped(flight));
     }
 
@@ -130,7 +131,7 @@ impl Flights {
     }
 
     /// The distinct messages with their indexes.
-    pub fn different(&self) -> impl Iterator<Item = (usize, &Flight)> {
+    pub fn different(&self) -> impl Iterator<Item = (usize, &InFlightMessage)> {
         let repeated =
             |place: usize| place > 0 && self.flights[place - 1].key == self.flights[place].key;
         let all = self.flights.iter().enumerate();
@@ -139,7 +140,7 @@ impl Flights {
     }
 }
 
-impl Hash for Flights {
+impl Hash for InFlight {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for flight in &self.flights {
             flight.key.hash(state);
@@ -173,10 +174,10 @@ impl Connection {
 mod tests {
     use super::*;
 
-    fn flight(port: u16, byte: u8) -> Flight {
+    fn flight(port: u16, byte: u8) -> InFlightMessage {
         let from = ([10, 0, 0, 1], 1).into();
         let payload = vec![byte];
-        Flight::new(
+        InFlightMessage::new(
             ([10, 0, 0, 2], port).into(),
             Content::Datagram { from, payload },
         )
@@ -184,7 +185,7 @@ mod tests {
 
     #[test]
     fn messages_are_unordered_and_duplicates_count_once() {
-        let (mut one, mut other) = (Flights::default(), Flights::default());
+        let (mut one, mut other) = (InFlight::default(), InFlight::default());
         let all = [flight(1, 7), flight(2, 7), flight(1, 7), flight(1, 8)];
         for flight in &all {
             one.send(flight.clone());
@@ -192,7 +193,7 @@ mod tests {
         for flight in all.iter().rev() {
             other.send(flight.clone());
         }
-        let hash = |flights: &Flights| {
+        let hash = |flights: &InFlight| {
             let mut hasher = DefaultHasher::new();
             flights.hash(&mut hasher);
             hasher.finish()

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rumord::protocol::Config;
 use rumord::time::Instant;
 
+pub use crate::compat::implementation::*;
 use crate::environment::Environment;
 use crate::net::link::Link;
 
@@ -140,7 +141,7 @@ pub struct Sent {
 }
 
 /// A protocol in its own world of simulated time.
-pub trait Contender {
+pub trait Implementation {
     /// An empty world.
     fn empty(setting: &Setting) -> Self
     where
@@ -156,7 +157,7 @@ pub trait Contender {
     fn crash(&mut self, member: Member);
 
     /// Kills a member's process while its host stays up. A protocol without exit detection cannot
-    /// tell this from a [`crash`](Contender::crash).
+    /// tell this from a [`crash`](Implementation::crash).
     fn kill(&mut self, member: Member) {
         self.crash(member);
     }
@@ -174,7 +175,7 @@ pub trait Contender {
     /// Partitions `side` from all other members.
     fn isolate(&mut self, side: &[Member]);
 
-    /// Heals the partition made by [`isolate`](Contender::isolate).
+    /// Heals the partition made by [`isolate`](Implementation::isolate).
     fn reconnect(&mut self);
 
     /// Makes a member publish a change to its own state.
@@ -186,7 +187,7 @@ pub trait Contender {
     /// The world's time.
     fn now(&self) -> Instant;
 
-    /// Whether the last [`tell_change`](Contender::tell_change) has reached all members.
+    /// Whether the last [`tell_change`](Implementation::tell_change) has reached all members.
     fn is_change_known(&self) -> bool;
 
     /// Whether all running members list this member's current generation as alive.

@@ -12,7 +12,7 @@ use rumord::wire::{
 use serde::{Deserialize, Serialize};
 
 /// The names of all injected bugs.
-pub const TAMPERING_WORDS: [&str; 4] = [
+pub const INJECTED_BUG_NAMES: [&str; 4] = [
     "none",
     "heartbeats-revive-the-dead",
     "refutations-raise-nothing",
@@ -22,7 +22,7 @@ pub const TAMPERING_WORDS: [&str; 4] = [
 /// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Tampering {
+pub enum InjectedBug {
     /// No bug.
     None,
     /// A forwarded heartbeat revives a dead member.
@@ -33,17 +33,17 @@ pub enum Tampering {
     SuspicionIsAVerdict,
 }
 
-impl Tampering {
+impl InjectedBug {
     /// Parses a name.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         let ways = [
-            Tampering::None,
-            Tampering::HeartbeatsReviveTheDead,
-            Tampering::RefutationsRaiseNothing,
-            Tampering::SuspicionIsAVerdict,
+            InjectedBug::None,
+            InjectedBug::HeartbeatsReviveTheDead,
+            InjectedBug::RefutationsRaiseNothing,
+            InjectedBug::SuspicionIsAVerdict,
         ];
-        let place = TAMPERING_WORDS.iter().position(|&each| each == word)?;
+        let place = INJECTED_BUG_NAMES.iter().position(|&each| each == word)?;
         ways.get(place).copied()
     }
 
@@ -56,7 +56,7 @@ impl Tampering {
         frame: &[u8],
         carrier: Carrier,
     ) -> Option<Vec<u8>> {
-        if self == Tampering::None {
+        if self == InjectedBug::None {
             return None;
         }
         let tag = ClusterTag::of(cluster);
@@ -111,7 +111,7 @@ impl Tampering {
             }
         }
 
-        if self == Tampering::HeartbeatsReviveTheDead {
+        if self == InjectedBug::HeartbeatsReviveTheDead {
             let meant = |beat: HeartbeatEntry| {
                 let mut members = node.records().map(|record| record.name.hash());
                 members.find(|&member| NameHashHigh::of(member) == beat.member)
@@ -134,7 +134,7 @@ impl Tampering {
 
     fn rewrite_standing(self, held: Option<Standing>, told: Standing) -> Standing {
         match (self, held) {
-            (Tampering::RefutationsRaiseNothing, Some(held))
+            (InjectedBug::RefutationsRaiseNothing, Some(held))
                 if told.instance() == held.instance() && told.status == Status::Alive =>
             {
                 let incarnation = told.incarnation.min(held.incarnation);
@@ -143,7 +143,7 @@ impl Tampering {
                     ..told
                 }
             }
-            (Tampering::SuspicionIsAVerdict, _) if told.status == Status::Suspect => {
+            (InjectedBug::SuspicionIsAVerdict, _) if told.status == Status::Suspect => {
                 told.with_status(Status::Dead)
             }
             _ => told,

@@ -5,10 +5,11 @@ use std::time::Duration;
 use rumord::member::Status;
 use rumord::protocol::Input;
 
-use super::cluster::{Again, Cluster};
-use super::flights::Flight;
+use super::cluster::{Cluster, RestartKind};
+use super::in_flight::InFlightMessage;
 use super::violation::Violation;
-use crate::engine::world::Tampering;
+pub use crate::compat::initial_states::*;
+use crate::engine::world::InjectedBug;
 
 /// Longer than anything takes that an opening waits for.
 const BOUND: Duration = Duration::from_secs(60);
@@ -17,7 +18,7 @@ const REST: Duration = Duration::from_secs(3);
 
 /// An initial state and its setup.
 #[derive(Clone, Copy, Debug)]
-pub struct Opening {
+pub struct InitialState {
     /// The name used on the command line.
     pub name: &'static str,
     /// A one-line description.
@@ -26,66 +27,68 @@ pub struct Opening {
 }
 
 /// All initial states.
-pub const OPENINGS: [Opening; 9] = [
-    Opening {
+pub const INITIAL_STATES: [InitialState; 9] = [
+    InitialState {
         name: "joining",
         story: "the first node is running and the others start to join",
         play: joining,
     },
-    Opening {
+    InitialState {
         name: "settled",
         story: "the cluster has converged and no message is in flight",
         play: settled,
     },
-    Opening {
+    InitialState {
         name: "accused",
         story: "the last node is alive but suspected",
         play: accused,
     },
-    Opening {
+    InitialState {
         name: "buried",
         story: "the last node was declared dead in a partition that has just healed",
         play: buried,
     },
-    Opening {
+    InitialState {
         name: "crashed",
         story: "the last node has crashed and all others have detected it",
         play: crashed,
     },
-    Opening {
+    InitialState {
         name: "restarted",
         story: "the last node has restarted before its crash was detected",
         play: restarted,
     },
-    Opening {
+    InitialState {
         name: "leaving",
         story: "the last node starts to leave",
         play: leaving,
     },
-    Opening {
+    InitialState {
         name: "removing",
         story: "the last node is dead and the first is asked to forget it",
         play: removing,
     },
-    Opening {
+    InitialState {
         name: "forgotten",
         story: "the last node was forgotten in a partition that has just healed",
         play: forgotten,
     },
 ];
 
-impl Opening {
+impl InitialState {
     /// The opening of this name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Opening> {
-        OPENINGS.into_iter().find(|opening| opening.name == name)
+    pub fn named(name: &str) -> Option<InitialState> {
+        INITIAL_STATES
+            .into_iter()
+            .find(|opening| opening.name == name)
     }
 
     /// Builds a cluster of `nodes` nodes in this state.
     ///
     /// # Errors
     /// An invariant does not hold on the way.
-    pub fn play(&self, nodes: usize, tampering: Tampering) -> Result<Cluster, Violation> {
+    pub fn play(&self, nodes: usize, tampering: InjectedBug) -> Result<Cluster, Violation> {
         let mut cluster = Cluster::new(nodes, tampering);
         (self.play)(&mut cluster)?;
         cluster.refresh_hashes();
@@ -94,9 +97,9 @@ impl Opening {
 }
 
 fn joining(cluster: &mut Cluster) -> Result<(), Violation> {
-    cluster.start(0, Again::Fresh, &[])?;
+    cluster.start(0, RestartKind::Fresh, &[])?;
     cluster.now = cluster.now + Duration::from_millis(1);
-    (1..cluster.seats.len()).try_for_each(|seat| cluster.restart(seat, Again::Fresh))
+    (1..cluster.seats.len()).try_for_each(|seat| cluster.restart(seat, RestartKind::Fresh))
 }
 
 fn settled(cluster: &mut Cluster) -> Result<(), Violation> {
@@ -129,7 +132,7 @@ fn crashed(cluster: &mut Cluster) -> Result<(), Violation> {
 fn restarted(cluster: &mut Cluster) -> Result<(), Violation> {
     settled(cluster)?;
     cluster.crash(last(cluster))?;
-    cluster.restart(last(cluster), Again::Kept)
+    cluster.restart(last(cluster), RestartKind::Kept)
 }
 
 fn leaving(cluster: &mut Cluster) -> Result<(), Violation> {
@@ -164,7 +167,7 @@ fn last(cluster: &Cluster) -> usize {
 
 fn wait(
     cluster: &mut Cluster,
-    cut: impl Fn(&Cluster, &Flight) -> bool,
+    cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
     holds: impl Fn(&Cluster) -> bool,
 ) -> Result<(), Violation> {
     if cluster.pass_until(BOUND, cut, holds)? {
@@ -174,12 +177,12 @@ fn wait(
     Err(Violation::new("the-opening-can-be-played", detail))
 }
 
-fn nothing(_: &Cluster, _: &Flight) -> bool {
+fn nothing(_: &Cluster, _: &InFlightMessage) -> bool {
     false
 }
 
 /// Matches all messages to or from the last node.
-fn the_last(cluster: &Cluster, flight: &Flight) -> bool {
+fn the_last(cluster: &Cluster, flight: &InFlightMessage) -> bool {
     let address = cluster.seats[last(cluster)].address;
     flight.from() == address || flight.to == address
 }
