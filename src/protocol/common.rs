@@ -5,7 +5,7 @@ mod holders;
 mod recency;
 mod sync_trigger;
 
-pub use fanout::{ROUNDS_MAX, ROUTINE_ROUNDS, Round, rounds};
+pub use fanout::{LARGE_CLUSTER, ROUNDS_MAX, ROUTINE_ROUNDS, Round, rounds};
 pub use holders::{HolderSet, Implausible};
 pub use recency::favour_latest;
 pub use sync_trigger::{Comparison, SyncTrigger};

@@ -1,7 +1,7 @@
 //! Push schedules: how many peers receive a message in each round.
 
 /// Above this size the first round must be wider to reach every member at 10 % loss.
-const LARGE_CLUSTER: usize = 2000;
+pub const LARGE_CLUSTER: usize = 2000;
 /// The loss rate from which more copies are sent.
 const LOSSY: f64 = 0.15;
 const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::member::{NameHash, Status};
+use crate::protocol::common::LARGE_CLUSTER;
 use crate::protocol::context::Context;
 use crate::wire::Span;
 
@@ -77,11 +78,18 @@ pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Opt
     repeat_positions(count, is_lossy).map(peer).collect()
 }
 
-/// The one of `count` successors that is a third of the way round, and also the first two under packet loss.
-/// Opposite members would repeat to each other, so neither would get a change that both have missed.
+/// The opposite one of `count` successors, and also the first two under packet loss.
 fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize> {
+    // On a ring of even size, opposite members repeat to each other, so neither gets a change that the tree has
+    // withheld from both. Only a large ring often has such a pair. Smaller ones keep the position that older
+    // members use, because a mix of positions leaves some members without a repeat.
+    let opposite = match count > LARGE_CLUSTER {
+        true => count.div_ceil(2),
+        false => count / 2,
+    };
+
     let next = (0..2).filter(|_| is_lossy);
-    BTreeSet::from_iter(next.chain([count.saturating_sub(1) / 3])).into_iter()
+    BTreeSet::from_iter(next.chain([opposite])).into_iter()
 }
 
 /// Divides `count` positions among children. A member that may be down gets no other position than its own.
@@ -137,16 +145,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_members_depend_on_each_other_for_their_repeats() {
-        for members in 3..=10_000 {
-            let distances = repeat_positions(members - 1, false).map(|position| position + 1);
-            let [distance] = Vec::from_iter(distances)[..] else {
+    fn no_two_members_of_a_large_ring_depend_on_each_other_for_their_repeats() {
+        for members in LARGE_CLUSTER + 2..=10_000 {
+            let [position] = Vec::from_iter(repeat_positions(members - 1, false))[..] else {
                 panic!("expected one repeat among {members} members");
             };
+            assert_ne!(2 * (position + 1) % members, 0, "{members} members");
+        }
+    }
 
-            assert_ne!(2 * distance % members, 0, "{members} members");
-            let branch = (members - 1).div_ceil(FANOUT);
-            assert!(distance >= branch, "{members} members");
+    #[test]
+    fn a_smaller_ring_repeats_to_the_same_members_as_older_releases() {
+        for count in 4..=LARGE_CLUSTER {
+            assert_eq!(Vec::from_iter(repeat_positions(count, false)), [count / 2]);
+            assert_eq!(
+                Vec::from_iter(repeat_positions(count, true)),
+                [0, 1, count / 2]
+            );
         }
     }
 }

@@ -5,7 +5,7 @@
 //! it has the metadata, so children that need to fetch it can ask their parent.
 //!
 //! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
-//! to the member a third of the way round the ring, which is in another branch. A member that
+//! to the member opposite on the ring, which is in another branch. A member that
 //! learns of a change outside the tree pushes it like any other update, and that fills the hole.
 //!
 //! At a loss rate p, about N p² of N members lose both copies. They wait until a probe carries the change.
