@@ -10,6 +10,7 @@ use super::measurement::{Measurement, Output};
 use super::{CommandError, files};
 use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread_in};
 use crate::report::fit::Sample;
+use crate::report::number::fixed;
 use crate::report::svg::short;
 
 /// Bounds on the median latency in milliseconds, by maximum loss rate.
@@ -82,7 +83,7 @@ impl Measurement for EventsArguments {
                 "failed"
             )?;
             for cell in cells {
-                let [median, max] = [0.5, 1.0].map(|share| cell.times.format_quantile(share, 1));
+                let [median, max] = [0.5, 1.0].map(|share| fixed(cell.time(share), 1));
                 writeln!(
                     output.text,
                     "{:>5}% {:>5} {median:>10} {max:>9} {:>7.1} {:>12.1} {:>16.0} {:>14} {:>6}",
@@ -117,6 +118,13 @@ struct Cell {
     acks: f64,
     bytes_mean: f64,
     bytes_busiest: u64,
+}
+
+impl Cell {
+    /// A quantile of all runs, or NaN if it falls among the failed ones.
+    fn time(&self, share: f64) -> f64 {
+        self.times.quantile_of_trials(self.runs, share)
+    }
 }
 
 impl EventsArguments {
@@ -168,8 +176,8 @@ impl EventsArguments {
             "seed": self.seeded.seed,
             "runs": cell.runs,
             "failed": cell.failed,
-            "p50_ms": cell.times.quantile_or_nan(0.5),
-            "max_ms": cell.times.quantile_or_nan(1.0),
+            "p50_ms": cell.time(0.5),
+            "max_ms": cell.time(1.0),
             "asked": cell.asked,
             "acks": cell.acks,
             "bytes_mean": cell.bytes_mean,

@@ -67,6 +67,22 @@ pub fn export(directory: Option<&Path>, stem: &str, records: &[Value]) -> Result
     write(directory, &format!("{stem}.csv"), &csv(records)?)
 }
 
+/// Replaces the figures at these JSON `pointers` with null. Objects keep their keys, and so their CSV columns.
+pub fn blank(record: &mut Value, pointers: &[&str]) {
+    fn clear(value: &mut Value) {
+        match value {
+            Value::Object(fields) => fields.values_mut().for_each(clear),
+            _ => *value = Value::Null,
+        }
+    }
+
+    for pointer in pointers {
+        if let Some(value) = record.pointer_mut(pointer) {
+            clear(value);
+        }
+    }
+}
+
 /// Formats records as CSV. Nested objects become columns such as `deaths.mistakes`.
 pub fn csv(records: &[Value]) -> std::io::Result<String> {
     let rows: Vec<BTreeMap<String, String>> = records

@@ -275,10 +275,12 @@ impl Cell<'_> {
         let datagrams = self.sum(|finding| finding.datagrams) as f64;
         let bytes = self.sum(|finding| finding.bytes) as f64 + HEADER_BYTES * datagrams;
         let declared = self.declared();
-        let suspicions = match self.experiment.protocol.reports_suspicions() {
-            true => self.sum(|finding| finding.suspected_healthy).to_string(),
-            false => "-".to_owned(),
-        };
+        // foca reports neither suspicions nor who has reached a verdict.
+        let observed =
+            |count: fn(&Finding) -> u64| match self.experiment.protocol.reports_suspicions() {
+                true => self.sum(count).to_string(),
+                false => "-".to_owned(),
+            };
 
         writeln!(
             out,
@@ -288,12 +290,12 @@ impl Cell<'_> {
             self.detector(),
             self.experiment.slow,
             self.runs.len(),
-            self.sum(|finding| finding.wrong),
-            self.sum(|finding| finding.wrong_healthy),
+            observed(|finding| finding.wrong),
+            observed(|finding| finding.wrong_healthy),
             self.sum(|finding| finding.held_healthy),
-            suspicions,
+            observed(|finding| finding.suspected_healthy),
             fixed(declared.mean_or_nan(), 3),
-            declared.format_quantile(0.5, 3),
+            fixed(declared.quantile_of_trials(self.runs.len(), 0.5), 3),
             declared.format_tail(0.99, 3),
             self.missed(),
             datagrams / seconds,
@@ -341,6 +343,7 @@ impl Cell<'_> {
 }
 
 fn record(((experiment, loss), finding): &Run) -> Value {
+    let observed = |count: u64| experiment.protocol.reports_suspicions().then_some(count);
     json!({
         "detector": experiment.protocol.word(),
         "anomaly": experiment.anomaly.as_str(),
@@ -352,10 +355,10 @@ fn record(((experiment, loss), finding): &Run) -> Value {
         "lasting_seconds": experiment.lasting.as_secs_f64(),
         "apart": experiment.apart,
         "seed": experiment.seed,
-        "wrong": finding.wrong,
-        "wrong_healthy": finding.wrong_healthy,
+        "wrong": observed(finding.wrong),
+        "wrong_healthy": observed(finding.wrong_healthy),
         "held_healthy": finding.held_healthy,
-        "suspected_healthy": experiment.protocol.reports_suspicions().then_some(finding.suspected_healthy),
+        "suspected_healthy": observed(finding.suspected_healthy),
         "declared_seconds": finding.declared,
         "datagrams": finding.datagrams,
         "bytes": finding.bytes,
@@ -366,7 +369,8 @@ fn record(((experiment, loss), finding): &Run) -> Value {
 /// FP- against the number of slow members.
 fn chart(cells: &[Cell]) -> Chart {
     let mut lines: Vec<(String, Vec<(f64, f64)>)> = Vec::new();
-    for cell in cells {
+    let is_observable = |cell: &&Cell| cell.experiment.protocol.reports_suspicions();
+    for cell in cells.iter().filter(is_observable) {
         let name = format!(
             "{} members, loss {} %, {}, {}",
             cell.experiment.nodes,

@@ -197,6 +197,9 @@ fn row(runs: &[(Trial, Outcome)]) -> Row {
     let mean = |of: fn(&Outcome) -> f64| outcomes().map(of).sum::<f64>() / runs.len() as f64;
     let times = Sample::new(outcomes().flat_map(|it| it.milliseconds.clone()).collect());
     let changes = trial.changes * runs.len();
+    let lost = outcomes().map(|outcome| outcome.lost).sum();
+    let time = |share| times.quantile_of_trials(times.len() + lost, share);
+
     Row {
         nodes: trial.nodes,
         loss: trial.loss,
@@ -206,11 +209,11 @@ fn row(runs: &[(Trial, Outcome)]) -> Row {
         seed: trial.seed,
         runs: runs.len(),
         changes,
-        p50_ms: times.quantile_or_nan(0.5),
-        p99_ms: times.quantile_or_nan(0.99),
-        max_ms: times.quantile_or_nan(1.0),
+        p50_ms: time(0.5),
+        p99_ms: time(0.99),
+        max_ms: time(1.0),
         within_500_ms: times.sorted().partition_point(|&ms| ms <= 500.0) as f64 / changes as f64,
-        lost: outcomes().map(|it| it.lost).sum(),
+        lost,
         bytes_mean: mean(|it| it.bytes),
         bytes_busiest: outcomes().map(|it| it.bytes_busiest).fold(0.0, f64::max),
         datagrams: mean(|it| it.datagrams),

@@ -42,9 +42,7 @@ pub struct Row {
     mean_rounds: f64,
     max_rounds: f64,
     predicted_rounds: f64,
-    /// The median number of informed members after each round, until that is all of them. It is empty in the
-    /// shards of older releases.
-    #[serde(default)]
+    /// The median number of informed members after each round, until that is all of them.
     informed: Vec<usize>,
 }
 
@@ -96,9 +94,9 @@ impl Row {
         })
     }
 
-    /// The informed members if they double in every round: 2^k, up to the cluster size.
-    fn doubling(&self, round: usize) -> usize {
-        self.nodes.min(2_usize.saturating_pow(round as u32))
+    /// The informed members if they double in every round: 2^k, while the cluster has that many.
+    fn doubling(&self, round: usize) -> Option<usize> {
+        (round <= self.nodes.ilog2() as usize).then(|| 1 << round)
     }
 }
 
@@ -152,7 +150,7 @@ impl Measurement for TextbookArguments {
         files::export(output.directory, "textbook", &records)?;
         files::write(output.directory, "textbook.svg", &chart(&rows).draw())?;
 
-        let Some(largest) = rows.iter().rfind(|row| !row.informed.is_empty()) else {
+        let Some(largest) = rows.last() else {
             return Ok(());
         };
         print_rounds(largest, output.text)?;
@@ -183,10 +181,9 @@ fn print_rounds(row: &Row, out: &mut dyn Write) -> io::Result<()> {
         row.nodes
     )?;
     for (round, informed) in row.informed.iter().enumerate() {
-        let doubling = match round <= row.nodes.ilog2() as usize {
-            true => row.doubling(round).to_string(),
-            false => "-".to_owned(),
-        };
+        let doubling = row
+            .doubling(round)
+            .map_or("-".to_owned(), |count| count.to_string());
         writeln!(out, "{round:>3} {informed:>8} {doubling:>8}")?;
     }
     Ok(())

@@ -65,7 +65,7 @@ fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<V
         .fold(4, usize::max);
     writeln!(
         out,
-        "time for a change to reach the last member of a zone, in ms: {nodes} members, loss {} %\n\
+        "network time for a change to reach the last member of a zone, in ms: {nodes} members, loss {} %\n\
          {:width$} {:width$} changes  median     p99",
         short(loss * 100.0),
         "from",

@@ -60,10 +60,15 @@ impl Sample {
 
     /// The quantile, or NaN without data.
     pub(crate) fn quantile_or_nan(&self, share: f64) -> f64 {
-        match self.is_empty() {
-            true => f64::NAN,
-            false => self.quantile(share),
-        }
+        self.quantile_of_trials(self.len(), share)
+    }
+
+    /// The quantile of so many `trials`, of which those that are not in the sample never finished. It is NaN if it
+    /// falls among those.
+    pub(crate) fn quantile_of_trials(&self, trials: usize, share: f64) -> f64 {
+        let rank = libm::ceil(share * trials as f64) as usize;
+        let value = self.sorted.get(rank.max(1) - 1);
+        value.copied().unwrap_or(f64::NAN)
     }
 
     /// The 95 % confidence interval of the median, whatever the distribution. The number of values below the
@@ -186,6 +191,14 @@ mod tests {
         assert_eq!(empty.format_quantile(0.5, 1), "-");
         assert_eq!(fixed(empty.mean_or_nan(), 1), "-");
         assert_eq!(Sample::new(vec![0.0]).format_quantile(0.5, 1), "0.0");
+    }
+
+    #[test]
+    fn unfinished_trials_count_as_the_longest() {
+        let finished = Sample::new(vec![1.0, 2.0, 3.0]);
+        assert_eq!(finished.quantile_of_trials(5, 0.5), 3.0);
+        assert!(finished.quantile_of_trials(5, 1.0).is_nan());
+        assert!(finished.quantile_of_trials(7, 0.5).is_nan());
     }
 
     #[test]

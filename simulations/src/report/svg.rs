@@ -27,9 +27,6 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0x56, 0xb4, 0xe9),
 ];
 
-/// The index of the palette's neutral colour.
-pub(crate) const GREY: usize = 4;
-
 type Pixel = (i32, i32);
 type Plot<'a> = DrawingArea<SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
 

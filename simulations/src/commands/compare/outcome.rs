@@ -42,8 +42,7 @@ pub fn is_observable(protocol: Protocol, figure: &Figure) -> bool {
 /// The median of `values`, where `None` stands for infinity.
 pub fn median_of_unbounded(values: &[Option<f64>]) -> Option<f64> {
     let finite = Sample::new(values.iter().copied().flatten().collect());
-    let middle = values.len().checked_sub(1)? / 2;
-    finite.sorted().get(middle).copied()
+    Some(finite.quantile_of_trials(values.len(), 0.5)).filter(|median| !median.is_nan())
 }
 
 /// The values of a measure's figure in all runs of `protocol` at this size and share of loss.

@@ -4,7 +4,7 @@ use super::growth::Growth;
 use super::summary::{Group, Metric};
 use crate::experiments::converge::{Change, NARROW_MAX};
 use crate::report::fit::{Line, Sample};
-use crate::report::svg::{Chart, GREY, Series, Shape, short};
+use crate::report::svg::{Chart, Series, Shape, short};
 
 /// The factor by which an interval may exceed the highest median. Beyond that it is cut off, so that a few
 /// retransmissions do not flatten the chart.
@@ -22,13 +22,19 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
 
     let mut series = Vec::new();
     for (colour, (group, points)) in groups.iter().zip(curves).enumerate() {
-        let mut lines = Vec::from_iter(fit(group, &points));
+        let mut lines =
+            Vec::from_iter(Growth::claimed(group, groups).and_then(|growth| fit(&growth, &points)));
         if metric != Metric::Hops {
             lines.extend(intervals(group, metric, HEADROOM * highest));
         }
 
+        let name = match (metric, points.is_empty()) {
+            (_, true) => format!("{}: no figure", group.label()),
+            (Metric::Rounds, false) => format!("{} ({})", group.label(), group.round_length()),
+            (Metric::Time | Metric::Hops, false) => group.label(),
+        };
         let unnamed = lines.into_iter().map(|line| (String::new(), line));
-        let shapes = unnamed.chain([(group.label(), Shape::Points(points))]);
+        let shapes = unnamed.chain([(name, Shape::Points(points))]);
         series.extend(shapes.map(|(name, shape)| Series {
             name,
             colour,
@@ -46,7 +52,7 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             format!("{unit} (median, 95 % interval)"),
         ),
         Metric::Rounds => (
-            "Rounds for a change to reach all members",
+            "Rounds (of the stated length) to reach all members",
             format!("{unit} (median, 95 % interval)"),
         ),
         Metric::Hops => (
@@ -57,9 +63,8 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
     Chart::by_size(title, &axis, &sizes, series)
 }
 
-/// The line through those `points` whose sizes grow logarithmically, if any do.
-fn fit(group: &Group, points: &[(f64, f64)]) -> Option<Shape> {
-    let growth = Growth::of(group).filter(Growth::is_logarithmic)?;
+/// The line through the `points` of the sizes that `growth` covers.
+fn fit(growth: &Growth, points: &[(f64, f64)]) -> Option<Shape> {
     let ends = [growth.smallest, growth.largest].map(|end| libm::log2(end.nodes as f64));
 
     let fitted = points.partition_point(|&(x, _)| x <= ends[1]);
@@ -85,7 +90,7 @@ fn fanout_step(groups: &[Group], height: f64) -> Option<Series> {
     let x = libm::log2(NARROW_MAX as f64);
     is_crossed.then(|| Series {
         name: format!("rumord's fanout grows above {NARROW_MAX}"),
-        colour: GREY,
+        colour: groups.len(),
         shape: Shape::Line(vec![(x, 0.0), (x, height)]),
     })
 }

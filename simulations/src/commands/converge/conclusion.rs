@@ -7,8 +7,8 @@ use crate::report::fit::Sample;
 use crate::report::number::significant;
 use crate::report::svg::short;
 
-/// A change that takes this many times the usual time has waited for a retransmission.
-const LATE_FACTOR: f64 = 10.0;
+/// A change that takes this many rounds per hop has waited for a retransmission.
+const LATE_FACTOR: f64 = 5.0;
 /// The factor by which a mean must exceed its median to need an explanation.
 const SKEWED_FACTOR: f64 = 1.25;
 
@@ -198,11 +198,12 @@ fn wider_pushes(base: &Group, group: &Group) -> Option<String> {
 /// Explains why the means of `group` are far above its medians.
 fn retransmissions(group: &Group) -> Option<String> {
     let samples = || group.rows.iter().map(|row| row.sample(Metric::Time));
-    let count_late = |sample: &Sample| {
-        let limit = LATE_FACTOR * sample.quantile(0.0);
-        sample.sorted().iter().filter(|&&time| time > limit).count()
+    let count_late = |row: &Row| {
+        let limit = LATE_FACTOR * row.mean(Metric::Hops);
+        let rounds = row.sample(Metric::Rounds).sorted().iter();
+        rounds.filter(|&&rounds| rounds > limit).count()
     };
-    let late: usize = samples().map(count_late).sum();
+    let late: usize = group.rows.iter().map(count_late).sum();
     let all: usize = samples().map(Sample::len).sum();
 
     let is_skewed = samples().any(|sample| sample.mean() > SKEWED_FACTOR * median(sample));

@@ -51,6 +51,17 @@ impl Growth {
         narrow.or_else(|| Self::through(&medians))
     }
 
+    /// The growth of `group`, if the conclusion calls it logarithmic. It does so only if no group of the same
+    /// protocol among `all` contradicts that.
+    pub fn claimed(group: &Group, all: &[Group]) -> Option<Self> {
+        let agrees = |other: &Group| {
+            let is_complete = other.rows.iter().all(|row| row.lost == 0);
+            is_complete && Self::of(other).is_none_or(|growth| growth.is_logarithmic())
+        };
+        let mut same_protocol = all.iter().filter(|other| other.spreader == group.spreader);
+        Self::of(group).filter(|_| same_protocol.all(agrees))
+    }
+
     /// Returns `None` if the sizes are too few or too close together.
     fn through(medians: &[Median]) -> Option<Self> {
         let smallest = *medians.first()?;

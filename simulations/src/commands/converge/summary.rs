@@ -224,6 +224,12 @@ impl Row {
         &self.samples[metric as usize]
     }
 
+    /// A quantile of all changes, or NaN if it falls among the lost ones.
+    pub fn quantile(&self, metric: Metric, share: f64) -> f64 {
+        let sample = self.sample(metric);
+        sample.quantile_of_trials(sample.len() + self.lost, share)
+    }
+
     /// The mean, or NaN without data.
     pub fn mean(&self, metric: Metric) -> f64 {
         self.sample(metric).mean_or_nan()
@@ -274,18 +280,23 @@ impl Group {
             Spreader::Infection => "the probe period",
         };
         format!(
-            "One round of {} is {:?}, {meaning}",
+            "One round of {} is {}, {meaning}",
             self.protocol(),
-            Duration::from_micros(self.round.as_micros() as u64)
+            self.round_length()
         )
     }
 
-    /// The samples that have a meaning, each with the base 2 logarithm of its size.
+    pub fn round_length(&self) -> String {
+        format!("{:?}", Duration::from_micros(self.round.as_micros() as u64))
+    }
+
+    /// The samples that measure `metric`, each with the base 2 logarithm of its size. Lost changes would make
+    /// a sample look too fast, and waits for a timer are no rounds.
     pub fn samples(&self, metric: Metric) -> impl Iterator<Item = (f64, &Sample)> {
         let rows = self
             .rows
             .iter()
-            .filter(move |row| !row.sample(metric).is_empty())
+            .filter(move |row| row.lost == 0 && !row.sample(metric).is_empty())
             .filter(move |row| metric != Metric::Rounds || row.wait.is_none());
         rows.map(move |row| (libm::log2(row.nodes as f64), row.sample(metric)))
     }
@@ -334,9 +345,8 @@ impl Group {
 
             for metric in Metric::ALL {
                 let unit = self.unit(metric);
-                let sample = row.sample(metric);
                 for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
-                    record[format!("{name}_{unit}")] = sample.quantile_or_nan(share).into();
+                    record[format!("{name}_{unit}")] = row.quantile(metric, share).into();
                 }
                 record[format!("mean_{unit}")] = row.mean(metric).into();
             }

@@ -27,7 +27,7 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
         ..
     } = row;
     let p999 = row.sample(Metric::Time).format_tail(0.999, 3);
-    let [p50, max] = [0.5, 1.0].map(|share| row.sample(Metric::Time).format_quantile(share, 3));
+    let [p50, max] = [0.5, 1.0].map(|share| fixed(row.quantile(Metric::Time, share), 3));
     let mean = fixed(row.mean(Metric::Time), 3);
     let hops = fixed(row.mean(Metric::Hops), 1);
     let rounds = row.rounds();

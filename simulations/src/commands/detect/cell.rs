@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Run;
+use crate::commands::files;
 use crate::experiments::detect::{
     Crash, DetectionTrial, Finding, Mistakes, StallingTotals, Workload,
 };
@@ -12,6 +13,14 @@ use crate::report::svg::short;
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
 const SECONDS_PER_HOUR: f64 = 3600.0;
+/// The exported figures that foca lacks, because it reports neither suspicions nor who has reached a verdict.
+const UNOBSERVABLE: [&str; 5] = [
+    "/suspected_seconds",
+    "/suspicions",
+    "/deaths/accusations",
+    "/stalling/false_suspicions",
+    "/stalling/false_suspicions_per_member_hour",
+];
 
 /// Runs with the same parameters.
 pub struct Cell<'a> {
@@ -181,11 +190,7 @@ impl<'a> Cell<'a> {
             record["stalling"]["false_suspicions_per_member_hour"] = json!(stalling.per_hour());
         }
         if !self.reports_suspicions() {
-            for key in ["suspected_seconds", "suspicions", "stalling"] {
-                if let Some(figure) = record.get_mut(key) {
-                    *figure = Value::Null;
-                }
-            }
+            files::blank(&mut record, &UNOBSERVABLE);
         }
         record
     }
@@ -196,6 +201,13 @@ pub fn run_record((trial, observation): &Run) -> Value {
     let mut record = parameters(trial);
     extend(&mut record, json!({"seed": trial.seed}));
     extend(&mut record, json!(observation));
+
+    if !trial.protocol.reports_suspicions() {
+        files::blank(&mut record, &UNOBSERVABLE);
+        for crash in record["crashes"].as_array_mut().into_iter().flatten() {
+            files::blank(crash, &["/suspected"]);
+        }
+    }
     record
 }
 

@@ -104,13 +104,24 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> 
     let suspicions = cell.quality(|finding| &finding.suspicions);
     let deaths = cell.quality(|finding| &finding.deaths);
     if cell.reports_suspicions() {
-        print_quality("false suspicions", &suspicions, out)?;
+        print_quality(
+            "false suspicions",
+            Some(suspicions.accusations),
+            &suspicions,
+            out,
+        )?;
     }
-    print_quality("false deaths", &deaths, out)
+    let verdicts = cell.reports_suspicions().then_some(deaths.accusations);
+    print_quality("false deaths", verdicts, &deaths, out)
 }
 
-fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), CommandError> {
-    let verdicts = quality.accusations;
+fn print_quality(
+    label: &str,
+    verdicts: Option<u64>,
+    quality: &Quality,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let verdicts = verdicts.map_or("-".to_owned(), |count| count.to_string());
     let mistakes = quality.mistakes();
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
     let lengths = &quality.lengths;

@@ -159,7 +159,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
 fn convergence_table(page: &mut Page, group: &Group) {
     let rows = group.rows.iter().map(|row| {
         let rounds = row.mean(Metric::Rounds);
-        let median = row.sample(Metric::Rounds).quantile_or_nan(0.5);
+        let median = row.quantile(Metric::Rounds, 0.5);
         [
             row.nodes.to_string(),
             row.changes.to_string(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::commands::detect::cell::Cell;
 use crate::report::number::significant;
@@ -41,16 +41,24 @@ fn rate(text: &str) -> Result<f64, String> {
     rate.ok_or_else(|| format!("invalid limit {text:?}: expected a number, 0 or more"))
 }
 
-/// A candidate's results: the worst over all sizes and loss rates, with counts added up.
+/// A candidate's results: the worst over all sizes and loss rates, with counts added up. A time is 0 if no
+/// failure has reached that stage.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Score {
+    #[serde(serialize_with = "null_if_zero")]
     pub suspected_mean_seconds: f64,
+    #[serde(serialize_with = "null_if_zero")]
     pub known_mean_seconds: f64,
+    #[serde(serialize_with = "null_if_zero")]
     pub known_max_seconds: f64,
     pub missed: usize,
     pub false_deaths: usize,
     pub false_suspicions_per_member_hour: f64,
     pub bytes_per_member_second: f64,
+}
+
+fn null_if_zero<S: Serializer>(&seconds: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    (seconds > 0.0).then_some(seconds).serialize(serializer)
 }
 
 impl Score {

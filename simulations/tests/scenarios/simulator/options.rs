@@ -302,12 +302,47 @@ fn foca_has_no_figure_for_suspicions() {
         assert_eq!(is_missing, record["protocol"] == "foca", "{record}");
     }
 
+    let mut headers = Vec::new();
     for (detector, has_suspicions) in [("foca", false), ("swim", true)] {
         let text = space.run(&format!(
             "detect --nodes 10 --loss 0 --runs 1 --detector {detector} --out ."
         ));
         let cell = space.records("detect-cells.jsonl").remove(0);
         assert_eq!(text.contains("suspicion"), has_suspicions, "{text}");
-        assert_eq!(cell["suspected_seconds"].is_object(), has_suspicions);
+        assert_eq!(cell["suspected_seconds"]["p50"].is_number(), has_suspicions);
+
+        let run = space.records("detect.jsonl").remove(0);
+        assert_eq!(run["crashes"][0]["suspected"].is_number(), has_suspicions);
+        assert_eq!(run["deaths"]["accusations"].is_number(), has_suspicions);
+        headers.push(
+            space
+                .read("detect-cells.csv")
+                .lines()
+                .next()
+                .map(str::to_owned),
+        );
+
+        space.run(&format!(
+            "interval --nodes 8 --slow 1 --length 500 --between 500 --lasting 5 --anomaly pause \
+             --detector {detector} --out ."
+        ));
+        let run = space.records("interval.jsonl").remove(0);
+        assert_eq!(run["wrong"].is_number(), has_suspicions);
+        assert!(run["held_healthy"].is_number());
     }
+    assert_eq!(headers[0], headers[1]);
+}
+
+#[test]
+fn lost_changes_count_in_the_median_and_are_not_plotted() {
+    let space = Workspace::new("lost");
+    space.exits(
+        1,
+        "converge --infection --nodes 128 --loss 0.9 --runs 1 --out .",
+    );
+
+    let row = space.records("converge.jsonl").remove(0);
+    assert!(row["lost"].as_u64().unwrap() > 5, "{row}");
+    assert!(row["p50_periods"].is_null(), "{row}");
+    assert!(!space.read("converge.svg").contains("<circle"));
 }
