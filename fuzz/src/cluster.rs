@@ -1,4 +1,7 @@
 //! A small in-memory cluster that records its traffic.
+//!
+//! The `peers` and `patches` targets tamper with its messages in flight, and the recorded traffic
+//! seeds other targets. Members are numbered from 1, and a number determines the name and address.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,15 +19,15 @@ use rumord::protocol::{
 use rumord::time::Instant;
 use rumord::wire::ClusterTag;
 
-use super::choices::Choices;
 use super::commands::{self, Opcode};
+use super::cursor::Cursor;
 use super::invariants::Checker;
 
 /// The size of the [formed](Cluster::formed) cluster.
 pub const MEMBERS: u16 = 5;
 /// The member of that cluster that has service instances.
 pub const OWNER: u16 = 2;
-/// The start time.
+/// The virtual time at which every node starts.
 pub const START: Instant = Instant::from_nanos(1_000_000_000);
 /// The generation of every node.
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
@@ -59,6 +62,7 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
         tags,
         services: Vec::new(),
     };
+
     let mut startup = Startup::new(number.into(), Duration::from_secs(GENERATION.0));
     if bootstrap == Bootstrap::Join {
         startup.join.push(address(1).into());
@@ -67,6 +71,7 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     startup.serves_queries = true;
     startup.detects_exits = true;
     startup.marks_faulty_link = true;
+
     let node = Node::start(identity, Config::lan(), startup, START, &mut Effects::new());
     node.expect("the identity is valid")
 }
@@ -108,20 +113,37 @@ pub fn event(origin: u16, sequence: u64, payload: Vec<u8>) -> Arc<UserEvent> {
     .into()
 }
 
-/// A recorded message.
-#[derive(Clone, Debug)]
-pub enum Carried {
-    /// A datagram.
-    Datagram(Vec<u8>),
-    /// A frame of a request on a stream.
-    Request(Vec<u8>),
-    /// A frame of the answer.
-    Reply(Vec<u8>),
+/// The way that a frame has travelled.
+#[derive(Clone, Copy, Debug)]
+pub enum Channel {
+    /// In a datagram.
+    Datagram,
+    /// On a stream, from the node that opened it.
+    Request,
+    /// On a stream, to the node that opened it.
+    Reply,
 }
 
-/// A message in flight.
+/// A frame that one member has sent to another.
+#[derive(Clone, Debug)]
+pub struct SentFrame {
+    pub from: u16,
+    pub to: u16,
+    pub channel: Channel,
+    pub frame: Vec<u8>,
+}
+
+/// A message, or the end of a stream, on its way to member `to`.
 #[derive(Clone)]
-pub enum Flight {
+pub struct InFlight {
+    arrives_at: Instant,
+    to: u16,
+    arrival: Arrival,
+}
+
+/// What the network delivers to a node.
+#[derive(Clone)]
+pub enum Arrival {
     /// A datagram and its source.
     Datagram(SocketAddr, Vec<u8>),
     /// A frame on an incoming stream, and its source.
@@ -136,7 +158,7 @@ pub enum Flight {
     WatchEnded(ExchangeId, WatchEnd),
 }
 
-impl Flight {
+impl Arrival {
     /// The message's bytes, unless it is the end of a stream.
     pub fn frame(&mut self) -> Option<&mut Vec<u8>> {
         match self {
@@ -154,28 +176,29 @@ pub struct Cluster {
     nodes: BTreeMap<u16, Node>,
     now: Instant,
     checkers: BTreeMap<u16, Checker>,
-    /// The arrival time and receiver of each message, in order.
-    pub in_flight: VecDeque<(Instant, u16, Flight)>,
-    streams: u64,
+    /// Ordered by the time of arrival.
+    pub in_flight: VecDeque<InFlight>,
+    last_stream_id: u64,
     /// The caller and exchange id of each open stream.
     openers: BTreeMap<StreamId, (u16, ExchangeId)>,
     /// The watched member of each stream that is a watch.
     watched: BTreeMap<StreamId, u16>,
     /// The notifications of all nodes, in order.
     pub notifications: Vec<Notification>,
-    /// Every message with its endpoints, in order.
-    pub traffic: Vec<(u16, u16, Carried)>,
+    /// Every frame that was sent, in order.
+    pub traffic: Vec<SentFrame>,
 }
 
 impl Cluster {
     /// Creates nodes numbered from 1 that will join through the first. The last one's tags are too
     /// large for a datagram.
-    pub fn of(count: u16) -> Self {
+    pub fn new(count: u16) -> Self {
         let tags = |number: u16| -> Tags {
-            let many = if number == count { 150 } else { 1 };
+            let tag_count = if number == count { 150 } else { 1 };
             let tag = |n: u16| (format!("tag{n}"), format!("value {n} of {number}"));
-            (0..many).map(tag).collect()
+            (0..tag_count).map(tag).collect()
         };
+
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
             now: START,
@@ -183,10 +206,11 @@ impl Cluster {
             checkers: BTreeMap::new(),
             watched: BTreeMap::new(),
             notifications: Vec::new(),
-            streams: 0,
+            last_stream_id: 0,
             openers: BTreeMap::new(),
             traffic: Vec::new(),
         };
+
         for number in 1..=count {
             let bootstrap = match number {
                 1 => Bootstrap::Alone,
@@ -196,6 +220,7 @@ impl Cluster {
                 .nodes
                 .insert(number, node(number, bootstrap, tags(number)));
         }
+
         for number in 2..=count {
             let addresses = &[address(1)][..];
             cluster.execute(number, Input::Join { addresses });
@@ -219,7 +244,7 @@ impl Cluster {
     }
 
     fn with_services() -> Self {
-        let mut cluster = Cluster::of(MEMBERS);
+        let mut cluster = Cluster::new(MEMBERS);
         let changes: Vec<_> = (0..8)
             .map(commands::instance)
             .map(ServiceChange::Put)
@@ -229,8 +254,8 @@ impl Cluster {
     }
 
     /// The message that arrives next.
-    pub fn next_flight(&mut self) -> Option<&mut Flight> {
-        self.in_flight.front_mut().map(|(_, _, flight)| flight)
+    pub fn next_arrival(&mut self) -> Option<&mut Arrival> {
+        self.in_flight.front_mut().map(|next| &mut next.arrival)
     }
 
     /// The node with this number.
@@ -246,9 +271,11 @@ impl Cluster {
     /// Crashes one node, which closes the watches on it.
     pub fn crash(&mut self, number: u16) {
         self.nodes.remove(&number);
+
+        // An empty answer closes a stream.
         for (stream, member) in self.watched.clone() {
             if member == number {
-                self.carry(
+                self.transmit(
                     number,
                     Transmit::Answer {
                         stream,
@@ -270,18 +297,21 @@ impl Cluster {
             notifications,
             ..
         } = checker.execute(node, self.now, command.into());
+
         for transmit in outbox.transmits {
-            self.carry(number, transmit);
+            self.transmit(number, transmit);
         }
         for notification in notifications {
             if let Notification::Watch(action) = &notification {
-                self.watch(number, action.clone());
+                self.apply_watch_action(number, action.clone());
             } else if let Some(answer) = echo(&notification) {
                 self.execute(number, answer);
             }
             self.notifications.push(notification);
         }
-        let arrived: Vec<_> = outbox
+
+        // The harness has no store, so user events count as durable at once.
+        let user_events: Vec<_> = outbox
             .events
             .iter()
             .filter_map(|event| match event {
@@ -289,9 +319,22 @@ impl Cluster {
                 _ => None,
             })
             .collect();
-        if !arrived.is_empty() {
-            self.execute(number, Input::Stored { events: &arrived });
+        if !user_events.is_empty() {
+            self.execute(
+                number,
+                Input::Stored {
+                    events: &user_events,
+                },
+            );
         }
+    }
+
+    /// Runs a command that is given as for [`commands::encode`].
+    pub fn execute_opcode(&mut self, node: u16, opcode: Opcode, number: u8, text: &[u8]) {
+        let encoded = commands::encode(opcode, number, text);
+        commands::read(&mut Cursor::new(&encoded), node, |command| {
+            self.execute(node, command)
+        });
     }
 
     /// Runs the cluster for `length`.
@@ -306,6 +349,7 @@ impl Cluster {
         self.step_until(Instant::FAR_FUTURE)
     }
 
+    /// Handles the next message or deadline. Returns false if there is none until `end`.
     fn step_until(&mut self, end: Instant) -> bool {
         let deadlines = self
             .nodes
@@ -314,32 +358,34 @@ impl Cluster {
         let Some((due, number)) = deadlines.min() else {
             return false;
         };
-        // Deliver arrivals before firing deadlines.
+
+        // A message goes first if it arrives at the same time as the deadline.
         let due = due.max(self.now);
-        let arrival = self
+        let arrives_at = self
             .in_flight
             .front()
-            .map(|(at, ..)| *at)
+            .map(|next| next.arrives_at)
             .filter(|&at| at <= due);
-        let at = arrival.unwrap_or(due).max(self.now);
+        let at = arrives_at.unwrap_or(due).max(self.now);
         if at > end {
             return false;
         }
+
         self.now = at;
-        match arrival.and_then(|_| self.in_flight.pop_front()) {
-            Some((_, to, flight)) => self.deliver(to, flight),
+        match arrives_at.and_then(|_| self.in_flight.pop_front()) {
+            Some(next) => self.deliver(next.to, next.arrival),
             None => self.execute(number, Input::Deadline),
         }
         true
     }
 
-    fn deliver(&mut self, to: u16, flight: Flight) {
-        match flight {
-            Flight::Datagram(from, payload) => {
+    fn deliver(&mut self, to: u16, arrival: Arrival) {
+        match arrival {
+            Arrival::Datagram(from, payload) => {
                 let payload = &payload[..];
                 self.execute(to, Input::Datagram { from, payload });
             }
-            Flight::Request(stream, from, frame) => {
+            Arrival::Request(stream, from, frame) => {
                 let frame = &frame[..];
                 self.execute(
                     to,
@@ -350,25 +396,25 @@ impl Cluster {
                     },
                 );
             }
-            Flight::Closed(stream) => self.execute(to, Input::StreamClosed { stream }),
-            Flight::Reply(exchange, frame) => {
+            Arrival::Closed(stream) => self.execute(to, Input::StreamClosed { stream }),
+            Arrival::Reply(exchange, frame) => {
                 let frame = &frame[..];
                 self.execute(to, Input::Reply { exchange, frame });
             }
-            Flight::WatchEnded(exchange, end) => {
+            Arrival::WatchEnded(exchange, end) => {
                 self.execute(to, Command::WatchEnded { exchange, end })
             }
-            Flight::Ended(exchange) => self.execute(to, Input::ExchangeEnded { exchange }),
+            Arrival::Ended(exchange) => self.execute(to, Input::ExchangeEnded { exchange }),
         }
     }
 
-    fn carry(&mut self, from: u16, transmit: Transmit) {
+    /// Puts what member `from` has sent in flight.
+    fn transmit(&mut self, from: u16, transmit: Transmit) {
         match transmit {
             Transmit::Datagram { to, payload } => {
                 let to = number_at(to);
-                self.traffic
-                    .push((from, to, Carried::Datagram(payload.clone())));
-                self.send(to, Flight::Datagram(address(from), payload));
+                self.record(from, to, Channel::Datagram, &payload);
+                self.send(to, Arrival::Datagram(address(from), payload));
             }
             Transmit::Open {
                 exchange,
@@ -378,33 +424,35 @@ impl Cluster {
             } => {
                 let to = number_at(to);
                 if !self.nodes.contains_key(&to) {
-                    self.send(from, Flight::Ended(exchange));
+                    self.send(from, Arrival::Ended(exchange));
                     return;
                 }
-                let stream = self.open(from, exchange);
+
+                let stream = self.open_stream(from, exchange);
                 for frame in frames {
-                    self.request(from, to, stream, frame);
+                    self.send_request(from, to, stream, frame);
                 }
             }
             Transmit::Answer { stream, frames } => {
-                // The first answer has closed the stream.
+                // A stream closes with its first answer, so any later one is dropped.
                 let Some((opener, exchange)) = self.openers.remove(&stream) else {
                     return;
                 };
                 for frame in frames {
-                    self.reply(from, opener, exchange, frame);
+                    self.send_reply(from, opener, exchange, frame);
                 }
+
                 let end = match self.watched.remove(&stream) {
-                    Some(_) => Flight::WatchEnded(exchange, WatchEnd::Closed),
-                    None => Flight::Ended(exchange),
+                    Some(_) => Arrival::WatchEnded(exchange, WatchEnd::Closed),
+                    None => Arrival::Ended(exchange),
                 };
                 self.send(opener, end);
-                self.send(from, Flight::Closed(stream));
+                self.send(from, Arrival::Closed(stream));
             }
         }
     }
 
-    fn watch(&mut self, from: u16, action: WatchAction) {
+    fn apply_watch_action(&mut self, from: u16, action: WatchAction) {
         match action {
             WatchAction::Connect {
                 exchange,
@@ -413,35 +461,37 @@ impl Cluster {
             } => {
                 let to = number_at(to);
                 if !self.nodes.contains_key(&to) {
-                    return self.send(from, Flight::WatchEnded(exchange, WatchEnd::Refused));
+                    return self.send(from, Arrival::WatchEnded(exchange, WatchEnd::Refused));
                 }
-                let stream = self.open(from, exchange);
+
+                let stream = self.open_stream(from, exchange);
                 self.watched.insert(stream, to);
-                self.request(from, to, stream, frame);
+                self.send_request(from, to, stream, frame);
             }
             WatchAction::Confirm {
                 exchange, frame, ..
             } => {
                 if let Some((stream, to)) = self.find_watch(from, exchange) {
-                    self.request(from, to, stream, frame);
+                    self.send_request(from, to, stream, frame);
                 }
             }
             WatchAction::Accept { stream, frame } => {
                 if let Some(&(opener, exchange)) = self.openers.get(&stream) {
-                    self.reply(from, opener, exchange, frame);
+                    self.send_reply(from, opener, exchange, frame);
                 }
             }
             WatchAction::Close { exchange } => {
                 if let Some((stream, to)) = self.find_watch(from, exchange) {
                     self.openers.remove(&stream);
                     self.watched.remove(&stream);
-                    self.send(to, Flight::Closed(stream));
+                    self.send(to, Arrival::Closed(stream));
                 }
             }
             other => panic!("the harness does not support {other:?}"),
         }
     }
 
+    /// The stream and the watched member of an open watch.
     fn find_watch(&self, watcher: u16, exchange: ExchangeId) -> Option<(StreamId, u16)> {
         let mut watches = self
             .watched
@@ -450,26 +500,38 @@ impl Cluster {
         watches.find(|(stream, _)| self.openers[stream] == (watcher, exchange))
     }
 
-    fn open(&mut self, from: u16, exchange: ExchangeId) -> StreamId {
-        self.streams += 1;
-        let stream = StreamId(self.streams);
+    fn open_stream(&mut self, from: u16, exchange: ExchangeId) -> StreamId {
+        self.last_stream_id += 1;
+        let stream = StreamId(self.last_stream_id);
         self.openers.insert(stream, (from, exchange));
         stream
     }
 
-    fn request(&mut self, from: u16, to: u16, stream: StreamId, frame: Vec<u8>) {
-        self.traffic
-            .push((from, to, Carried::Request(frame.clone())));
-        self.send(to, Flight::Request(stream, address(from), frame));
+    fn send_request(&mut self, from: u16, to: u16, stream: StreamId, frame: Vec<u8>) {
+        self.record(from, to, Channel::Request, &frame);
+        self.send(to, Arrival::Request(stream, address(from), frame));
     }
 
-    fn reply(&mut self, from: u16, to: u16, exchange: ExchangeId, frame: Vec<u8>) {
-        self.traffic.push((from, to, Carried::Reply(frame.clone())));
-        self.send(to, Flight::Reply(exchange, frame));
+    fn send_reply(&mut self, from: u16, to: u16, exchange: ExchangeId, frame: Vec<u8>) {
+        self.record(from, to, Channel::Reply, &frame);
+        self.send(to, Arrival::Reply(exchange, frame));
     }
 
-    fn send(&mut self, to: u16, flight: Flight) {
-        self.in_flight.push_back((self.now + LATENCY, to, flight));
+    fn send(&mut self, to: u16, arrival: Arrival) {
+        self.in_flight.push_back(InFlight {
+            arrives_at: self.now + LATENCY,
+            to,
+            arrival,
+        });
+    }
+
+    fn record(&mut self, from: u16, to: u16, channel: Channel, frame: &[u8]) {
+        self.traffic.push(SentFrame {
+            from,
+            to,
+            channel,
+            frame: frame.to_vec(),
+        });
     }
 }
 
@@ -485,55 +547,52 @@ pub fn number_at(address: SocketAddr) -> u16 {
 }
 
 /// The traffic of five nodes that join, change services, send queries and events, and detect a crash.
-pub fn talk() -> Vec<(u16, u16, Carried)> {
-    static TRAFFIC: LazyLock<Vec<(u16, u16, Carried)>> = LazyLock::new(record);
+pub fn recorded_traffic() -> Vec<SentFrame> {
+    static TRAFFIC: LazyLock<Vec<SentFrame>> = LazyLock::new(record_traffic);
     TRAFFIC.clone()
 }
 
-fn record() -> Vec<(u16, u16, Carried)> {
+fn record_traffic() -> Vec<SentFrame> {
     let mut cluster = Cluster::with_services();
-    // No probe has delivered the coordinates yet.
+
+    // Ask for coordinates before any probe has delivered them.
     cluster.run(Duration::from_millis(20));
     for number in [1, OWNER] {
         cluster.execute(number, Command::RefreshCoordinates);
     }
     cluster.run(Duration::from_secs(3));
-    for (number, opcode, bytes) in [
-        (1, Opcode::Query, 5),
-        (OWNER, Opcode::Query, 5),
-        (OWNER, Opcode::Query, 1500),
-        (OWNER, Opcode::SetHealth, 5),
-    ] {
-        let command = commands::encode(opcode, 3, &vec![b'x'; bytes]);
-        commands::read(&mut Choices::of(&command), number, |it| {
-            cluster.execute(number, it)
-        });
-    }
+
+    // The third query is too large for a datagram.
+    cluster.execute_opcode(1, Opcode::Query, 3, &[b'x'; 5]);
+    cluster.execute_opcode(OWNER, Opcode::Query, 3, &[b'x'; 5]);
+    cluster.execute_opcode(OWNER, Opcode::Query, 3, &[b'x'; 1500]);
+    cluster.execute_opcode(OWNER, Opcode::SetHealth, 3, &[b'x'; 5]);
+
     let small = [event(2, 1, b"v1".to_vec()), event(2, 2, vec![7; 900])];
     cluster.execute(2, Input::Publish { events: &small });
     let large = [event(3, 1, vec![8; 5000])];
     cluster.execute(3, Input::Publish { events: &large });
-    let (length, pause) = (Duration::from_secs(2), Duration::from_millis(200));
+
+    let length = Duration::from_secs(2);
+    let pause = Duration::from_millis(200);
     cluster.execute(4, Input::AwaitAgreement { length, pause });
     cluster.run(Duration::from_secs(3));
-    // A wait for a checkpoint, during which the tags outgrow a record and shrink again.
+
+    // Node 1 waits for a checkpoint, while its tags outgrow a record and shrink again.
     for (opcode, number) in [
         (Opcode::AwaitCheckpoint, 10),
         (Opcode::SetTags, 130),
         (Opcode::SetTags, 0),
     ] {
-        let command = commands::encode(opcode, number, b"");
-        commands::read(&mut Choices::of(&command), 1, |it| cluster.execute(1, it));
+        cluster.execute_opcode(1, opcode, number, b"");
         cluster.run(Duration::from_millis(1100));
     }
+
     cluster.crash(4);
     cluster.run(Duration::from_secs(12));
-    cluster.execute(
-        3,
-        Input::Leave {
-            timeout: Duration::from_secs(1),
-        },
-    );
+
+    let timeout = Duration::from_secs(1);
+    cluster.execute(3, Input::Leave { timeout });
     cluster.run(Duration::from_secs(3));
     cluster.traffic
 }

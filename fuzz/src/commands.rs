@@ -1,4 +1,7 @@
-//! Decodes the commands that were added after `Input`.
+//! Turns fuzzer input into commands for the protocol core, for the targets that run scripts.
+//!
+//! Every command is encoded alike: an opcode, a one-byte *number* and a chunk of *text*. Each opcode
+//! gives those two operands its own meaning.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,8 +9,8 @@ use std::time::Duration;
 use rumord::member::{Attribute, Health, NodeId, Remembered, ServiceChange, ServiceInstance};
 use rumord::protocol::{Command, ExchangeId, Input, LastView, MetadataChange, Peers, WatchEnd};
 
-use super::choices::{Choices, put_piece};
 use super::cluster::{GENERATION, address, event, name};
+use super::cursor::{Cursor, put_chunk};
 
 /// A command, chosen by a byte modulo the number of commands.
 #[derive(Clone, Copy)]
@@ -23,7 +26,7 @@ pub enum Opcode {
     SetAttribute,
     /// Sends the text to all members. The number is the timeout in seconds.
     Query,
-    /// Ignores its operands.
+    /// Refreshes the network coordinates. It ignores its operands.
     RefreshCoordinates,
     /// Moves to the port with the number.
     SetAddress,
@@ -31,11 +34,11 @@ pub enum Opcode {
     EndWatch,
     /// Removes the member with the number.
     ForceForget,
-    /// The number is the timeout in seconds.
+    /// Announces a restart. The number is the timeout in seconds.
     AnnounceRestart,
     /// Offers the events of the member with the number.
     OfferEventsOf,
-    /// The number is the first start in seconds, and the length of the text is the age.
+    /// Sets the time of the first start to the number, and its age to the text's length, in seconds.
     SetFirstStart,
     /// Keeps only the seed at the address of the member with the number.
     RetainSeeds,
@@ -43,25 +46,25 @@ pub enum Opcode {
     RefuseExchange,
     /// Publishes the text under a small sequence number, which may have been used before.
     Publish,
-    /// The number is the age of node 1's first event in seconds.
+    /// Restores the age of node 1's first event to the number, in seconds.
     RestoreEventAges,
-    /// The number is the count of events.
+    /// Makes the node expect that number of events.
     ExpectEvents,
-    /// The number is the sequence number of an event of the previous generation.
+    /// Restores a handover up to the previous generation's event with that sequence number.
     RestoreHandover,
-    /// The number is the age of node 1 in seconds.
+    /// Restores the age of node 1 to the number, in seconds.
     RestorePeerAges,
-    /// The number is both the mark and the wait in seconds.
+    /// Waits for a checkpoint. The number is both the mark and the wait in seconds.
     AwaitCheckpoint,
-    /// Sets twice the number of tags to the text, which can exceed one record.
+    /// Sets `2 * number` tags with the text as their value. They may not fit into one record.
     SetTags,
-    /// The number chooses the state of the peers, of which node 1 has left.
+    /// Restores a saved view in which node 1 has left. The number chooses the state of the peers.
     RestoreView,
-    /// The number is the sequence number of an event of node 1.
+    /// Rejects node 1's event with that sequence number.
     RejectEvents,
-    /// The text is the key, and from the number on also the value. A larger number removes the tag.
+    /// Sets the tag `text` to `text[number..]`, or removes it if there is no such slice.
     SetTag,
-    /// The number is the timeout in seconds.
+    /// Starts a handover. The number is the timeout in seconds.
     HandOver,
 }
 
@@ -95,9 +98,10 @@ pub const OPCODES: [Opcode; 25] = [
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
-pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command<'_>)) {
+pub fn read(script: &mut Cursor<'_>, node: u16, mut execute: impl FnMut(Command<'_>)) {
     let opcode = OPCODES[usize::from(script.byte()) % OPCODES.len()];
-    let (number, payload) = (script.byte(), script.piece());
+    let number = script.byte();
+    let payload = script.chunk();
     let text = String::from_utf8_lossy(payload).into_owned();
     let instance = instance(number);
     let seconds = Duration::from_secs(number.into());
@@ -177,6 +181,7 @@ pub fn read(script: &mut Choices<'_>, node: u16, mut execute: impl FnMut(Command
     }
 }
 
+/// Passes the commands with which an agent restores its saved state at startup.
 fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
     let mut view = LastView::default();
     view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
@@ -186,7 +191,7 @@ fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
     view.restarting
         .push((name(9), Duration::from_secs(number.into())));
     view.in_maintenance.clone_from(&view.restarting);
-    // The golden announcement of a return has this id.
+    // The golden message that announces a return has this node id.
     view.left_together
         .push(saved_peer(6, NodeId(0x0102_0304_0506_0708)));
     view.renamed.push(name(7));
@@ -216,7 +221,7 @@ fn saved_peer(number: u16, node_id: NodeId) -> Remembered {
 /// Encodes a command for [`read`].
 pub fn encode(opcode: Opcode, number: u8, text: &[u8]) -> Vec<u8> {
     let mut bytes = vec![opcode as u8, number];
-    put_piece(&mut bytes, text);
+    put_chunk(&mut bytes, text);
     bytes
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rumord::daemon::credentials::Credentials;
 use rumord::daemon::settings::HttpSecurity;
 
-use super::choices::Choices;
+use super::cursor::Cursor;
 use super::temp_dir::TempDir;
 
 /// A token that no error may show.
@@ -15,27 +15,29 @@ const SECRET: &str = "secret-secret-secret-secret";
 
 /// Reads a token file or the three TLS files, depending on the first byte.
 pub fn run(bytes: &[u8]) {
-    let mut choices = Choices::of(bytes);
+    let mut input = Cursor::new(bytes);
     let temp = TempDir::new();
     let file = |name: &str, bytes: &[u8]| -> Option<PathBuf> {
         let path = temp.0.join(name);
         fs::write(&path, bytes).expect("access a temporary file");
-        let owner = fs::Permissions::from_mode(0o600);
-        fs::set_permissions(&path, owner).expect("set permissions");
+        let owner_only = fs::Permissions::from_mode(0o600);
+        fs::set_permissions(&path, owner_only).expect("set permissions");
         Some(path)
     };
-    if choices.byte() & 1 == 0 {
-        let with_secret = [choices.rest(), b"\nholder:", SECRET.as_bytes()].concat();
-        tokens(HttpSecurity {
+
+    if input.byte() & 1 == 0 {
+        let with_secret = [input.rest(), b"\nholder:", SECRET.as_bytes()].concat();
+        check_tokens(HttpSecurity {
             tokens: file("tokens", &with_secret),
             ..HttpSecurity::default()
         });
     } else {
-        let [certificate, key] = [choices.piece(), choices.piece()];
+        let certificate = input.chunk();
+        let key = input.chunk();
         let files = HttpSecurity {
             certificate: file("certificate", certificate),
             key: file("key", key),
-            client_ca: file("authorities", choices.rest()),
+            client_ca: file("authorities", input.rest()),
             ..HttpSecurity::default()
         };
         if let Err(error) = Credentials::load(&files) {
@@ -44,7 +46,8 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-fn tokens(files: HttpSecurity) {
+/// Loads a token file that ends with [`SECRET`], which must then be accepted but never shown.
+fn check_tokens(files: HttpSecurity) {
     match Credentials::load(&files) {
         Ok(credentials) => {
             let tokens = credentials.tokens().expect("a token file was configured");

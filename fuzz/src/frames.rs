@@ -1,4 +1,4 @@
-//! Fuzzes frame and body decoding.
+//! The `frame` and `body` targets: fuzz the decoding and encryption of gossip messages.
 
 use std::sync::LazyLock;
 
@@ -16,7 +16,7 @@ pub static KINDS: LazyLock<Vec<u8>> = LazyLock::new(|| {
     (0..=u8::MAX).filter(is_known).collect()
 });
 
-/// Decodes a whole frame.
+/// The `frame` target, which decodes a whole frame.
 pub fn frame(bytes: &[u8]) {
     let mut sealer = Sealer::new("default", Some(ring()), SealingMode::Require);
     for carrier in [Carrier::Datagram, Carrier::Stream] {
@@ -27,7 +27,7 @@ pub fn frame(bytes: &[u8]) {
     }
 }
 
-/// Decodes a message body. The first byte chooses its kind.
+/// The `body` target, which decodes a body behind a valid header. The first byte chooses its kind.
 pub fn body(bytes: &[u8]) {
     let Some((&choice, body)) = bytes.split_first() else {
         return;
@@ -75,18 +75,20 @@ fn check_encryption(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
     if wire::validate(tag(), bytes, carrier).is_err() {
         return;
     }
+
     let mut sealed = sealer.seal(carrier, None, [9; NONCE_BYTES], bytes.to_vec());
-    let place = sealed.len() / 2;
-    let mut changed = sealed.clone();
-    changed[place] ^= 1;
-    assert!(sealer.open(carrier, None, &mut changed).is_err());
+    let middle = sealed.len() / 2;
+    let mut tampered = sealed.clone();
+    tampered[middle] ^= 1;
+    assert!(sealer.open(carrier, None, &mut tampered).is_err());
+
     let opened = sealer.open(carrier, None, &mut sealed);
     let frame = opened.expect("an encrypted frame must decrypt").frame;
     assert_eq!(&sealed[frame], bytes);
 }
 
-/// Checks that a decoded message round-trips. Encoding drops a forgotten member's metadata and the
-/// remaining time of an absent lease.
+/// Checks that a decoded message round-trips. This compares encodings instead of messages, because
+/// encoding drops a forgotten member's metadata and the remaining time of an absent lease.
 fn check_round_trip(message: &Message, carrier: Carrier) {
     let encoded = wire::encode(tag(), message);
     let decoded = wire::decode(tag(), &encoded, carrier);

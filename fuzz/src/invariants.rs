@@ -1,4 +1,9 @@
-//! Invariants checked after every input.
+//! The invariants that the harnesses check after every input to a node:
+//!
+//! - Malformed input is counted, and changes nothing in the member table.
+//! - The node sends only valid messages, and not too many.
+//! - Its state stays within its limits.
+//! - It cannot be used to amplify traffic towards an address that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -18,13 +23,15 @@ const TRANSMITS_MAX: usize = 256;
 /// Events that one input may cause in such a cluster.
 const EVENTS_MAX: usize = 4096;
 /// Maximum concurrent suspicions: 64, plus 1,024 for members in maintenance.
-const CASES_MAX: usize = 64 + 1024;
+const SUSPICIONS_MAX: usize = 64 + 1024;
 /// Maximum user events buffered out of order.
-const HELD_EVENTS_MAX: usize = 8192 + 64 * 64;
-/// The type byte of the announcement of a return.
+const BUFFERED_EVENTS_MAX: usize = 8192 + 64 * 64;
+/// The worst local health score.
+const LOCAL_HEALTH_MAX: u32 = 8;
+/// The type byte of the message with which a member announces that it has returned.
 const RETURNED: u8 = 53;
 
-/// The kind of an input.
+/// The kinds of input that some invariant treats specially.
 enum InputKind {
     Datagram { from: SocketAddr, bytes: usize },
     Request,
@@ -32,20 +39,20 @@ enum InputKind {
     Other,
 }
 
-/// A node as it was before an input.
+/// An input, and the state of the node just before it.
 struct Before {
-    given: InputKind,
+    input: InputKind,
     /// The decoded message, if the input contained a valid one.
     message: Option<Message>,
     /// Whether the input failed to decode.
-    undecodable: bool,
+    is_malformed: bool,
     /// Whether a deadline had come. Any input then sends the broadcasts that are due.
     is_due: bool,
     revision: u64,
     fingerprint: u64,
     rejected: u64,
     members: BTreeSet<SocketAddr>,
-    /// The addresses known before a ping-req.
+    /// For a ping-req, the addresses that the checker knew before it. Otherwise empty.
     known: BTreeSet<SocketAddr>,
 }
 
@@ -67,7 +74,7 @@ struct Balance {
 
 impl Balance {
     /// Whether the node sent at most as many bytes as it received.
-    fn is_even(&self) -> bool {
+    fn is_not_amplified(&self) -> bool {
         let bytes = |all: &[(&str, usize)]| all.iter().map(|(_, bytes)| bytes).sum::<usize>();
         bytes(&self.sent) <= bytes(&self.received)
     }
@@ -80,10 +87,40 @@ impl Checker {
         if let Some(Message::PingReq(_)) = before.message {
             before.known = self.known.clone();
         }
+        self.learn_addresses(node, &command, &before);
+
+        let mut effects = Effects::new();
+        node.handle_command(now, command, &mut effects);
+
+        for notification in &effects.notifications {
+            if let Notification::Watch(action) = notification {
+                self.check_watch(action, &addresses(node, now));
+            }
+        }
+
+        let outbox = &effects.outbox;
+        check_outgoing(outbox, before.members.len());
+        if before.is_malformed {
+            before.check_rejected(node, outbox);
+        }
+        if let Some(Message::PingReq(_)) = before.message {
+            before.check_relayed_pings(outbox);
+        }
+        check_bounds(node, now);
+        if matches!(before.input, InputKind::Deadline) {
+            assert!(node.next_deadline() > now, "the deadline did not advance");
+        }
+        self.check_amplification(&before, node, now, outbox);
+        effects
+    }
+
+    /// Notes the addresses that `command` allows the node to contact.
+    fn learn_addresses(&mut self, node: &Node, command: &Command<'_>, before: &Before) {
         if let Some(message) = &before.message {
             self.known.extend(addresses_in(message));
         }
-        match command {
+
+        match *command {
             Command::Input(Input::Join { addresses }) => self.known.extend(addresses),
             Command::Input(Input::Remember { members }) => {
                 self.known.extend(members.iter().map(|peer| peer.address));
@@ -92,33 +129,18 @@ impl Checker {
                 self.known
                     .extend(view.left_together.iter().map(|peer| peer.address));
             }
-            Command::Input(Input::Datagram { payload, .. }) if !before.undecodable => {
+            Command::Input(Input::Datagram { payload, .. }) if !before.is_malformed => {
                 self.known.extend(returned_address(payload));
             }
             _ => {}
         }
-        if let Command::Input(Input::Datagram { from, .. }) = command
+
+        if let Command::Input(Input::Datagram { from, .. }) = *command
             && !node.state().ready
         {
             // A node that has not joined may try to join through whoever pings it.
             self.known.insert(from);
         }
-        let mut effects = Effects::new();
-        node.handle_command(now, command, &mut effects);
-        for notification in &effects.notifications {
-            if let Notification::Watch(action) = notification {
-                self.check_watch(action, &addresses(node, now));
-            }
-        }
-        let outbox = &effects.outbox;
-        check_outgoing(outbox, before.members.len());
-        before.holds(node, outbox);
-        check_bounds(node, now);
-        if matches!(before.given, InputKind::Deadline) {
-            assert!(node.next_deadline() > now, "the deadline did not advance");
-        }
-        self.check_amplification(&before, node, now, outbox);
-        effects
     }
 
     /// Checks that watches go only to members and carry valid frames.
@@ -140,23 +162,24 @@ impl Checker {
     /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
     fn check_amplification(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
         let members = addresses(node, now);
-        if let InputKind::Datagram { from, bytes } = before.given {
-            let word = before.message.as_ref().map_or("other", word);
+        if let InputKind::Datagram { from, bytes } = before.input {
+            let kind = before.message.as_ref().map_or("other", kind_name);
             self.balance
                 .entry(from)
                 .or_default()
                 .received
-                .push((word, bytes));
+                .push((kind, bytes));
         }
+
         for transmit in &outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } if !self.may_contact(*to, &members) => {
                     let message = wire::decode(tag(), payload, Carrier::Datagram);
-                    let word = message.as_ref().map_or("other", word);
+                    let kind = message.as_ref().map_or("other", kind_name);
                     let balance = self.balance.entry(*to).or_default();
-                    balance.sent.push((word, payload.len()));
+                    balance.sent.push((kind, payload.len()));
                     assert!(
-                        balance.is_even(),
+                        balance.is_not_amplified(),
                         "sent {to} more bytes than it sent: {balance:?}"
                     );
                 }
@@ -178,30 +201,33 @@ impl Checker {
 
 impl Before {
     fn of(node: &Node, now: Instant, command: &Command<'_>) -> Self {
-        let (given, bytes, carrier) = match *command {
-            Command::Input(Input::Datagram { from, payload }) => {
-                let bytes = payload.len();
-                (
-                    InputKind::Datagram { from, bytes },
-                    Some(payload),
-                    Carrier::Datagram,
-                )
-            }
-            Command::Input(Input::Request { frame, .. }) => {
-                (InputKind::Request, Some(frame), Carrier::Stream)
-            }
-            Command::Input(Input::Reply { frame, .. }) => {
-                (InputKind::Other, Some(frame), Carrier::Stream)
-            }
-            Command::Input(Input::Deadline) => (InputKind::Deadline, None, Carrier::Datagram),
-            _ => (InputKind::Other, None, Carrier::Datagram),
+        let input = match *command {
+            Command::Input(Input::Datagram { from, payload }) => InputKind::Datagram {
+                from,
+                bytes: payload.len(),
+            },
+            Command::Input(Input::Request { .. }) => InputKind::Request,
+            Command::Input(Input::Deadline) => InputKind::Deadline,
+            _ => InputKind::Other,
         };
-        let message = bytes.map(|bytes| wire::decode(tag(), bytes, carrier).ok());
+
+        let received = match *command {
+            Command::Input(Input::Datagram { payload, .. }) => Some((payload, Carrier::Datagram)),
+            Command::Input(Input::Request { frame, .. } | Input::Reply { frame, .. }) => {
+                Some((frame, Carrier::Stream))
+            }
+            _ => None,
+        };
+        let message =
+            received.and_then(|(frame, carrier)| wire::decode(tag(), frame, carrier).ok());
+        let is_malformed =
+            received.is_some_and(|(frame, carrier)| wire::validate(tag(), frame, carrier).is_err());
+
         Before {
-            given,
-            undecodable: bytes.is_some_and(|it| wire::validate(tag(), it, carrier).is_err()),
+            input,
+            is_malformed,
             is_due: node.next_deadline() <= now,
-            message: message.flatten(),
+            message,
             revision: node.revision(),
             fingerprint: node.fingerprint(),
             rejected: rejected(node),
@@ -210,51 +236,55 @@ impl Before {
         }
     }
 
-    fn holds(&self, node: &Node, outbox: &Outbox) {
-        if self.undecodable {
-            assert_eq!(
-                node.revision(),
-                self.revision,
-                "malformed input changed the table"
-            );
-            assert_eq!(node.fingerprint(), self.fingerprint);
+    /// Checks that malformed input was counted, left the table alone and caused next to no traffic.
+    fn check_rejected(&self, node: &Node, outbox: &Outbox) {
+        assert_eq!(
+            node.revision(),
+            self.revision,
+            "malformed input changed the table"
+        );
+        assert_eq!(node.fingerprint(), self.fingerprint);
+        assert!(
+            rejected(node) > self.rejected,
+            "malformed input was not counted"
+        );
+
+        // Broadcasts that were due anyway are not caused by the input.
+        let transmits = outbox.transmits.iter();
+        let caused =
+            Vec::from_iter(transmits.filter(|transmit| !(self.is_due && is_broadcast(transmit))));
+        let is_answer = |transmit: &&Transmit| matches!(transmit, Transmit::Answer { .. });
+        let is_allowed = match self.input {
+            InputKind::Request => caused.len() <= 1 && caused.iter().all(is_answer),
+            // A refusal from another cluster makes a join try the next address.
+            InputKind::Other => true,
+            _ => caused.is_empty(),
+        };
+        assert!(is_allowed, "{caused:?}");
+    }
+
+    /// Checks that a ping-req made the node ping only addresses that it knew already.
+    fn check_relayed_pings(&self, outbox: &Outbox) {
+        for to in ping_destinations(outbox) {
+            let is_known = self.members.contains(&to) || self.known.contains(&to);
             assert!(
-                rejected(node) > self.rejected,
-                "malformed input was not counted"
+                is_known,
+                "a ping-req made the node ping the unknown address {to}"
             );
-            let is_answer = |transmit: &&Transmit| matches!(transmit, Transmit::Answer { .. });
-            let is_broadcast = |it: &Transmit| {
-                matches!(it, Transmit::Datagram { payload, .. }
-                    if matches!(wire::decode(tag(), payload, Carrier::Datagram), Ok(Message::News(_))))
-            };
-            let caused = Vec::from_iter(
-                outbox
-                    .transmits
-                    .iter()
-                    .filter(|it| !(self.is_due && is_broadcast(it))),
-            );
-            let few = match self.given {
-                InputKind::Request => caused.len() <= 1 && caused.iter().all(is_answer),
-                // A refusal from another cluster makes a join try the next address.
-                InputKind::Other => true,
-                _ => caused.is_empty(),
-            };
-            assert!(few, "{caused:?}");
-        }
-        if let Some(Message::PingReq(_)) = &self.message {
-            for to in pinged(outbox) {
-                let known = self.members.contains(&to) || self.known.contains(&to);
-                assert!(
-                    known,
-                    "a ping-req made the node ping the unknown address {to}"
-                );
-            }
         }
     }
 }
 
+fn is_broadcast(transmit: &Transmit) -> bool {
+    let Transmit::Datagram { payload, .. } = transmit else {
+        return false;
+    };
+    let message = wire::decode(tag(), payload, Carrier::Datagram);
+    matches!(message, Ok(Message::News(_)))
+}
+
 /// The destinations of UDP pings.
-fn pinged(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
+fn ping_destinations(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
     outbox
         .transmits
         .iter()
@@ -269,9 +299,9 @@ fn pinged(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
 
 /// Checks that every outgoing message is valid and fits its transport.
 fn check_outgoing(outbox: &Outbox, members: usize) {
-    let most = TRANSMITS_MAX + 4 * members;
+    let transmits_max = TRANSMITS_MAX + 4 * members;
     assert!(
-        outbox.transmits.len() <= most,
+        outbox.transmits.len() <= transmits_max,
         "{} transmits",
         outbox.transmits.len()
     );
@@ -280,6 +310,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
         "{} events",
         outbox.events.len()
     );
+
     let datagram_bytes_max = Config::lan().datagram_bytes_max;
     for transmit in &outbox.transmits {
         let frames = match transmit {
@@ -318,14 +349,19 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
 fn check_bounds(node: &Node, now: Instant) {
     let state = node.state();
     let members = node.members(now).inspect(|member| {
-        let sound = member.phi.is_finite() && member.phi >= 0.0;
-        assert!(sound, "{} has the invalid phi {}", member.name, member.phi);
+        let is_valid = member.phi.is_finite() && member.phi >= 0.0;
+        assert!(
+            is_valid,
+            "{} has the invalid phi {}",
+            member.name, member.phi
+        );
     });
     let members = members.count();
     assert!(members <= MEMBERS_MAX);
-    assert!(state.cases <= CASES_MAX, "{} cases", state.cases);
+
+    assert!(state.cases <= SUSPICIONS_MAX, "{} cases", state.cases);
     assert!(
-        state.held_events <= HELD_EVENTS_MAX,
+        state.held_events <= BUFFERED_EVENTS_MAX,
         "{} held",
         state.held_events
     );
@@ -334,14 +370,15 @@ fn check_bounds(node: &Node, now: Instant) {
         "{}",
         state.miss_rate
     );
-    assert!(state.local_health <= 8);
+    assert!(state.local_health <= LOCAL_HEALTH_MAX);
 }
 
+/// The number of inputs that the node has rejected, for any reason.
 fn rejected(node: &Node) -> u64 {
     node.stats().rejected.iter().map(|(_, count)| count).sum()
 }
 
-fn word(message: &Message) -> &'static str {
+fn kind_name(message: &Message) -> &'static str {
     message.kind().as_str()
 }
 
@@ -355,11 +392,11 @@ pub fn addresses(node: &Node, now: Instant) -> BTreeSet<SocketAddr> {
 fn addresses_in(message: &Message) -> Vec<SocketAddr> {
     let records = |records: &[RecordUpdate]| records.iter().filter_map(address_of).collect();
     match message {
-        Message::Ping(ping) => in_gossip(&ping.gossip),
-        Message::Ack(ack) => in_gossip(&ack.gossip),
-        Message::PingReq(request) => in_gossip(&request.gossip),
-        Message::News(news) => in_gossip(&news.gossip),
-        Message::WrongTarget(answer) => in_updates(&answer.updates),
+        Message::Ping(ping) => addresses_in_gossip(&ping.gossip),
+        Message::Ack(ack) => addresses_in_gossip(&ack.gossip),
+        Message::PingReq(request) => addresses_in_gossip(&request.gossip),
+        Message::News(news) => addresses_in_gossip(&news.gossip),
+        Message::WrongTarget(answer) => addresses_in_updates(&answer.updates),
         Message::Difference(difference) => records(&difference.records),
         Message::Delta(delta) => records(&delta.records),
         Message::Join(join) => records(std::slice::from_ref(&join.record)),
@@ -377,6 +414,7 @@ fn returned_address(frame: &[u8]) -> Option<SocketAddr> {
         return None;
     };
 
+    // The body starts with the node id, the address family, the IP address and the port.
     let (family, rest) = split_varint(body.get(size_of::<u64>()..)?)?;
     let (ip, rest) = if family == 0 {
         let (ip, rest) = rest.split_first_chunk::<4>()?;
@@ -390,6 +428,7 @@ fn returned_address(frame: &[u8]) -> Option<SocketAddr> {
 
 /// Splits off an integer below 65,536, in any of the forms that bincode accepts for up to 32 bits.
 fn split_varint(bytes: &[u8]) -> Option<(u16, &[u8])> {
+    // The prefix 251 announces a 16-bit integer, and 252 a 32-bit one.
     match bytes {
         [251, low, high, rest @ ..] | [252, low, high, 0, 0, rest @ ..] => {
             Some((u16::from_le_bytes([*low, *high]), rest))
@@ -399,11 +438,11 @@ fn split_varint(bytes: &[u8]) -> Option<(u16, &[u8])> {
     }
 }
 
-fn in_gossip(gossip: &Gossip) -> Vec<SocketAddr> {
-    in_updates(&gossip.updates)
+fn addresses_in_gossip(gossip: &Gossip) -> Vec<SocketAddr> {
+    addresses_in_updates(&gossip.updates)
 }
 
-fn in_updates(updates: &[Update]) -> Vec<SocketAddr> {
+fn addresses_in_updates(updates: &[Update]) -> Vec<SocketAddr> {
     let address = |update: &Update| match update {
         Update::Record(record) => address_of(record),
         Update::Announced(announced) => Some(announced.address),

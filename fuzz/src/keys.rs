@@ -7,7 +7,7 @@ use std::path::Path;
 use rumord::daemon::keyring::{self, RingFile, key_text, read_key};
 use rumord::member::KEYS_MAX;
 
-use super::choices::Choices;
+use super::cursor::Cursor;
 use super::temp_dir::TempDir;
 
 /// A key that no error may show, in base64.
@@ -16,22 +16,25 @@ const SECRET: &str = "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0IHNlY3I=";
 /// Parses two chunks as a key file and a stored keyring. An odd first byte appends a valid key to
 /// the key file.
 pub fn run(bytes: &[u8]) {
-    let mut choices = Choices::of(bytes);
-    let with_secret = choices.byte() & 1 != 0;
-    let mut keys = choices.piece().to_vec();
+    let mut input = Cursor::new(bytes);
+    let with_secret = input.byte() & 1 != 0;
+    let mut keys = input.chunk().to_vec();
     if with_secret {
         keys.extend(b"\n");
         keys.extend(SECRET.as_bytes());
     }
-    let ring = choices.rest();
+    let ring = input.rest();
+
     let temp = TempDir::new();
-    let (key_file, ring_file) = (temp.0.join("keys"), RingFile::of(&temp.0));
-    write(&key_file, &keys);
-    read(&key_file, None);
+    let key_file = temp.0.join("keys");
+    let ring_file = RingFile::of(&temp.0);
+    write_private(&key_file, &keys);
+    check_load(&key_file, None);
     if !ring.is_empty() {
-        write(ring_file.path(), ring);
-        read(&key_file, Some(&ring_file));
+        write_private(ring_file.path(), ring);
+        check_load(&key_file, Some(&ring_file));
     }
+
     if let Ok(text) = std::str::from_utf8(&keys) {
         for line in text.lines().take(8) {
             if let Ok(key) = read_key(line) {
@@ -44,13 +47,13 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-fn write(path: &Path, bytes: &[u8]) {
+fn write_private(path: &Path, bytes: &[u8]) {
     fs::write(path, bytes).expect("access a temporary file");
-    let owner = fs::Permissions::from_mode(0o600);
-    fs::set_permissions(path, owner).expect("set permissions");
+    let owner_only = fs::Permissions::from_mode(0o600);
+    fs::set_permissions(path, owner_only).expect("set permissions");
 }
 
-fn read(keys: &Path, ring: Option<&RingFile>) {
+fn check_load(keys: &Path, ring: Option<&RingFile>) {
     match keyring::load(Some(keys), ring) {
         Ok(ring) => {
             let count = ring.expect("a key file was configured").keys().count();

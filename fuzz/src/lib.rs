@@ -1,7 +1,10 @@
-//! Fuzz targets, one function each.
+//! Fuzz targets, one function each, with their seeds and the harnesses that they share.
 //!
 //! A target panics if an invariant is violated. The integration tests run the same functions on the
 //! seed corpus and on mutations of it, so they get some of this coverage without a fuzzer.
+//!
+//! Two harnesses run the protocol core: `machine` drives a single node, and `cluster` connects
+//! several. Both check the `invariants` after every input.
 //!
 //! ```text
 //! cargo install cargo-fuzz
@@ -13,10 +16,10 @@
 
 #![forbid(unsafe_code)]
 
-pub mod choices;
 pub mod cluster;
 pub mod commands;
 pub mod credentials;
+pub mod cursor;
 pub mod frames;
 pub mod http;
 pub mod invariants;

@@ -1,5 +1,6 @@
 //! Fuzzes the messages between agents and lock voters.
 
+/// Valid requests. The first two are competing claims to one lock.
 const REQUESTS: [&str; 20] = [
     r#"{"Write":{"Acquire":{"name":"a","holder":"h","ttl_ms":5000,"value":"v","member":"n1"}}}"#,
     r#"{"Write":{"Acquire":{"name":"a","holder":"i","ttl_ms":5000,"value":"","member":"n2"}}}"#,
@@ -32,6 +33,7 @@ const REQUESTS: [&str; 20] = [
         r#""chunk":[123,125],"done":true}}}"#,
     ),
 ];
+/// Valid replies.
 const REPLIES: [&str; 6] = [
     r#"[{"Ok":{"Written":"Lost"}},true]"#,
     r#"[{"Ok":{"Raft":{"AppendedUpTo":[2,1,8]}}},true]"#,

@@ -1,4 +1,7 @@
-//! A harness that drives one core with arbitrary inputs.
+//! A harness that drives the protocol core of one node with arbitrary inputs.
+//!
+//! The node has no real peers. The harness remembers its latest pings, streams and events, so that a
+//! script can answer them without having to guess their ids.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -21,10 +24,17 @@ use rumord::wire::{
 use super::cluster::{GENERATION, START, address, echo, event, name, node, tag};
 use super::invariants::Checker;
 
+/// The `choice` of [`Machine::operate`] that joins a cluster.
+pub const JOIN: u8 = 0;
+/// The `choice` that leaves the cluster.
+pub const LEAVE: u8 = 5;
+/// The choices repeat with this period.
+pub const OPERATIONS: u8 = 8;
+
 /// Members that the core knows at the start, itself included.
 pub const MEMBERS: u16 = 6;
 /// The number of recent pings, streams and events that a script can refer to.
-const KEPT: usize = 16;
+const RECENT_MAX: usize = 16;
 /// Maximum deadlines fired per step.
 const DEADLINES_MAX: usize = 200;
 
@@ -33,11 +43,12 @@ pub struct Machine {
     node: Node,
     now: Instant,
     checker: Checker,
-    streams: u64,
-    published: u64,
+    last_stream_id: u64,
+    last_event_sequence: u64,
+    /// The unanswered pings and their destinations. These three queues start with the newest entry.
     pings: VecDeque<(SocketAddr, Ping)>,
-    opened: VecDeque<ExchangeId>,
-    arrived: VecDeque<EventRef>,
+    open_exchanges: VecDeque<ExchangeId>,
+    unstored_events: VecDeque<EventRef>,
 }
 
 impl Machine {
@@ -47,12 +58,13 @@ impl Machine {
             node: node(1, bootstrap, Tags::new()),
             now: START,
             checker: Checker::default(),
-            streams: 0,
-            published: 0,
+            last_stream_id: 0,
+            last_event_sequence: 0,
             pings: VecDeque::new(),
-            opened: VecDeque::new(),
-            arrived: VecDeque::new(),
+            open_exchanges: VecDeque::new(),
+            unstored_events: VecDeque::new(),
         };
+
         if bootstrap == Bootstrap::Alone {
             let news = wire::encode(tag(), &announce_members(2..=MEMBERS));
             machine.datagram(address(2), &news);
@@ -76,9 +88,14 @@ impl Machine {
     }
 
     /// Delivers a request frame on a new incoming stream, or on the last one.
-    pub fn request(&mut self, from: SocketAddr, again: bool, frame: &[u8]) -> Vec<Transmit> {
-        self.streams += u64::from(!again);
-        let stream = StreamId(self.streams);
+    pub fn request(
+        &mut self,
+        from: SocketAddr,
+        on_last_stream: bool,
+        frame: &[u8],
+    ) -> Vec<Transmit> {
+        self.last_stream_id += u64::from(!on_last_stream);
+        let stream = StreamId(self.last_stream_id);
         self.execute(Input::Request {
             stream,
             from,
@@ -95,22 +112,24 @@ impl Machine {
     /// Ends an outgoing stream.
     pub fn end_exchange(&mut self, choice: u8) {
         let exchange = self.exchange(choice);
-        self.opened.retain(|opened| *opened != exchange);
+        self.open_exchanges.retain(|open| *open != exchange);
         self.execute(Input::ExchangeEnded { exchange });
     }
 
+    /// Picks one of the open outgoing streams, or else makes up an id.
     fn exchange(&self, choice: u8) -> ExchangeId {
-        let opened = self.opened.get(usize::from(choice) % KEPT);
-        opened.copied().unwrap_or(ExchangeId(choice.into()))
+        let open = self.open_exchanges.get(usize::from(choice) % RECENT_MAX);
+        open.copied().unwrap_or(ExchangeId(choice.into()))
     }
 
-    /// Closes an incoming stream.
-    pub fn close_stream(&mut self, back: u8) {
-        let stream = StreamId(self.streams.saturating_sub(back.into()));
+    /// Closes an incoming stream. Zero stands for the latest one.
+    pub fn close_stream(&mut self, streams_ago: u8) {
+        let stream = StreamId(self.last_stream_id.saturating_sub(streams_ago.into()));
         self.execute(Input::StreamClosed { stream });
     }
 
-    /// Acknowledges a ping, optionally with the gossip in `news` or from another address.
+    /// Acknowledges the ping that `choice` picks. The ack comes from the ping's destination unless
+    /// `from` is given. It carries the gossip of `news`, if that is a valid gossip message.
     pub fn answer_ping(
         &mut self,
         choice: u8,
@@ -121,6 +140,7 @@ impl Machine {
         let Some((to, ping)) = self.pings.remove(usize::from(choice) % count) else {
             return Vec::new();
         };
+
         let gossip = match wire::decode(tag(), news, Carrier::Datagram) {
             Ok(Message::News(News { gossip, .. })) => gossip,
             _ => Gossip::default(),
@@ -144,7 +164,7 @@ impl Machine {
     }
 
     /// Advances time without firing deadlines.
-    pub fn wait(&mut self, length: Duration) {
+    pub fn suspend(&mut self, length: Duration) {
         self.now = self.now + length;
     }
 
@@ -163,33 +183,34 @@ impl Machine {
     }
 
     /// Fires a deadline, whether or not one is due.
-    pub fn fire(&mut self) {
+    pub fn fire_deadline(&mut self) {
         self.execute(Input::Deadline);
     }
 
     /// Publishes an event.
     pub fn publish(&mut self, payload: &[u8]) {
-        self.published += 1;
-        let events = [event(1, self.published, payload.to_vec())];
+        self.last_event_sequence += 1;
+        let events = [event(1, self.last_event_sequence, payload.to_vec())];
         self.execute(Input::Publish { events: &events });
     }
 
     /// Marks the received events as durable.
     pub fn store(&mut self) {
-        let events: Vec<_> = self.arrived.drain(..).collect();
+        let events: Vec<_> = self.unstored_events.drain(..).collect();
         self.execute(Input::Stored { events: &events });
     }
 
-    /// Performs one operator command.
+    /// Performs an operator command. `choice` selects it and also supplies its numeric arguments.
     pub fn operate(&mut self, choice: u8, text: &str) {
-        let given: Result<NodeName, _> = text.parse();
+        let named: Result<NodeName, _> = text.parse();
         let length = Duration::from_millis(u64::from(choice) * 50);
-        match choice % 8 {
-            0 => drop(self.execute(Input::Join {
+
+        match choice % OPERATIONS {
+            JOIN => drop(self.execute(Input::Join {
                 addresses: &[address(7)],
             })),
             1 => {
-                let name = given.unwrap_or_else(|_| name(3));
+                let name = named.unwrap_or_else(|_| name(3));
                 self.execute(Input::Forget { name: &name });
             }
             2 => drop(self.execute(Input::Return)),
@@ -201,9 +222,9 @@ impl Machine {
                 let since_epoch = Duration::from_secs(GENERATION.0) + length;
                 self.execute(Input::WallClock { since_epoch });
             }
-            5 => drop(self.execute(Input::Leave { timeout: length })),
+            LEAVE => drop(self.execute(Input::Leave { timeout: length })),
             6 => {
-                let about = given.unwrap_or_else(|_| name(2));
+                let about = named.unwrap_or_else(|_| name(2));
                 let tally = TrafficTally {
                     answered: u32::from(choice / 16),
                     failed: u32::from(choice / 32),
@@ -211,11 +232,11 @@ impl Machine {
                 let member = about.hash();
                 self.execute(Input::Traffic { member, tally });
             }
-            _ => self.describe(choice / 8, text),
+            _ => self.change_metadata(choice / OPERATIONS, text),
         }
     }
 
-    fn describe(&mut self, choice: u8, text: &str) {
+    fn change_metadata(&mut self, choice: u8, text: &str) {
         let name = || text.parse::<NodeName>().unwrap_or_else(|_| name(9));
         let change = match choice % 5 {
             0 => MetadataChange::Tags(Tags::from([("key".into(), text.into())])),
@@ -240,6 +261,7 @@ impl Machine {
             .checker
             .execute(&mut self.node, self.now, command.into());
         self.record(&effects.outbox);
+
         let mut transmits = effects.outbox.transmits;
         for answer in effects.notifications.iter().filter_map(echo) {
             transmits.extend(self.execute(answer));
@@ -247,6 +269,7 @@ impl Machine {
         transmits
     }
 
+    /// Remembers the pings, streams and events that later inputs can refer to.
     fn record(&mut self, outbox: &Outbox) {
         for transmit in &outbox.transmits {
             match transmit {
@@ -256,18 +279,20 @@ impl Machine {
                         self.pings.push_front((*to, ping));
                     }
                 }
-                Transmit::Open { exchange, .. } => self.opened.push_front(*exchange),
+                Transmit::Open { exchange, .. } => self.open_exchanges.push_front(*exchange),
                 Transmit::Answer { .. } => {}
             }
         }
+
         for event in &outbox.events {
             if let Event::User(event) = event {
-                self.arrived.push_front(event.event_ref());
+                self.unstored_events.push_front(event.event_ref());
             }
         }
-        self.pings.truncate(KEPT);
-        self.opened.truncate(KEPT);
-        self.arrived.truncate(KEPT);
+
+        self.pings.truncate(RECENT_MAX);
+        self.open_exchanges.truncate(RECENT_MAX);
+        self.unstored_events.truncate(RECENT_MAX);
     }
 }
 
@@ -303,7 +328,7 @@ fn record_update(number: u16) -> RecordUpdate {
         address: address(number),
         tags: Tags::new(),
         services: Vec::new(),
-        // Every other member runs the first release.
+        // Members with odd numbers speak only the first wire version.
         wire: match number % 2 {
             0 => WireRange::CURRENT,
             _ => WireRange { min: 1, max: 1 },

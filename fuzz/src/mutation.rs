@@ -1,4 +1,4 @@
-//! Deterministic mutations.
+//! Mutates inputs deterministically, for the tests and benchmarks that run without a fuzzer.
 
 /// A seeded generator (splitmix64).
 pub struct Rng(u64);
@@ -34,48 +34,49 @@ impl Rng {
 }
 
 /// Boundary values: small numbers, varint prefixes and all ones.
-const EDGES: [u8; 10] = [0, 1, 0x7f, 0x80, 250, 251, 252, 253, 254, 255];
+const BOUNDARY_BYTES: [u8; 10] = [0, 1, 0x7f, 0x80, 250, 251, 252, 253, 254, 255];
 
-/// Applies one to four mutations: flip, replace, truncate, append, duplicate, delete, splice from
-/// `other`, or clear.
+/// Applies one to four mutations: flip a bit, replace a byte, truncate, append, duplicate or delete a
+/// range, splice in a range of `other`, or replace everything with random bytes.
 pub fn mutated(bytes: &[u8], other: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=rng.below(4) {
-        change(&mut bytes, other, rng);
+        mutate_once(&mut bytes, other, rng);
     }
     bytes
 }
 
-fn change(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
+fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
     if bytes.is_empty() {
         let count = rng.below(40);
         *bytes = rng.bytes(count);
         return;
     }
-    let place = rng.below(bytes.len());
-    let end = place + 1 + rng.below((bytes.len() - place).min(16));
+
+    let start = rng.below(bytes.len());
+    let end = start + 1 + rng.below((bytes.len() - start).min(16));
     match rng.below(16) {
-        0..=4 => bytes[place] ^= 1 << rng.below(8),
-        5..=7 => bytes[place] = EDGES[rng.below(EDGES.len())],
-        8..=9 => bytes[place] = rng.byte(),
-        10 => bytes.truncate(place),
+        0..=4 => bytes[start] ^= 1 << rng.below(8),
+        5..=7 => bytes[start] = BOUNDARY_BYTES[rng.below(BOUNDARY_BYTES.len())],
+        8..=9 => bytes[start] = rng.byte(),
+        10 => bytes.truncate(start),
         11 => {
             let count = 1 + rng.below(40);
             bytes.extend(rng.bytes(count));
         }
         12 => {
-            let piece = bytes[place..end].to_vec();
-            bytes.splice(place..place, piece);
+            let chunk = bytes[start..end].to_vec();
+            bytes.splice(start..start, chunk);
         }
         13 => {
-            bytes.drain(place..end);
+            bytes.drain(start..end);
         }
         14 if !other.is_empty() => {
             let from = rng.below(other.len());
             let until = from + 1 + rng.below((other.len() - from).min(64));
-            bytes.splice(place..end, other[from..until].iter().copied());
+            bytes.splice(start..end, other[from..until].iter().copied());
         }
-        14 => bytes[place] = 0,
+        14 => bytes[start] = 0,
         _ => {
             let count = rng.below(200);
             *bytes = rng.bytes(count);

@@ -1,14 +1,15 @@
-//! Fuzzes the patch that accompanies a genuine announcement of changed services.
+//! The `patches` target: a member announces a change to its services, and the fuzzer replaces the
+//! metadata patch in that announcement.
 
 use std::time::Duration;
 
 use rumord::wire::{self, Carrier, Extension, Message, News};
 
-use super::choices::Choices;
-use super::cluster::{Cluster, Flight, MEMBERS, OWNER, name, tag};
-use super::commands::{self, Opcode};
+use super::cluster::{Arrival, Cluster, MEMBERS, OWNER, name, tag};
+use super::commands::Opcode;
+use super::cursor::Cursor;
 
-/// The changes, each with its instance.
+/// The changes that the owner can make, each with the number of its instance.
 const CHANGES: [(Opcode, u8); 5] = [
     (Opcode::SetHealth, 3),
     (Opcode::Register, 3),
@@ -18,35 +19,38 @@ const CHANGES: [(Opcode, u8); 5] = [
 ];
 /// The maximum size of an extension.
 const EXTENSION_BYTES_MAX: usize = 1024;
+/// The deliveries and deadlines within which a change must be announced.
 const STEPS_MAX: usize = 10_000;
 
-/// The first byte selects the change, and the rest replaces the extension with its patch. Nodes
+/// The first byte selects the change, and the rest replaces the bytes of its patch. Nodes
 /// must only ever hold the old or the new metadata, and all must obtain the new.
 pub fn run(bytes: &[u8]) {
-    let mut choices = Choices::of(bytes);
+    let mut input = Cursor::new(bytes);
     let mut cluster = Cluster::formed();
     let old = cluster.node(OWNER).own_metadata().cloned();
-    let mut news = announce(&mut cluster, choices.byte());
+    let mut news = announce(&mut cluster, input.byte());
     let new = cluster.node(OWNER).own_metadata().cloned();
+
     let replacement = Extension {
         tag: Extension::KEYED_PATCHES,
-        bytes: choices.take(EXTENSION_BYTES_MAX).to_vec().into(),
+        bytes: input.take(EXTENSION_BYTES_MAX).to_vec().into(),
     };
     news.gossip.extensions = vec![replacement].into();
-    let frame = cluster.next_flight().and_then(Flight::frame);
+    let frame = cluster.next_arrival().and_then(Arrival::frame);
     *frame.expect("the announcement is in flight") = wire::encode(tag(), &Message::News(news));
 
-    let (owner, end) = (name(OWNER), cluster.now() + Duration::from_secs(10));
+    let owner = name(OWNER);
+    let deadline = cluster.now() + Duration::from_secs(10);
     for number in 1..=MEMBERS {
         loop {
             let record = cluster.node(number).record_of(&owner);
-            let held = &record.expect("the owner is listed").metadata;
-            if *held == new {
+            let stored = &record.expect("the owner is listed").metadata;
+            if *stored == new {
                 break;
             }
-            assert_eq!(*held, old, "a patch produced wrong metadata");
+            assert_eq!(*stored, old, "a patch produced wrong metadata");
             assert!(
-                cluster.step() && cluster.now() < end,
+                cluster.step() && cluster.now() < deadline,
                 "node {number} missed the change"
             );
         }
@@ -56,12 +60,10 @@ pub fn run(bytes: &[u8]) {
 /// Makes a change, and runs until the next message is its announcement.
 fn announce(cluster: &mut Cluster, choice: u8) -> News {
     let (opcode, number) = CHANGES[usize::from(choice) % CHANGES.len()];
-    let command = commands::encode(opcode, number, b"error");
-    commands::read(&mut Choices::of(&command), OWNER, |it| {
-        cluster.execute(OWNER, it)
-    });
+    cluster.execute_opcode(OWNER, opcode, number, b"error");
+
     for _ in 0..STEPS_MAX {
-        if let Some(Flight::Datagram(_, frame)) = cluster.next_flight()
+        if let Some(Arrival::Datagram(_, frame)) = cluster.next_arrival()
             && let Ok(Message::News(news)) = wire::decode(tag(), frame, Carrier::Datagram)
             && patch(&news).is_some()
         {
@@ -76,7 +78,7 @@ fn patch(news: &News) -> Option<&Extension> {
     news.gossip
         .extensions
         .iter()
-        .find(|it| it.tag == Extension::KEYED_PATCHES)
+        .find(|extension| extension.tag == Extension::KEYED_PATCHES)
 }
 
 /// The genuine patch of each change.

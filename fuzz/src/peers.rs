@@ -1,4 +1,4 @@
-//! Fuzzes a running cluster with commands and with changes to the messages in flight.
+//! The `peers` target: fuzzes a running cluster with commands and with changes to messages in flight.
 //!
 //! The messages match their receivers' state, so this target reaches the code behind nonces, query
 //! ids and metadata versions, which the `core` target would have to guess.
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use rumord::wire::HEADER_BYTES;
 
-use super::choices::{Choices, put_piece};
-use super::cluster::{Cluster, Flight, MEMBERS};
-use super::commands::{self, OPCODES};
+use super::cluster::{Arrival, Cluster, MEMBERS};
+use super::commands::{self, OPCODES, Opcode};
+use super::cursor::{Cursor, put_chunk};
 use super::script::source;
 
 /// The maximum number of steps. Further input is ignored.
@@ -19,9 +19,9 @@ const STEPS_MAX: usize = 100;
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum Step {
-    /// Operands: node and command.
+    /// Runs a command. Operands: node and command.
     Command,
-    /// Operand: the number of deliveries and deadlines.
+    /// Lets the cluster run. Operand: the number of deliveries and deadlines.
     Advance,
     /// Overwrites a part of the next message. Operands: offset in its body, and bytes.
     Overwrite,
@@ -55,9 +55,10 @@ pub fn run(bytes: &[u8]) {
 
 /// Like [`run`], but returns the cluster.
 pub fn play(bytes: &[u8]) -> Cluster {
-    let (mut script, mut cluster) = (Choices::of(bytes), Cluster::formed());
+    let mut script = Cursor::new(bytes);
+    let mut cluster = Cluster::formed();
     for _ in 0..STEPS_MAX {
-        if !script.is_over() {
+        if !script.is_empty() {
             step(&mut cluster, &mut script);
         }
     }
@@ -65,7 +66,7 @@ pub fn play(bytes: &[u8]) -> Cluster {
     cluster
 }
 
-fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
+fn step(cluster: &mut Cluster, script: &mut Cursor<'_>) {
     let node = |byte: u8| 1 + u16::from(byte) % MEMBERS;
     match STEPS[usize::from(script.byte()) % STEPS.len()] {
         Step::Command => {
@@ -74,8 +75,9 @@ fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
         }
         Step::Advance => (0..script.byte()).for_each(|_| _ = cluster.step()),
         Step::Overwrite => {
-            let (offset, bytes) = (usize::from(script.short()), script.piece());
-            if let Some(frame) = cluster.next_flight().and_then(Flight::frame) {
+            let offset = usize::from(script.u16());
+            let bytes = script.chunk();
+            if let Some(frame) = cluster.next_arrival().and_then(Arrival::frame) {
                 let start = HEADER_BYTES + offset % (frame.len() + 1 - HEADER_BYTES);
                 let end = frame.len().min(start + bytes.len());
                 frame.splice(start..end, bytes.iter().copied());
@@ -83,8 +85,8 @@ fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
         }
         Step::Redirect => {
             let forged = source(script.byte());
-            if let Some(Flight::Datagram(from, _) | Flight::Request(_, from, _)) =
-                cluster.next_flight()
+            if let Some(Arrival::Datagram(from, _) | Arrival::Request(_, from, _)) =
+                cluster.next_arrival()
             {
                 *from = forged;
             }
@@ -96,8 +98,8 @@ fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
         }
         Step::BlockTcp => {
             for _ in 0..script.byte() {
-                match cluster.next_flight() {
-                    Some(Flight::Request(..)) => drop(cluster.in_flight.pop_front()),
+                match cluster.next_arrival() {
+                    Some(Arrival::Request(..)) => drop(cluster.in_flight.pop_front()),
                     _ => _ = cluster.step(),
                 }
             }
@@ -107,66 +109,67 @@ fn step(cluster: &mut Cluster, script: &mut Choices<'_>) {
     }
 }
 
-/// Every command and a crash, each followed by every fault at several points of its exchange.
-pub fn seeds() -> Vec<Vec<u8>> {
-    let command = |opcode, text: &[u8]| {
-        [
-            vec![Step::Command as u8, 1],
-            commands::encode(opcode, 3, text),
-        ]
-        .concat()
-    };
-    let mut starts = OPCODES.map(|opcode| command(opcode, b"error")).to_vec();
-    starts.push(command(commands::Opcode::Query, &[7; 1500]));
-    let publish = |text| {
-        [
-            command(commands::Opcode::Publish, text),
-            vec![Step::Advance as u8, 50],
-        ]
-    };
-    starts.push([publish(b"once"), publish(b"again")].concat().concat());
-    let set_tags = |count| {
-        [
-            vec![Step::Command as u8, 1],
-            commands::encode(commands::Opcode::SetTags, count, b"v"),
-        ]
-        .concat()
-    };
-    // More tags than a record holds, and a wait for a checkpoint while the table keeps changing.
-    starts.push(set_tags(150));
-    starts.push([set_tags(150), vec![Step::BlockTcp as u8, 150]].concat());
-    let changes =
-        (1..12).flat_map(|count| [set_tags(count), vec![Step::Advance as u8, 40]].concat());
-    starts.push(
-        command(commands::Opcode::AwaitCheckpoint, b"")
-            .into_iter()
-            .chain(changes)
-            .collect(),
-    );
-    // Three zones. The last member's metadata is large, so its own tag takes the tree of the zones.
+/// The scripts that start an exchange of messages: every command, some longer sequences and a crash.
+fn workloads() -> Vec<Vec<u8>> {
+    let command = |opcode, text: &[u8]| command_step(1, opcode, 3, text);
+    let advance = |steps: u8| vec![Step::Advance as u8, steps];
+    let mut workloads = OPCODES.map(|opcode| command(opcode, b"error")).to_vec();
+
+    // A query that is too large for a datagram.
+    workloads.push(command(Opcode::Query, &[7; 1500]));
+
+    // Two events with the same sequence number.
+    let publish = |text: &[u8]| [command(Opcode::Publish, text), advance(50)].concat();
+    workloads.push([publish(b"once"), publish(b"again")].concat());
+
+    // More tags than a record holds, with and without TCP.
+    let set_tags = |count| command_step(1, Opcode::SetTags, count, b"v");
+    workloads.push(set_tags(150));
+    workloads.push([set_tags(150), vec![Step::BlockTcp as u8, 150]].concat());
+
+    // A wait for a checkpoint while the table keeps changing.
+    let mut checkpoint = command(Opcode::AwaitCheckpoint, b"");
+    checkpoint.extend((1..12).flat_map(|count| [set_tags(count), advance(40)].concat()));
+    workloads.push(checkpoint);
+
+    // The members move into three zones. The last one's metadata is large, so its change is
+    // broadcast along the tree of the zones.
     let set_zone = |node: u8| {
-        let head = vec![Step::Advance as u8, 60, Step::Command as u8, node];
         [
-            head,
-            commands::encode(commands::Opcode::SetTag, node % 3, b"zone"),
+            advance(60),
+            command_step(node, Opcode::SetTag, node % 3, b"zone"),
         ]
         .concat()
     };
-    starts.push((0..MEMBERS as u8).flat_map(set_zone).collect());
-    starts.push(vec![Step::Crash as u8, 2]);
+    workloads.push((0..MEMBERS as u8).flat_map(set_zone).collect());
+
+    workloads.push(vec![Step::Crash as u8, 2]);
+    workloads
+}
+
+/// Encodes a [`Step::Command`]. `node` counts from zero.
+fn command_step(node: u8, opcode: Opcode, number: u8, text: &[u8]) -> Vec<u8> {
+    let mut step = vec![Step::Command as u8, node];
+    step.extend(commands::encode(opcode, number, text));
+    step
+}
+
+/// Every workload, followed by every fault at several points of its exchange.
+pub fn seeds() -> Vec<Vec<u8>> {
     let mut overwrite = vec![Step::Overwrite as u8, 0, 30];
-    put_piece(&mut overwrite, &[1]);
+    put_chunk(&mut overwrite, &[1]);
     let faults = [
         overwrite,
         vec![Step::Redirect as u8, 200],
         vec![Step::Duplicate as u8],
         vec![Step::Drop as u8],
     ];
+
     let mut seeds = Vec::new();
-    for start in &starts {
+    for workload in workloads() {
         for fault in &faults {
             let round = [&fault[..], &[Step::Advance as u8, 3]].concat();
-            seeds.push([start.clone(), round.repeat(6)].concat());
+            seeds.push([workload.clone(), round.repeat(6)].concat());
         }
     }
     seeds

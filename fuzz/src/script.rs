@@ -1,4 +1,4 @@
-//! Fuzzes one node with a script of inputs.
+//! The `core` target: fuzzes one node with a script of messages, commands and clock steps.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use rumord::protocol::Bootstrap;
 use rumord::wire::HEADER_BYTES;
 
-use super::choices::{Choices, put_piece};
 use super::cluster::address;
 use super::commands;
+use super::cursor::{Cursor, put_chunk};
 use super::frames::{framed, kind};
 use super::machine::{MEMBERS, Machine};
 
@@ -19,41 +19,41 @@ const STEPS_MAX: usize = 400;
 #[derive(Clone, Copy)]
 #[repr(u8)]
 pub enum Step {
-    /// Operands: source, message kind and body.
+    /// Delivers a datagram with a valid header. Operands: source, message kind and body.
     Datagram,
-    /// Operands: source and raw payload.
-    Bytes,
-    /// Operands: source, message kind and body.
+    /// Delivers any bytes as a datagram. Operands: source and raw payload.
+    RawDatagram,
+    /// Delivers a request on a new stream. Operands: source, message kind and body.
     Request,
     /// Another frame on the same stream. Operands: source, message kind and body.
     RequestMore,
-    /// Operands: stream, message kind and body.
+    /// Delivers a reply on an outgoing stream. Operands: stream, message kind and body.
     Reply,
-    /// Operand: stream.
+    /// Ends an outgoing stream. Operand: stream.
     EndExchange,
-    /// Operand: stream.
+    /// Closes an incoming stream. Operand: stream.
     CloseStream,
-    /// Operands: ping and gossip body.
+    /// Acknowledges a ping. Operands: ping and gossip body.
     AnswerPing,
-    /// Operand: duration in centiseconds.
+    /// Lets time pass. Operand: duration in centiseconds.
     Run,
     /// Suspends the node. Operand: duration in seconds.
-    Sleep,
+    Suspend,
     /// Fires a spurious deadline.
-    Fire,
-    /// Operand: payload.
+    SpuriousDeadline,
+    /// Publishes an event. Operand: payload.
     Publish,
-    /// No operands.
+    /// Marks the received events as durable. No operands.
     Store,
-    /// Operands: command and argument.
+    /// Performs an operator command. Operands: command and argument.
     Operate,
-    /// Operands: see [`commands::read`].
+    /// Runs any other command. Operands: see [`commands::read`].
     Command,
 }
 
 const STEPS: [Step; 15] = [
     Step::Datagram,
-    Step::Bytes,
+    Step::RawDatagram,
     Step::Request,
     Step::RequestMore,
     Step::Reply,
@@ -61,8 +61,8 @@ const STEPS: [Step; 15] = [
     Step::CloseStream,
     Step::AnswerPing,
     Step::Run,
-    Step::Sleep,
-    Step::Fire,
+    Step::Suspend,
+    Step::SpuriousDeadline,
     Step::Publish,
     Step::Store,
     Step::Operate,
@@ -71,32 +71,34 @@ const STEPS: [Step; 15] = [
 
 /// Runs a script. Its first byte selects whether the node has joined a cluster.
 pub fn run(bytes: &[u8]) {
-    let mut script = Choices::of(bytes);
+    let mut script = Cursor::new(bytes);
     let bootstrap = match script.byte() & 1 {
         0 => Bootstrap::Alone,
         _ => Bootstrap::Join,
     };
     let mut machine = Machine::new(bootstrap);
+
     for _ in 0..STEPS_MAX {
-        if script.is_over() {
+        if script.is_empty() {
             break;
         }
         step(&mut machine, &mut script);
     }
+
     // The node must keep working afterwards.
     machine.run(Duration::from_secs(2));
 }
 
-fn step(machine: &mut Machine, script: &mut Choices<'_>) {
+fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
     match STEPS[usize::from(script.byte()) % STEPS.len()] {
         Step::Datagram => {
             let from = source(script.byte());
             let payload = read_frame(script);
             machine.datagram(from, &payload);
         }
-        Step::Bytes => {
+        Step::RawDatagram => {
             let from = source(script.byte());
-            machine.datagram(from, script.piece());
+            machine.datagram(from, script.chunk());
         }
         Step::Request => {
             let from = source(script.byte());
@@ -114,29 +116,29 @@ fn step(machine: &mut Machine, script: &mut Choices<'_>) {
         Step::CloseStream => machine.close_stream(script.byte()),
         Step::AnswerPing => {
             let ping = script.byte();
-            let news = framed(rumord::wire::MessageKind::News as u8, script.piece());
+            let news = framed(rumord::wire::MessageKind::News as u8, script.chunk());
             // A quarter of the acks come from another address.
             let from = (ping >= 192).then(|| source(ping));
             machine.answer_ping(ping, from, &news);
         }
         Step::Run => machine.run(Duration::from_millis(10) * script.byte().into()),
-        Step::Sleep => {
-            machine.wait(Duration::from_secs(script.short().into()));
-            machine.fire();
+        Step::Suspend => {
+            machine.suspend(Duration::from_secs(script.u16().into()));
+            machine.fire_deadline();
         }
-        Step::Fire => machine.fire(),
-        Step::Publish => machine.publish(script.piece()),
+        Step::SpuriousDeadline => machine.fire_deadline(),
+        Step::Publish => machine.publish(script.chunk()),
         Step::Store => machine.store(),
         Step::Command => commands::read(script, 1, |command| drop(machine.execute(command))),
         Step::Operate => {
             let choice = script.byte();
-            let text = String::from_utf8_lossy(script.piece());
+            let text = String::from_utf8_lossy(script.chunk());
             machine.operate(choice, &text);
         }
     }
 }
 
-/// Picks a member or non-member address.
+/// Picks a source address: a peer's if `choice` is its number, and otherwise a non-member's.
 pub fn source(choice: u8) -> SocketAddr {
     match u16::from(choice) {
         number @ 2..=MEMBERS => address(number),
@@ -144,14 +146,14 @@ pub fn source(choice: u8) -> SocketAddr {
     }
 }
 
-fn read_frame(script: &mut Choices<'_>) -> Vec<u8> {
+fn read_frame(script: &mut Cursor<'_>) -> Vec<u8> {
     let kind = kind(script.byte());
-    framed(kind, script.piece())
+    framed(kind, script.chunk())
 }
 
 /// Appends a `step` that delivers `frame`, which must have a valid header.
 pub fn put_frame(bytes: &mut Vec<u8>, step: Step, source: u8, frame: &[u8]) {
     let (header, body) = frame.split_at(HEADER_BYTES);
     bytes.extend([step as u8, source, header[HEADER_BYTES - 1]]);
-    put_piece(bytes, body);
+    put_chunk(bytes, body);
 }

@@ -6,11 +6,12 @@ use rumord::daemon::keyring::{RingFile, key_text};
 use rumord::daemon::settings::default_file;
 use rumord::wire::HEADER_BYTES;
 
-use super::choices::put_piece;
-use super::cluster::{Carried, talk};
+use super::cluster::{Channel, SentFrame, recorded_traffic};
 use super::commands::{self, OPCODES};
+use super::cursor::put_chunk;
+use super::machine::{JOIN, LEAVE, OPERATIONS};
 use super::script::{Step, put_frame};
-use super::streams::with_lengths;
+use super::streams::{AS_REPLIES, with_lengths};
 use super::temp_dir::TempDir;
 
 /// One message of every kind, as `kind hexadecimal-bytes` in a line.
@@ -20,6 +21,12 @@ const RECORDED_PER_KIND: usize = 6;
 /// Messages in one script.
 const STEPS_PER_SCRIPT: usize = 24;
 
+/// The first byte of a script whose node has joined a cluster.
+const JOINED: u8 = 0;
+/// A source that is no member's address.
+const NON_MEMBER: u8 = 200;
+
+/// HTTP requests, each as its target, header lines, a blank line and its body.
 const REQUESTS: &[&str] = &[
     "/v1/members?status=alive,suspect&tag=zone:a&tag=x&service=web&name=N1&index=7&wait=30s\n\
      host: localhost:7481\nif-none-match: W/\"7-0\"\n\n",
@@ -80,6 +87,7 @@ const NAMES: &[(&str, u8)] = &[
     ("example/org", 1),
 ];
 
+/// Configuration files in TOML, JSON and HCL.
 const SETTINGS: &[&str] = &[
     "name = \"n1\"\nbind = \"[::]:7480\"\njoin = [\"_gossip._udp.example\", \"10.0.0.1\"]\n",
     "profile = \"wan\"\nprobe_period = \"1s\"\nphi_dead = 1e1\nhttp = \"off\"\n",
@@ -107,8 +115,7 @@ pub fn golden() -> Vec<Vec<u8>> {
 /// A few recorded frames of each kind.
 pub fn recorded() -> Vec<Vec<u8>> {
     let mut kinds = BTreeMap::<u8, Vec<Vec<u8>>>::new();
-    for (_, _, carried) in talk() {
-        let (Carried::Datagram(frame) | Carried::Request(frame) | Carried::Reply(frame)) = carried;
+    for SentFrame { frame, .. } in recorded_traffic() {
         let frames = kinds.entry(frame[HEADER_BYTES - 1]).or_default();
         // Prefer late frames, which carry more content.
         if frames.len() == RECORDED_PER_KIND {
@@ -139,22 +146,23 @@ pub fn streams() -> Vec<Vec<u8>> {
         let sent = with_lengths(frames.iter().map(Vec::as_slice));
         [&[choice], &sent[..]].concat()
     };
-    let each = frames.iter().flat_map(|frame| {
+    let alone = frames.iter().flat_map(|frame| {
         let one = std::slice::from_ref(frame);
-        [stream(2, one), stream(0x82, one)]
+        [stream(2, one), stream(AS_REPLIES | 2, one)]
     });
-    let all = [stream(3, &frames), stream(0x83, &frames)];
-    each.chain(all).collect()
+    let all = [stream(3, &frames), stream(AS_REPLIES | 3, &frames)];
+    alone.chain(all).collect()
 }
 
-/// The golden frames at a node that has saved peers, one of which announces its return.
+/// A script that delivers the golden frames to a node with saved peers. One of those frames
+/// announces the return of such a peer.
 fn after_restored_view() -> Vec<u8> {
-    let mut script = vec![0, Step::Command as u8];
+    let mut script = vec![JOINED, Step::Command as u8];
     script.extend(commands::encode(commands::Opcode::RestoreView, 2, b""));
 
     // The announcement is among the last frames, and earlier ones may start a join that would suppress it.
     for frame in golden().iter().rev() {
-        put_frame(&mut script, Step::Datagram, 200, frame);
+        put_frame(&mut script, Step::Datagram, NON_MEMBER, frame);
     }
     script.extend([Step::Run as u8, 255]);
     script
@@ -162,39 +170,48 @@ fn after_restored_view() -> Vec<u8> {
 
 /// For the target `core`: node 1's recorded input, and every frame through every opcode.
 pub fn scripts() -> Vec<Vec<u8>> {
-    let traffic = talk();
-    let recorded = traffic.iter().filter(|(_, to, _)| *to == 1);
-    let recorded: Vec<_> = recorded.collect();
-    let mut scripts: Vec<_> = recorded.chunks(STEPS_PER_SCRIPT).map(script).collect();
+    let traffic = recorded_traffic();
+    let received = Vec::from_iter(traffic.iter().filter(|sent| sent.to == 1));
+    let mut scripts: Vec<_> = received.chunks(STEPS_PER_SCRIPT).map(replay).collect();
+
     for frame in frames() {
-        let mut script = vec![0];
+        let mut script = vec![JOINED];
         put_frame(&mut script, Step::Datagram, 2, &frame);
-        put_frame(&mut script, Step::Datagram, 200, &frame);
+        put_frame(&mut script, Step::Datagram, NON_MEMBER, &frame);
         script.extend([Step::Run as u8, 100]);
         put_frame(&mut script, Step::Request, 3, &frame);
-        script.extend([Step::Operate as u8, 0, 0, 0]);
+        // The join, with an empty argument, opens a stream for the reply.
+        script.extend([Step::Operate as u8, JOIN, 0, 0]);
         put_frame(&mut script, Step::Reply, 0, &frame);
         put_frame(&mut script, Step::AnswerPing, 0, &frame);
         script.extend([Step::Store as u8, Step::Run as u8, 255]);
         scripts.push(script);
     }
+
     scripts.push(operations());
     scripts.push(after_restored_view());
     for opcode in OPCODES {
         let command = commands::encode(opcode, 2, b"error");
-        scripts.push([vec![0, Step::Run as u8, 100, Step::Command as u8], command].concat());
+        scripts.push(
+            [
+                vec![JOINED, Step::Run as u8, 100, Step::Command as u8],
+                command,
+            ]
+            .concat(),
+        );
     }
     scripts
 }
 
-fn script(recorded: &[&(u16, u16, Carried)]) -> Vec<u8> {
-    let mut script = vec![0];
-    for (from, _, carried) in recorded {
-        let from = from.to_be_bytes()[1];
-        match carried {
-            Carried::Datagram(frame) => put_frame(&mut script, Step::Datagram, from, frame),
-            Carried::Request(frame) => put_frame(&mut script, Step::Request, from, frame),
-            Carried::Reply(frame) => put_frame(&mut script, Step::Reply, 0, frame),
+/// A script that delivers recorded frames, 70 ms apart.
+fn replay(recorded: &[&SentFrame]) -> Vec<u8> {
+    let mut script = vec![JOINED];
+    for sent in recorded {
+        let [_, from] = sent.from.to_be_bytes();
+        match sent.channel {
+            Channel::Datagram => put_frame(&mut script, Step::Datagram, from, &sent.frame),
+            Channel::Request => put_frame(&mut script, Step::Request, from, &sent.frame),
+            Channel::Reply => put_frame(&mut script, Step::Reply, 0, &sent.frame),
         }
         script.extend([Step::Run as u8, 7]);
     }
@@ -203,19 +220,24 @@ fn script(recorded: &[&(u16, u16, Carried)]) -> Vec<u8> {
 
 /// A script with every operator command.
 fn operations() -> Vec<u8> {
-    let mut script = vec![0];
+    let mut script = vec![JOINED];
     for choice in 0..=47 {
         // The leave comes last, because it disables the other commands.
-        if choice % 8 != 5 {
+        if choice % OPERATIONS != LEAVE {
             script.extend([Step::Operate as u8, choice]);
-            put_piece(&mut script, b"n3");
+            put_chunk(&mut script, b"n3");
             script.extend([Step::Run as u8, 50]);
         }
     }
+
     script.push(Step::Publish as u8);
-    put_piece(&mut script, b"payload");
-    script.extend([Step::Sleep as u8, 0x0e, 0x10, Step::Run as u8, 255]);
-    script.extend([Step::Operate as u8, 5, 0, 0, Step::Run as u8, 255]);
+    put_chunk(&mut script, b"payload");
+
+    script.push(Step::Suspend as u8);
+    script.extend(3600_u16.to_be_bytes());
+    script.extend([Step::Run as u8, 255]);
+
+    script.extend([Step::Operate as u8, LEAVE, 0, 0, Step::Run as u8, 255]);
     script
 }
 
@@ -233,52 +255,66 @@ pub fn requests() -> Vec<Vec<u8>> {
 
 /// For the target `names`: names of every kind, plain and with EDNS, and a recursor's responses.
 pub fn names() -> Vec<Vec<u8>> {
-    let question = |(name, kind): &(&str, u8), edns: &[u8]| {
-        let count = u8::from(!edns.is_empty());
-        let mut bytes = vec![7, 9, 1, 0, 0, 1, 0, 0, 0, 0, 0, count];
-        for label in name.split('/') {
-            bytes.push(u8::try_from(label.len()).expect("a short label"));
-            bytes.extend(label.as_bytes());
-        }
-        bytes.extend([0, 0, *kind, 0, 1]);
-        bytes.extend(edns);
-        bytes
-    };
-    let edns = |version, size: u16| {
-        let [high, low] = size.to_be_bytes();
-        [0, 0, 41, high, low, 0, version, 0x80, 0, 0, 0]
-    };
-    let plain = NAMES.iter().map(|name| question(name, &[]));
-    let sized = NAMES.iter().map(|name| question(name, &edns(0, 1232)));
-    let large = NAMES.iter().map(|name| question(name, &edns(0, 65_535)));
-    let later = NAMES
-        .iter()
-        .take(1)
-        .map(|name| question(name, &edns(1, 512)));
-    // A CNAME to `a.` and its addresses.
-    let responses = [1, 40].map(|addresses| {
-        let mut bytes = question(&("db/example", 1), &[]);
-        (bytes[2], bytes[7]) = (0x81, 1 + addresses);
-        bytes.extend([0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 3, 1, b'a', 0]);
-        for host in 0..addresses {
-            bytes.extend([1, b'a', 0, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, host]);
-        }
-        bytes
-    });
-    let queries = plain.chain(sized).chain(large).chain(later);
-    queries.chain(responses).collect()
+    let plain = NAMES.iter().map(|name| dns_query(name, &[]));
+    let with_edns = NAMES.iter().map(|name| dns_query(name, &edns(0, 1232)));
+    let with_largest_size = NAMES.iter().map(|name| dns_query(name, &edns(0, 65_535)));
+    let with_unknown_version = dns_query(&NAMES[0], &edns(1, 512));
+
+    let queries = plain
+        .chain(with_edns)
+        .chain(with_largest_size)
+        .chain([with_unknown_version]);
+    queries.chain([1, 40].map(dns_response)).collect()
+}
+
+/// A query for an entry like those of [`NAMES`]. `edns` is an OPT record, or empty.
+fn dns_query((name, query_type): &(&str, u8), edns: &[u8]) -> Vec<u8> {
+    // The header has an id, the RD flag and one question.
+    let additional_count = u8::from(!edns.is_empty());
+    let mut bytes = vec![7, 9, 1, 0, 0, 1, 0, 0, 0, 0, 0, additional_count];
+
+    for label in name.split('/') {
+        bytes.push(u8::try_from(label.len()).expect("a short label"));
+        bytes.extend(label.as_bytes());
+    }
+    // The root label, the type and the class IN.
+    bytes.extend([0, 0, *query_type, 0, 1]);
+    bytes.extend(edns);
+    bytes
+}
+
+/// An OPT record with the DO flag.
+fn edns(version: u8, payload_size: u16) -> [u8; 11] {
+    let [high, low] = payload_size.to_be_bytes();
+    [0, 0, 41, high, low, 0, version, 0x80, 0, 0, 0]
+}
+
+/// A recursor's response: a CNAME to `a.`, and that many A records for it.
+fn dns_response(addresses: u8) -> Vec<u8> {
+    // Set the QR flag and the number of answers.
+    let mut bytes = dns_query(&("db/example", 1), &[]);
+    bytes[2] = 0x81;
+    bytes[7] = 1 + addresses;
+
+    bytes.extend([0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 3, 1, b'a', 0]);
+    for host in 0..addresses {
+        bytes.extend([1, b'a', 0, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, host]);
+    }
+    bytes
 }
 
 /// For the target `settings`: the default file, also with every setting uncommented, and samples.
 pub fn settings() -> Vec<Vec<u8>> {
     let default = default_file();
-    let made: Vec<_> = default.lines().map(uncommented).collect();
-    let given = SETTINGS.iter().map(|text| (*text).to_owned());
-    let texts = [default.clone(), made.join("\n")].into_iter().chain(given);
+    let all_set: Vec<_> = default.lines().map(uncommented).collect();
+    let samples = SETTINGS.iter().map(|text| (*text).to_owned());
+    let texts = [default.clone(), all_set.join("\n")]
+        .into_iter()
+        .chain(samples);
     texts.map(String::into_bytes).collect()
 }
 
-/// `# key = value` as `key = value`.
+/// Turns `# key = value` into `key = value`, and leaves other lines alone.
 fn uncommented(line: &str) -> &str {
     match line.trim_start_matches(['#', ' ']) {
         setting if setting.contains(" = ") => setting,
@@ -288,22 +324,25 @@ fn uncommented(line: &str) -> &str {
 
 /// For the target `store`: a valid database, damaged ones and other files.
 pub fn stores() -> Vec<Vec<u8>> {
-    let change = |place: [u8; 3], piece: &[u8]| {
-        let mut bytes = [&[2], &place[..]].concat();
-        put_piece(&mut bytes, piece);
+    // The first byte of each seed is the mode of `store::run`.
+    let patched = |offset: [u8; 3], chunk: &[u8]| {
+        let mut bytes = [&[2], &offset[..]].concat();
+        put_chunk(&mut bytes, chunk);
         bytes
     };
     vec![
         vec![2],
         // The header: page size, file format, schema version, application.
-        change([0, 0, 16], &[0x02, 0x00]),
-        change([0, 0, 18], &[9, 9]),
-        change([0, 0, 60], &[0, 0, 0, 1]),
-        change([0, 0, 68], &[0, 0, 0, 0]),
+        patched([0, 0, 16], &[0x02, 0x00]),
+        patched([0, 0, 18], &[9, 9]),
+        patched([0, 0, 60], &[0, 0, 0, 1]),
+        patched([0, 0, 68], &[0, 0, 0, 0]),
         // The first page: the schema.
-        change([0, 0, 100], &[0x0d, 0xff, 0xff, 0xff, 0xff]),
-        change([0, 0x10, 0], &[0x0a, 0, 0, 0, 200]),
+        patched([0, 0, 100], &[0x0d, 0xff, 0xff, 0xff, 0xff]),
+        patched([0, 0x10, 0], &[0x0a, 0, 0, 0, 200]),
+        // A truncated database.
         [&[0], &super::store::valid_database()[..200]].concat(),
+        // A write-ahead log with only its magic number and version.
         [
             &[1],
             b"\x37\x7f\x06\x82\x00\x2d\xe2\x18".as_slice(),
@@ -317,12 +356,16 @@ pub fn stores() -> Vec<Vec<u8>> {
 /// For the target `keys`: key files and keyrings.
 pub fn keys() -> Vec<Vec<u8>> {
     let key = |byte: u8| key_text(&super::cluster::key(byte)).to_string();
-    let (one, two) = (key(1), key(2));
+    let one = key(1);
+    let two = key(2);
+
     let temp = TempDir::new();
     let file = RingFile::of(&temp.0);
     let ring = file.write(&super::cluster::ring());
     let ring = ring.and_then(|()| std::fs::read_to_string(file.path()));
     let ring = ring.expect("access a temporary file");
+
+    // Each pair is a key file and a stored keyring.
     let files = [
         (one.clone(), String::new()),
         (format!("# two\n{one}\n\n {two} \n"), String::new()),
@@ -333,7 +376,7 @@ pub fn keys() -> Vec<Vec<u8>> {
     ];
     let seed = |(file, ring): (String, String)| {
         let mut bytes = vec![1];
-        put_piece(&mut bytes, file.as_bytes());
+        put_chunk(&mut bytes, file.as_bytes());
         bytes.extend(ring.into_bytes());
         bytes
     };
@@ -349,20 +392,22 @@ pub fn credentials() -> Vec<Vec<u8>> {
         "alice\n:token\nb c:token",
     ];
     let tokens = tokens.map(|text| [&[0], text.as_bytes()].concat());
+
     let pem = |label: &str, body: &str| {
         format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").into_bytes()
     };
-    let files = [
-        pem("CERTIFICATE", "MIIBAjCBqaADAgECAgEBMAoGCCqGSM49BAMCMAA="),
-        pem(
-            "PRIVATE KEY",
-            "MC4CAQAwBQYDK2VwBCIEIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhsc",
-        ),
-    ];
+    let certificate = pem("CERTIFICATE", "MIIBAjCBqaADAgECAgEBMAoGCCqGSM49BAMCMAA=");
+    let key = pem(
+        "PRIVATE KEY",
+        "MC4CAQAwBQYDK2VwBCIEIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhsc",
+    );
+
     let mut tls = vec![1];
-    put_piece(&mut tls, &files[0]);
-    put_piece(&mut tls, &files[1]);
-    tls.extend(&files[0]);
+    put_chunk(&mut tls, &certificate);
+    put_chunk(&mut tls, &key);
+    // The certificate also serves as the clients' CA.
+    tls.extend(&certificate);
+
     tokens.into_iter().chain([tls, vec![1]]).collect()
 }
 

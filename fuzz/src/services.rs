@@ -10,20 +10,25 @@ use rumord::member::{
 use rumord::protocol::{Bootstrap, Command, Effects, Input, Notification, Transmit};
 use rumord::wire::{self, Carrier, Message};
 
-use super::choices::{Choices, put_piece};
 use super::cluster::{START, address, node, tag};
 use super::commands::instance;
+use super::cursor::{Cursor, put_chunk};
 
 /// Checks that whatever decodes is valid, and survives being registered and decoded again.
 pub fn run(bytes: &[u8]) {
     let set = decode(bytes);
     assert!(set.instances().len() <= INSTANCES_MAX);
-    let checks: usize = set.instances().iter().map(|it| it.checks.len()).sum();
+    let checks: usize = set
+        .instances()
+        .iter()
+        .map(|instance| instance.checks.len())
+        .sum();
     assert!(checks + set.node_checks().len() <= CHECKS_MAX + INSTANCES_MAX);
     for instance in set.instances() {
         assert_eq!(instance.validate(), Ok(()));
         assert_eq!(set.instance(&instance.id), Some(instance));
     }
+
     let changes = registrations(&set);
     match register(&changes) {
         Ok(metadata) => assert_eq!(registrations(&metadata.service_set()), changes),
@@ -35,17 +40,22 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// The input has a mode, a chunk with the states, and the definitions. The mode selects whether
-/// those are uncompressed, compressed, or the attribute's text.
+/// Decodes the services of a member whose attributes come from the input: a mode byte, a chunk with
+/// the health states, and the definitions. The mode selects whether the definitions are given
+/// uncompressed, compressed, or as the attribute's text.
 pub fn decode(bytes: &[u8]) -> ServiceSet {
-    let mut choices = Choices::of(bytes);
-    let (mode, states, definitions) = (choices.byte(), choices.piece(), choices.rest());
+    let mut input = Cursor::new(bytes);
+    let mode = input.byte();
+    let states = input.chunk();
+    let definitions = input.rest();
+
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let definitions = match mode % 3 {
         0 => BASE64.encode(deflate::compress_to_vec(definitions, 0)),
         1 => BASE64.encode(definitions),
         _ => text(definitions),
     };
+
     let mut metadata = register(&[]).expect("an empty change is valid");
     metadata.tags = Tags::from([
         (Attribute::Services.key().into(), definitions),
@@ -76,8 +86,10 @@ fn registrations(set: &ServiceSet) -> Vec<ServiceChange> {
 
 /// The metadata of a new node after `changes`.
 fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
-    let (mut node, mut effects) = (node(1, Bootstrap::Alone, Tags::new()), Effects::new());
+    let mut node = node(1, Bootstrap::Alone, Tags::new());
+    let mut effects = Effects::new();
     node.handle_command(START, Command::ChangeServices(changes), &mut effects);
+
     for notification in effects.notifications {
         if let Notification::ServicesChanged(result) = notification {
             result?;
@@ -89,13 +101,12 @@ fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
 }
 
 /// The definitions as a node with `metadata` sends them in its join request.
-fn in_record(metadata: &Metadata) -> String {
-    let (mut node, mut effects) = (
-        node(1, Bootstrap::Join, metadata.tags.clone()),
-        Effects::new(),
-    );
+fn definitions_on_the_wire(metadata: &Metadata) -> String {
+    let mut node = node(1, Bootstrap::Join, metadata.tags.clone());
+    let mut effects = Effects::new();
     let addresses = &[address(2)];
     node.handle_command(START, Input::Join { addresses }.into(), &mut effects);
+
     if let [Transmit::Open { frames, .. }] = &effects.outbox.transmits[..]
         && let Ok(Message::Join(join)) = wire::decode(tag(), &frames[0], Carrier::Stream)
         && let Some(sent) = &join.record.record.metadata
@@ -113,16 +124,20 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ServiceChange::NodeChecks(failing.checks.clone()),
         ServiceChange::Put(failing.with_address("2001:db8::1")),
     ];
+
     let mut seeds = Vec::new();
     for count in 1..=changes.len() {
         let metadata = register(&changes[..count]).expect("the seeds are valid");
         let [text, states] = [Attribute::Services, Attribute::Health]
-            .map(|it| metadata.attribute(it).expect("the attribute is set"));
-        let compressed = BASE64.decode(in_record(&metadata)).expect("decode base64");
+            .map(|attribute| metadata.attribute(attribute).expect("the attribute is set"));
+        let compressed = BASE64
+            .decode(definitions_on_the_wire(&metadata))
+            .expect("decode base64");
         let plain = inflate::decompress_to_vec(&compressed).expect("decompress");
+
         for (mode, definitions) in (0..).zip([plain, compressed, text.into()]) {
             let mut seed = vec![mode];
-            put_piece(&mut seed, states.as_bytes());
+            put_chunk(&mut seed, states.as_bytes());
             seeds.push([seed, definitions].concat());
         }
     }

@@ -4,6 +4,9 @@ use std::path::Path;
 
 use rumord::daemon::settings::check_text_as;
 
+/// The exit code for a bad configuration.
+const BAD_CONFIGURATION: u8 = 78;
+
 /// Checks a text as `rumord config check` does, as TOML or JSON and as HCL.
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
@@ -23,7 +26,7 @@ fn check(path: &Path, text: &str) {
         Err(error) => {
             let message = error.to_string();
             assert!(!message.chars().any(char::is_control), "{message:?}");
-            assert_eq!(error.exit_code(), 78);
+            assert_eq!(error.exit_code(), BAD_CONFIGURATION);
         }
     }
 }

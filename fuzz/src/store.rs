@@ -1,4 +1,4 @@
-//! Fuzzes the store, which must open or fail with a remedy.
+//! Fuzzes the agent's SQLite database, which must either open or fail with a one-line error.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use rumord::daemon::store::SqliteStore;
 use rumord::node::Store;
 
-use super::choices::Choices;
+use super::cursor::Cursor;
 use super::temp_dir::TempDir;
 
 /// The name of the database in its directory.
@@ -15,59 +15,64 @@ const DATABASE: &str = "rumord.db";
 /// The wall clock in Unix seconds.
 const NOW: u64 = 1_800_000_000;
 /// Maximum patches per input.
-const CHANGES_MAX: usize = 256;
+const PATCHES_MAX: usize = 256;
+/// The exit code for a bad configuration.
+const BAD_CONFIGURATION: u8 = 78;
 
-/// Opens a database. The first byte selects whether the input is the whole file, patches to a valid
-/// file (a three-byte offset and a chunk each), or its write-ahead log.
+/// Opens a database. The first byte selects what the rest is: the whole file (0), the write-ahead log
+/// of a valid file (1), or patches to a valid file, each a three-byte offset and a chunk.
 pub fn run(bytes: &[u8]) {
-    let mut choices = Choices::of(bytes);
+    let mut input = Cursor::new(bytes);
     let temp = TempDir::new();
-    let (file, log) = match choices.byte() % 4 {
-        0 => (choices.rest().to_vec(), None),
-        1 => (valid_database().to_vec(), Some(choices.rest().to_vec())),
-        _ => (changed(&mut choices), None),
+    let (file, log) = match input.byte() % 4 {
+        0 => (input.rest().to_vec(), None),
+        1 => (valid_database().to_vec(), Some(input.rest().to_vec())),
+        _ => (patched_database(&mut input), None),
     };
+
     fs::write(temp.0.join(DATABASE), file).expect("access a temporary file");
     if let Some(log) = log {
         fs::write(temp.0.join(format!("{DATABASE}-wal")), log).expect("write the log");
     }
-    open(&temp.0);
+    check_open(&temp.0);
 }
 
-fn open(dir: &Path) {
+fn check_open(dir: &Path) {
     match SqliteStore::open(dir, "default", NOW, || 7) {
         Ok(store) => {
             let restored = store.load();
             assert!(store.generation().0 >= NOW);
             drop(restored);
+
             store.close();
             let condition = store.condition();
             drop(store);
             if condition.failure.is_none() {
                 // A store that opened once must open again.
-                let again = SqliteStore::open(dir, "default", NOW, || 7);
-                assert!(again.is_ok(), "{:?}", again.err());
+                let reopened = SqliteStore::open(dir, "default", NOW, || 7);
+                assert!(reopened.is_ok(), "{:?}", reopened.err());
             }
         }
         Err(error) => {
             let message = error.to_string();
             assert!(!message.chars().any(char::is_control), "{message:?}");
-            assert_eq!(error.exit_code(), 78);
+            assert_eq!(error.exit_code(), BAD_CONFIGURATION);
         }
     }
 }
 
-fn changed(choices: &mut Choices<'_>) -> Vec<u8> {
+fn patched_database(input: &mut Cursor<'_>) -> Vec<u8> {
     let mut file = valid_database().to_vec();
-    for _ in 0..CHANGES_MAX {
-        if choices.is_over() {
+    for _ in 0..PATCHES_MAX {
+        if input.is_empty() {
             break;
         }
-        let place = usize::from(choices.byte()) << 16 | usize::from(choices.short());
-        let place = place % file.len();
-        let piece = choices.piece();
-        let end = file.len().min(place + piece.len());
-        file[place..end].copy_from_slice(&piece[..end - place]);
+
+        let offset = usize::from(input.byte()) << 16 | usize::from(input.u16());
+        let offset = offset % file.len();
+        let chunk = input.chunk();
+        let end = file.len().min(offset + chunk.len());
+        file[offset..end].copy_from_slice(&chunk[..end - offset]);
     }
     file
 }

@@ -1,4 +1,4 @@
-//! Fuzzes streams of length-prefixed frames.
+//! The `stream` target: fuzzes a node with a TCP stream of length-prefixed frames.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -7,36 +7,43 @@ use rumord::node::read_stream_frame;
 use rumord::protocol::Bootstrap;
 use rumord::wire::STREAM_FRAME_BYTES_MAX;
 
-use super::machine::Machine;
+use super::machine::{JOIN, Machine};
 use super::script::source;
 
 /// The maximum number of frames. Further input is ignored.
 const FRAMES_MAX: usize = 64;
+/// The bit of the first byte that makes the frames replies instead of requests.
+pub const AS_REPLIES: u8 = 0x80;
 
 /// The first byte selects the source, and whether the frames are requests or replies.
 pub fn run(bytes: &[u8]) {
-    let Some((&choice, mut sent)) = bytes.split_first() else {
+    let Some((&choice, mut unread)) = bytes.split_first() else {
         return;
     };
-    let answers = choice & 0x80 != 0;
-    let bootstrap = match answers {
+
+    let are_replies = choice & AS_REPLIES != 0;
+    let bootstrap = match are_replies {
         true => Bootstrap::Join,
         false => Bootstrap::Alone,
     };
     let mut machine = Machine::new(bootstrap);
-    if answers {
+    if are_replies {
         // Deliver the frames as the reply to a join.
-        machine.operate(0, "");
+        machine.operate(JOIN, "");
     }
+
     for count in 0..FRAMES_MAX {
-        let Some(frame) = next(&mut sent) else { break };
+        let Some(frame) = next_frame(&mut unread) else {
+            break;
+        };
         assert!(frame.len() <= STREAM_FRAME_BYTES_MAX);
-        match answers {
+        match are_replies {
             true => machine.reply(0, &frame),
             false => drop(machine.request(source(choice), count > 0, &frame)),
         }
     }
-    match answers {
+
+    match are_replies {
         true => machine.end_exchange(0),
         false => machine.close_stream(0),
     }
@@ -44,8 +51,8 @@ pub fn run(bytes: &[u8]) {
 }
 
 /// Reads the next frame; `None` at the end or on invalid framing.
-fn next(sent: &mut &[u8]) -> Option<Vec<u8>> {
-    let reading = pin!(read_stream_frame(sent));
+fn next_frame(unread: &mut &[u8]) -> Option<Vec<u8>> {
+    let reading = pin!(read_stream_frame(unread));
     match reading.poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(read) => read.ok().flatten(),
         Poll::Pending => panic!("reading from a slice must not block"),

@@ -14,7 +14,7 @@ use rumord::protocol::{Bootstrap, Transmit};
 use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
 use support::cpu;
 
-use crate::cases::cluster::{Carried, GENERATION, address, name, tag, talk};
+use crate::cases::cluster::{GENERATION, address, name, recorded_traffic, tag};
 use crate::cases::invariants::addresses;
 use crate::cases::machine::{MEMBERS, Machine, announce_members, sender};
 use crate::cases::mutation::{Rng, mutated};
@@ -46,11 +46,9 @@ fn opens_to(transmits: &[Transmit], address: SocketAddr) -> bool {
 
 /// Valid frames of every kind, half of them from members of the node's cluster.
 fn frames() -> Vec<Vec<u8>> {
-    let said = talk().into_iter().filter(|(_, to, _)| *to == 1);
-    let said = said.map(|(_, _, carried)| match carried {
-        Carried::Datagram(frame) | Carried::Request(frame) | Carried::Reply(frame) => frame,
-    });
-    said.chain(seeds::frames()).collect()
+    let received = recorded_traffic().into_iter().filter(|sent| sent.to == 1);
+    let received = received.map(|sent| sent.frame);
+    received.chain(seeds::frames()).collect()
 }
 
 /// Delivers every message, intact and mutated, each from a different address.

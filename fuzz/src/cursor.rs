@@ -1,16 +1,16 @@
-//! A cursor over fuzzer input.
+//! Reads bytes, numbers and chunks from the fuzzer's input, so that any input is a valid script.
 
 /// The unread input. Reads past the end return zero or empty values.
-pub struct Choices<'a>(&'a [u8]);
+pub struct Cursor<'a>(&'a [u8]);
 
-impl<'a> Choices<'a> {
+impl<'a> Cursor<'a> {
     /// Starts reading `bytes`.
-    pub fn of(bytes: &'a [u8]) -> Self {
-        Choices(bytes)
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Cursor(bytes)
     }
 
     /// Whether the input is exhausted.
-    pub fn is_over(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -19,15 +19,16 @@ impl<'a> Choices<'a> {
         self.take(1).first().copied().unwrap_or(0)
     }
 
-    /// The next two bytes as a number.
-    pub fn short(&mut self) -> u16 {
-        let (high, low) = (self.byte(), self.byte());
+    /// The next two bytes as a big-endian number.
+    pub fn u16(&mut self) -> u16 {
+        let high = self.byte();
+        let low = self.byte();
         u16::from_be_bytes([high, low])
     }
 
     /// The next chunk, prefixed by a two-byte length and truncated at the end of input.
-    pub fn piece(&mut self) -> &'a [u8] {
-        let length = self.short();
+    pub fn chunk(&mut self) -> &'a [u8] {
+        let length = self.u16();
         self.take(length.into())
     }
 
@@ -44,9 +45,9 @@ impl<'a> Choices<'a> {
     }
 }
 
-/// Appends a chunk for [`Choices::piece`], truncated to 65,535 bytes.
-pub fn put_piece(bytes: &mut Vec<u8>, piece: &[u8]) {
-    let length = u16::try_from(piece.len()).unwrap_or(u16::MAX);
+/// Appends a chunk for [`Cursor::chunk`], truncated to 65,535 bytes.
+pub fn put_chunk(bytes: &mut Vec<u8>, chunk: &[u8]) {
+    let length = u16::try_from(chunk.len()).unwrap_or(u16::MAX);
     bytes.extend(length.to_be_bytes());
-    bytes.extend(&piece[..length.into()]);
+    bytes.extend(&chunk[..length.into()]);
 }
