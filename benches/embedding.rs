@@ -18,15 +18,17 @@ async fn main() {
 "#;
 
 fn main() {
-    let dependencies = block("toml").replace("../rumord", REPOSITORY);
-    let of_tokio = |line: &&str| !line.starts_with("rumord");
-    let tokio_alone: Vec<&str> = dependencies.lines().filter(of_tokio).collect();
-    let reference = build("tokio-alone", &tokio_alone.join("\n"), TOKIO_ALONE);
-    let embedding = build("embedding", &dependencies, block("rust,no_run"));
+    let dependencies = code_block("toml").replace("../rumord", REPOSITORY);
+    let is_not_rumord = |line: &&str| !line.starts_with("rumord");
+    let tokio_alone: Vec<&str> = dependencies.lines().filter(is_not_rumord).collect();
+
+    let baseline = build("tokio-alone", &tokio_alone.join("\n"), TOKIO_ALONE);
+    let embedding = build("embedding", &dependencies, code_block("rust,no_run"));
+
     println!("clean release build, seconds");
     println!(
         "  tokio alone                    {:5.1}",
-        reference.as_secs_f64()
+        baseline.as_secs_f64()
     );
     println!(
         "  the tutorial's first program   {:5.1}",
@@ -35,7 +37,7 @@ fn main() {
 }
 
 /// The first block in `language` of the tutorial.
-fn block(language: &str) -> &'static str {
+fn code_block(language: &str) -> &'static str {
     let fence = format!("```{language}\n");
     let (_, rest) = TUTORIAL
         .split_once(&fence)
@@ -45,33 +47,35 @@ fn block(language: &str) -> &'static str {
 
 /// Times the build of a new package, using this repository's lockfile.
 fn build(name: &str, dependencies: &str, program: &str) -> Duration {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    // An earlier attempt may have left it.
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(folder.join("src")).expect("write the package");
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    // An earlier run may have left the directory behind.
+    let _ = fs::remove_dir_all(&dir);
+    fs::create_dir_all(dir.join("src")).expect("write the package");
     let manifest = format!(
         "[package]\nname = {name:?}\nversion = \"0.0.0\"\nedition = \"2024\"\n[workspace]\n{dependencies}"
     );
-    fs::write(folder.join("Cargo.toml"), manifest).expect("write the package");
-    fs::write(folder.join("src/main.rs"), program).expect("write the package");
+    fs::write(dir.join("Cargo.toml"), manifest).expect("write the package");
+    fs::write(dir.join("src/main.rs"), program).expect("write the package");
     fs::copy(
         Path::new(REPOSITORY).join("Cargo.lock"),
-        folder.join("Cargo.lock"),
+        dir.join("Cargo.lock"),
     )
     .expect("copy the lockfile");
-    // Downloads do not count.
-    cargo(&folder, &["fetch"]);
+
+    // Fetch first, so that downloads are not timed.
+    cargo(&dir, &["fetch"]);
     let started = Instant::now();
     // A separate target directory ensures that nothing is cached.
-    cargo(&folder, &["build", "--release", "--target-dir", "target"]);
+    cargo(&dir, &["build", "--release", "--target-dir", "target"]);
     let took = started.elapsed();
-    fs::remove_dir_all(&folder).expect("remove the package");
+
+    fs::remove_dir_all(&dir).expect("remove the package");
     took
 }
 
-fn cargo(folder: &Path, arguments: &[&str]) {
+fn cargo(dir: &Path, arguments: &[&str]) {
     let mut command = Command::new(env!("CARGO"));
-    let command = command.args(arguments).arg("--quiet").current_dir(folder);
+    let command = command.args(arguments).arg("--quiet").current_dir(dir);
     let status = command.status().expect("cargo runs");
     assert!(status.success(), "cargo {} failed", arguments.join(" "));
 }

@@ -16,16 +16,24 @@ use support::locks::{Api, await_role, voters};
 use support::usage::field;
 use support::{BOUND, Cluster, Dir, Process, own_address, poll};
 
-const PHASE: Duration = Duration::from_secs(8);
+/// How long each load runs.
+const LOAD_LENGTH: Duration = Duration::from_secs(8);
 const WAITERS: usize = 200;
 /// How long a waiter holds the lock, so that a queue forms.
 const HOLD: Duration = Duration::from_millis(10);
 const HOLDER: &str = "benchmark-holder";
 
+/// A rumord voter or an etcd member.
+struct Member {
+    /// The address of its HTTP API.
+    address: String,
+    pid: u32,
+}
+
 /// A running group of three.
 struct Group {
-    /// The HTTP address and process id of each member.
-    members: Vec<(String, u32)>,
+    members: Vec<Member>,
+    /// The index of the leader.
     leader: usize,
     /// Acquires and releases a lock.
     cycle: fn(&Api, &str) -> Option<()>,
@@ -33,18 +41,19 @@ struct Group {
 
 impl Group {
     fn follower(&self) -> &str {
-        &self.members[(self.leader + 1) % 3].0
+        &self.members[(self.leader + 1) % 3].address
     }
 
     fn report(&self) {
-        let leader = &self.members[self.leader].0;
+        let leader = &self.members[self.leader].address;
         self.load("1 client at the leader", leader, 1);
         self.load("1 client at a follower", self.follower(), 1);
         self.load("16 clients at the leader", leader, 16);
+
         let memory = self
             .members
             .iter()
-            .map(|(_, pid)| resident_mib(*pid))
+            .map(|member| resident_mib(member.pid))
             .fold(0.0, f64::max);
         println!("  {:28}{memory:.1} MiB", "largest member");
         println!(
@@ -54,17 +63,20 @@ impl Group {
         );
     }
 
+    /// Prints the rate and latency of `clients` clients, each of which cycles through a lock of its own.
     fn load(&self, label: &str, address: &str, clients: usize) {
-        let began = Instant::now();
+        let start = Instant::now();
         let client = |number| {
-            let (api, mut times) = (Api::new(address), Vec::new());
-            while began.elapsed() < PHASE {
+            let api = Api::new(address);
+            let mut times = Vec::new();
+            while start.elapsed() < LOAD_LENGTH {
                 let sent = Instant::now();
                 (self.cycle)(&api, &format!("lock-{number}")).expect("a stable leader");
                 times.push(sent.elapsed());
             }
             times
         };
+
         let mut times: Vec<Duration> = thread::scope(|scope| {
             let threads: Vec<_> = (0..clients)
                 .map(|number| scope.spawn(move || client(number)))
@@ -74,31 +86,35 @@ impl Group {
                 .flat_map(|thread| thread.join().expect("a client panicked"))
                 .collect()
         });
+
         times.sort();
-        let rate = times.len() as f64 / PHASE.as_secs_f64();
+        let rate = times.len() as f64 / LOAD_LENGTH.as_secs_f64();
         let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
         println!("  {label:28}{rate:.0} cycles/s, median {median:.2?}, p99 {p99:.2?}");
     }
 
-    /// Starts an attempt every 50 ms, so that the timeout of a lost request is not measured.
+    /// Kills the leader, and times until a cycle succeeds again. An attempt starts every 50 ms, so that
+    /// the timeout of a lost request is not measured.
     fn fail_over(&self) -> Duration {
-        let pid = i32::try_from(self.members[self.leader].1)
+        let pid = i32::try_from(self.members[self.leader].pid)
             .ok()
             .and_then(Pid::from_raw);
         kill_process(pid.expect("a process id"), Signal::KILL).expect("kill the leader");
-        let (killed, resumed) = (Instant::now(), OnceLock::new());
+
+        let killed = Instant::now();
+        let first_grant = OnceLock::new();
         thread::scope(|scope| {
-            while resumed.get().is_none() && killed.elapsed() < BOUND / 4 {
+            while first_grant.get().is_none() && killed.elapsed() < BOUND / 4 {
                 scope.spawn(|| {
                     let name = format!("after-{}", killed.elapsed().as_micros());
                     if (self.cycle)(&Api::new(self.follower()), &name).is_some() {
-                        resumed.get_or_init(|| killed.elapsed());
+                        first_grant.get_or_init(|| killed.elapsed());
                     }
                 });
                 thread::sleep(Duration::from_millis(50));
             }
         });
-        resumed.into_inner().expect("a new leader")
+        first_grant.into_inner().expect("a new leader")
     }
 }
 
@@ -111,11 +127,13 @@ fn post(api: &Api, path: &str, body: &Value) -> Option<Value> {
     (status == 200).then_some(body)
 }
 
-/// Has each waiter take and release one lock. Every replicated command uses up a token.
+/// Has all waiters take and release the same lock, and prints the replicated commands per grant.
+/// Every command uses up a token, so the range of the tokens counts the commands.
 fn contend(address: &str) {
-    let began = Instant::now();
+    let start = Instant::now();
     let waiter = |number: usize| {
-        let (api, holder) = (Api::new(address), format!("{HOLDER}-{number}"));
+        let api = Api::new(address);
+        let holder = format!("{HOLDER}-{number}");
         let grant = poll("the lock", || {
             post(
                 &api,
@@ -129,6 +147,7 @@ fn contend(address: &str) {
         api.send("DELETE", &path, &Value::Null);
         token
     };
+
     let mut tokens: Vec<u64> = thread::scope(|scope| {
         let threads: Vec<_> = (0..WAITERS)
             .map(|number| scope.spawn(move || waiter(number)))
@@ -138,26 +157,31 @@ fn contend(address: &str) {
             .map(|thread| thread.join().expect("a waiter panicked"))
             .collect()
     });
+
     tokens.sort_unstable();
     let commands = (tokens[WAITERS - 1] - tokens[0]) as f64 / (WAITERS - 1) as f64;
     let label = format!("{WAITERS} waiters for one lock");
     println!(
         "  {label:28}{commands:.2} commands per grant, {:.2?} in all",
-        began.elapsed()
+        start.elapsed()
     );
 }
 
-fn rumord(dir: &Dir) {
-    let [agents @ .., plain] = Cluster::within(dir.clone(), &[]).voters(3).start::<4>();
+fn measure_rumord(dir: &Dir) {
+    let [agents @ .., non_voter] = Cluster::within(dir.clone(), &[]).voters(3).start::<4>();
     voters(&agents[0], &["init", "n1", "n2", "n3"]);
     for agent in &agents {
         Api::new(&agent.http).get("/v1/locks");
     }
+
     println!("rumord");
     Group {
         members: agents
             .iter()
-            .map(|agent| (agent.http.clone(), agent.pid()))
+            .map(|agent| Member {
+                address: agent.http.clone(),
+                pid: agent.pid(),
+            })
             .collect(),
         leader: await_role(&agents[0], "leader"),
         cycle: |api, name| {
@@ -168,26 +192,29 @@ fn rumord(dir: &Dir) {
         },
     }
     .report();
+
     println!(
         "  {:28}{:.1} MiB",
         "idle agent without --voter",
-        resident_mib(plain.pid())
+        resident_mib(non_voter.pid())
     );
     // Last, so that its connections do not count towards the memory above.
-    contend(&plain.http);
+    contend(&non_voter.http);
 }
 
-fn etcd(dir: &Dir) {
+fn measure_etcd(dir: &Dir) {
     let Ok(version) = Command::new("etcd").arg("--version").output() else {
         return println!("etcd is not on the PATH; install etcd-server for the comparison");
     };
+
     let [clients, peers] =
         [23790, 23800].map(|port| [(); 3].map(|()| format!("{}:{port}", own_address().ip())));
     let cluster = [0, 1, 2]
         .map(|index| format!("e{index}=http://{}", peers[index]))
         .join(",");
     let processes = [0, 1, 2].map(|index| {
-        let (client, peer) = (&clients[index], &peers[index]);
+        let client = &clients[index];
+        let peer = &peers[index];
         let mut command = Command::new("etcd");
         command.stderr(Stdio::null()).args([
             format!("--name=e{index}"),
@@ -200,17 +227,19 @@ fn etcd(dir: &Dir) {
         ]);
         Process::spawn(&mut command)
     });
-    let leads = |address: &String| {
+
+    let is_leader = |address: &String| {
         post(&Api::new(address), "/v3/maintenance/status", &json!({}))
             .is_some_and(|status| status["leader"] == status["header"]["member_id"])
     };
-    let leader = poll("an etcd leader", || clients.iter().position(leads));
+    let leader = poll("an etcd leader", || clients.iter().position(is_leader));
     post(
         &Api::new(&clients[leader]),
         "/v3/lease/grant",
         &json!({"ID": 1, "TTL": 300}),
     )
     .expect("a lease");
+
     println!(
         "{}",
         String::from_utf8_lossy(&version.stdout)
@@ -221,7 +250,11 @@ fn etcd(dir: &Dir) {
     Group {
         members: clients
             .into_iter()
-            .zip(processes.iter().map(|etcd| etcd.id()))
+            .zip(&processes)
+            .map(|(address, etcd)| Member {
+                address,
+                pid: etcd.id(),
+            })
             .collect(),
         leader,
         cycle: |api, name| {
@@ -239,6 +272,6 @@ fn etcd(dir: &Dir) {
 
 fn main() {
     let dir = Dir::within(env!("CARGO_TARGET_TMPDIR"));
-    rumord(&dir);
-    etcd(&dir);
+    measure_rumord(&dir);
+    measure_etcd(&dir);
 }

@@ -11,17 +11,18 @@ mod cluster;
 
 #[tokio::main]
 async fn main() {
-    let began = Instant::now();
+    let start_time = Instant::now();
     let nodes = cluster::start().await;
-    let worked =
+    let cpu_time =
         Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).expect("a positive time");
     println!("{} nodes", nodes.len());
     println!(
-        "all known to all  {:.1?}, with {worked:.1?} of CPU time",
-        began.elapsed()
+        "all known to all  {:.1?}, with {cpu_time:.1?} of CPU time",
+        start_time.elapsed()
     );
+
     cluster::soon("all agree", nodes[0].wait_converged())
         .await
         .expect("the node runs");
-    println!("known to agree    {:.1?}", began.elapsed());
+    println!("known to agree    {:.1?}", start_time.elapsed());
 }

@@ -41,6 +41,7 @@ pub struct Cluster {
     timeout: Duration,
     directory: Dir,
     agents: Vec<Child>,
+    /// The number of the current trial. An agent takes it as its `trial` tag when it reads its settings.
     trial: usize,
     sender: Sender<Observation>,
     observations: Receiver<Observation>,
@@ -69,12 +70,14 @@ impl Cluster {
             sender,
             observations,
         };
+
         cluster.agents.push(cluster.spawn(0));
         while TcpStream::connect(gossip_address(0)).is_err() {
             let exit = cluster.agents[0].try_wait().expect("a child process");
             assert_eq!(exit, None, "the {program} seed did not start");
             thread::sleep(Duration::from_millis(100));
         }
+
         let start = Instant::now();
         for index in 1..nodes {
             cluster.agents.push(cluster.spawn(index));
@@ -87,22 +90,18 @@ impl Cluster {
 
     /// Times a tag change, made by reloading an agent's settings.
     pub fn change_tag(&mut self) -> Duration {
-        self.change_tag_at_each()
+        self.change_tag_per_observer()
             .into_iter()
             .max()
             .unwrap_or_default()
     }
 
-    /// Like [`change_tag`](Self::change_tag), with the time of each agent.
-    pub fn change_tag_at_each(&mut self) -> Vec<Duration> {
+    /// Like [`change_tag`](Self::change_tag), but returns the time until each agent saw the change.
+    pub fn change_tag_per_observer(&mut self) -> Vec<Duration> {
         let member = self.next_trial();
         self.write_settings(member);
-        self.wait_for_each(
-            self.signal(member, Signal::HUP),
-            [member],
-            &[Change::Updated],
-            self.timeout,
-        )
+        let start = self.signal(member, Signal::HUP);
+        self.wait_for_each(start, [member], &[Change::Updated], self.timeout)
     }
 
     /// Times an immediate restart after a crash. The agent returns with a new tag, because Serf
@@ -114,17 +113,17 @@ impl Cluster {
 
     /// Times a graceful leave, then restarts the agent.
     pub fn leave(&mut self) -> Duration {
-        self.remove(Signal::INT, &[Change::Left])
+        self.time_removal(Signal::INT, &[Change::Left])
     }
 
     /// Times how long a killed agent is listed as alive, then restarts it.
     pub fn kill(&mut self) -> Duration {
-        self.remove(Signal::KILL, &[Change::Suspect, Change::Dead])
+        self.time_removal(Signal::KILL, &[Change::Suspect, Change::Dead])
     }
 
     /// Times the detection of a silent failure, then restarts the agent.
     pub fn fail_host(&mut self) -> Duration {
-        self.remove(Signal::STOP, &[Change::Dead])
+        self.time_removal(Signal::STOP, &[Change::Dead])
     }
 
     /// Suspends an agent for `length`. Returns the number of members wrongly declared dead.
@@ -134,6 +133,7 @@ impl Cluster {
         thread::sleep(length);
         self.signal(member, Signal::CONT);
         thread::sleep(SETTLE);
+
         let logged = self.observations.try_iter();
         let deaths = logged.filter(|seen| seen.at >= start && seen.change == Change::Dead);
         deaths
@@ -155,18 +155,16 @@ impl Cluster {
         1 + self.trial % (self.site_size.unwrap_or(self.agents.len()) - 1)
     }
 
-    fn remove(&mut self, signal: Signal, expected: &[Change]) -> Duration {
+    /// Signals an agent, times until all others log an `expected` change, and then restarts it.
+    fn time_removal(&mut self, signal: Signal, expected: &[Change]) -> Duration {
         let member = self.next_trial();
-        let elapsed = self.wait(
-            self.signal(member, signal),
-            [member],
-            expected,
-            self.timeout,
-        );
+        let start = self.signal(member, signal);
+        let elapsed = self.wait(start, [member], expected, self.timeout);
         self.respawn(member, SETTLE);
         elapsed
     }
 
+    /// Replaces the process of an agent, and times until all others list it as alive.
     fn respawn(&mut self, member: usize, timeout: Duration) -> Duration {
         stop(&mut self.agents[member]);
         let start = Instant::now();
@@ -194,7 +192,7 @@ impl Cluster {
         times.into_iter().max().unwrap_or_default()
     }
 
-    /// Like [`wait`](Self::wait), with the time of each agent.
+    /// Like [`wait`](Self::wait), but returns the time that each observer took.
     fn wait_for_each(
         &self,
         start: Instant,
@@ -207,11 +205,14 @@ impl Cluster {
             .flat_map(|member| (0..self.agents.len()).map(move |observer| (observer, member)))
             .filter(|(observer, member)| observer != member)
             .collect();
+
         let mut times = vec![Duration::ZERO; self.agents.len()];
         while !pending.is_empty() {
             let remaining = timeout.saturating_sub(start.elapsed());
             let Ok(seen) = self.observations.recv_timeout(remaining) else {
-                pending.iter().for_each(|it| times[it.0] = timeout);
+                for &(observer, _) in &pending {
+                    times[observer] = timeout;
+                }
                 break;
             };
             if seen.at >= start
@@ -227,7 +228,7 @@ impl Cluster {
     fn write_settings(&self, index: usize) -> PathBuf {
         let settings = self
             .program
-            .settings(self.trial, self.site_size.map(|it| index / it));
+            .settings(self.trial, self.site_size.map(|size| index / size));
         self.directory
             .write(&format!("n{index}.conf"), &settings)
             .into()
@@ -236,7 +237,8 @@ impl Cluster {
     /// Starts an agent, and a thread that timestamps its log lines.
     fn spawn(&self, observer: usize) -> Child {
         let (log, output) = io::pipe().expect("a pipe");
-        let (program, sender) = (self.program, self.sender.clone());
+        let program = self.program;
+        let sender = self.sender.clone();
         thread::spawn(move || {
             for line in BufReader::new(log).lines().map_while(Result::ok) {
                 let at = Instant::now();
@@ -251,6 +253,7 @@ impl Cluster {
                 }
             }
         });
+
         program
             .command(observer, &self.profile, &self.write_settings(observer))
             .stdin(Stdio::null())

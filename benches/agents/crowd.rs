@@ -11,9 +11,9 @@ use support::usage::{Usage, loopback_packets};
 
 use crate::program::Program;
 
-/// The number of agents whose tables are polled, and the interval.
+/// The number of agents whose tables are polled.
 const OBSERVERS: usize = 8;
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The limit for the tables to agree after each step.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time after an incident at which traffic is measured.
@@ -38,7 +38,9 @@ pub struct Scenario {
 /// The measurements of one cluster. Times are `None` after [`TIMEOUT`].
 pub struct CrowdResults {
     pub title: String,
+    /// The time from the last start until the observers list every agent.
     pub formed: Option<Duration>,
+    /// The packets per agent until then.
     pub packets_to_form: f64,
     pub idle: Usage,
     pub incident: Option<Incident>,
@@ -46,9 +48,13 @@ pub struct CrowdResults {
 
 /// The measurements while a quarter of the agents is stopped, and afterwards.
 pub struct Incident {
+    /// The time until the observers list none of the stopped agents.
     pub detected: Option<Duration>,
+    /// The usage until then.
     pub during: Usage,
+    /// The time from resuming them until the observers list all agents again.
     pub returned: Option<Duration>,
+    /// The usage once [`RECOVERY`] has passed.
     pub after: Usage,
 }
 
@@ -57,16 +63,18 @@ impl Scenario {
     pub fn measure(&self, program: Program, nodes: usize, profile: &str) -> CrowdResults {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
+
         let packets = loopback_packets();
         let crowd = Crowd::start(program, nodes, profile, self.gap, &[]);
         let formed = crowd.wait_for_active(nodes);
         let packets_to_form = (loopback_packets() - packets) / nodes as f64;
+
         thread::sleep(DRAIN);
         CrowdResults {
             title,
             formed,
             packets_to_form,
-            idle: crowd.observe(self.idle),
+            idle: crowd.measure_idle(self.idle),
             incident: (formed.is_some() && !self.idle_only).then(|| self.incident(&crowd)),
         }
     }
@@ -76,15 +84,17 @@ impl Scenario {
             crowd.signal_last_quarter(Signal::STOP);
             crowd.wait_for_active(crowd.survivors())
         });
+
         crowd.signal_last_quarter(Signal::CONT);
         let returned = crowd.wait_for_active(crowd.agents.len());
+
         occupy_cpus(self.starvation);
         thread::sleep(RECOVERY);
         Incident {
             detected,
             during,
             returned,
-            after: crowd.observe(self.idle),
+            after: crowd.measure_idle(self.idle),
         }
     }
 }
@@ -108,6 +118,7 @@ impl Crowd {
             program,
             agents: Vec::new(),
         };
+
         let start = Instant::now();
         for index in 0..nodes {
             thread::sleep((gap * index as u32).saturating_sub(start.elapsed()));
@@ -123,6 +134,7 @@ impl Crowd {
         crowd
     }
 
+    /// The number of agents that keep running during the incident. They come first.
     fn survivors(&self) -> usize {
         self.agents.len() * 3 / 4
     }
@@ -133,7 +145,7 @@ impl Crowd {
         }
     }
 
-    fn observe(&self, length: Duration) -> Usage {
+    fn measure_idle(&self, length: Duration) -> Usage {
         Usage::during(&self.agents, || thread::sleep(length)).1
     }
 
@@ -146,7 +158,7 @@ impl Crowd {
                 if start.elapsed() > TIMEOUT {
                     return None;
                 }
-                thread::sleep(POLL);
+                thread::sleep(POLL_INTERVAL);
             }
         }
         Some(start.elapsed())

@@ -1,7 +1,8 @@
 //! Delays and counts the datagrams between sites in user space, because not every kernel has netem.
 //!
-//! The packet filter redirects them to another port of the receiver's address. They are sent again from
-//! that port of the sender's address, which the filter changes back.
+//! Each agent's IP address also has a relay socket. The packet filter redirects a datagram between
+//! sites to the receiver's relay. After the delay, it is sent on from the sender's relay, and the
+//! filter restores its source port.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, mpsc};
@@ -25,50 +26,71 @@ pub fn delay(site_size: usize) {
             .expect("an address")
     };
     let agents = Arc::<[_]>::from_iter((0..DELAYS.len() * site_size).map(address));
-    let bind = |it: &SocketAddr| UdpSocket::bind((it.ip(), RELAY_PORT)).expect("a free port");
+    let bind = |agent: &SocketAddr| UdpSocket::bind((agent.ip(), RELAY_PORT)).expect("a free port");
     let relays = Arc::<[_]>::from_iter(agents.iter().map(bind));
-    let links =
-        DELAYS.map(|row| row.map(|it| link(Duration::from_millis(it), Arc::clone(&relays))));
+    let links = DELAYS
+        .map(|row| row.map(|delay_ms| link(Duration::from_millis(delay_ms), Arc::clone(&relays))));
+
     for receiver in 0..agents.len() {
-        let (agents, relays, links) = (Arc::clone(&agents), Arc::clone(&relays), links.clone());
+        let agents = Arc::clone(&agents);
+        let relays = Arc::clone(&relays);
+        let links = links.clone();
         thread::spawn(move || {
             let mut buffer = [0; 2048];
             while let Ok((length, from)) = relays[receiver].recv_from(&mut buffer) {
-                let sender = agents.iter().position(|&it| it == from).expect("an agent");
-                let datagram = (
-                    Instant::now(),
+                let sender = agents
+                    .iter()
+                    .position(|&agent| agent == from)
+                    .expect("an agent");
+                let datagram = Datagram {
+                    sent_at: Instant::now(),
                     sender,
-                    agents[receiver],
-                    buffer[..length].to_vec(),
-                );
+                    to: agents[receiver],
+                    payload: buffer[..length].to_vec(),
+                };
                 links[sender / site_size][receiver / site_size]
                     .send(datagram)
                     .expect("the link runs");
             }
         });
     }
+
     redirect(&agents, site_size);
 }
 
-/// A datagram's time of sending, sender, destination and payload.
-type Datagram = (Instant, usize, SocketAddr, Vec<u8>);
+/// A datagram on its way between two sites.
+struct Datagram {
+    sent_at: Instant,
+    /// The index of the sending agent.
+    sender: usize,
+    to: SocketAddr,
+    payload: Vec<u8>,
+}
 
+/// Starts a thread that forwards the datagrams from one site to another after `delay`.
 fn link(delay: Duration, relays: Arc<[UdpSocket]>) -> mpsc::Sender<Datagram> {
-    let (entrance, queue) = mpsc::channel::<Datagram>();
+    let (queue_in, queue) = mpsc::channel::<Datagram>();
     thread::spawn(move || {
-        for (sent_at, sender, to, payload) in queue {
+        for Datagram {
+            sent_at,
+            sender,
+            to,
+            payload,
+        } in queue
+        {
             thread::sleep(delay.saturating_sub(sent_at.elapsed()));
             relays[sender]
                 .send_to(&payload, to)
                 .expect("loopback works");
         }
     });
-    entrance
+    queue_in
 }
 
+/// Installs the packet filter that counts the gossip and redirects it between sites.
 fn redirect(agents: &[SocketAddr], site_size: usize) {
     let port = agents[0].port();
-    let local = String::from_iter(agents.chunks(site_size).map(|site| {
+    let within_sites = String::from_iter(agents.chunks(site_size).map(|site| {
         let hosts = format!("{}-{}", site[0].ip(), site[site_size - 1].ip());
         format!("ip saddr {hosts} ip daddr {hosts} accept\n")
     }));
@@ -80,22 +102,33 @@ fn redirect(agents: &[SocketAddr], site_size: usize) {
                 type filter hook output priority 0
                 udp sport {RELAY_PORT} udp sport set {port} accept
                 udp dport {port} counter name sent
-                {local}
+                {within_sites}
                 udp dport {port} counter name crossing udp dport set {RELAY_PORT}
             }}
         }}"
     ));
 }
 
-/// The bytes of all datagrams so far, and of those between sites, with their headers.
-pub fn bytes() -> [f64; 2] {
-    ["sent", "crossing"].map(|name| {
-        let listed: Value =
-            serde_json::from_slice(&nft(&format!("list counter ip sites {name}"))).expect("JSON");
-        listed["nftables"][1]["counter"]["bytes"]
-            .as_f64()
-            .expect("a counter")
-    })
+/// The bytes of gossip datagrams, with their headers.
+pub struct Traffic {
+    pub total: f64,
+    pub between_sites: f64,
+}
+
+/// The traffic so far.
+pub fn traffic() -> Traffic {
+    Traffic {
+        total: counted_bytes("sent"),
+        between_sites: counted_bytes("crossing"),
+    }
+}
+
+fn counted_bytes(name: &str) -> f64 {
+    let output = nft(&format!("list counter ip sites {name}"));
+    let listed: Value = serde_json::from_slice(&output).expect("JSON");
+    listed["nftables"][1]["counter"]["bytes"]
+        .as_f64()
+        .expect("a counter")
 }
 
 fn nft(command: &str) -> Vec<u8> {

@@ -32,22 +32,25 @@ use report::Results;
 
 /// Benchmark parameters.
 struct Plan {
+    /// The cluster sizes to measure.
     sizes: Vec<usize>,
     profile: String,
+    /// This and the next four fields are numbers of trials. `restarts` also counts the leaves.
     kills: usize,
     host_failures: usize,
     restarts: usize,
     changes: usize,
     pauses: usize,
-    /// Just under rumord's pause tolerance.
+    /// The length of a pause, which is just under rumord's pause tolerance.
     pause: Duration,
+    /// The length of the idle measurement.
     idle: Duration,
     /// The limit for one trial. A missed update can otherwise wait minutes for anti-entropy.
     timeout: Duration,
 }
 
 impl Plan {
-    fn from(flags: &Flags) -> Self {
+    fn from_flags(flags: &Flags) -> Self {
         let sizes = flags.value("--nodes").unwrap_or("20").split(',');
         let size = |text| number::<usize>("--nodes", text).max(3);
         let profile = flags.value("--profile").unwrap_or("lan");
@@ -57,6 +60,7 @@ impl Plan {
             "wan" => Config::wan(),
             _ => fail("--profile must be local, lan or wan"),
         };
+
         Plan {
             sizes: sizes.map(size).collect(),
             profile: profile.to_owned(),
@@ -74,6 +78,7 @@ impl Plan {
     fn measure(&self, program: Program, nodes: usize) -> Results {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
+
         let (mut cluster, join) = Cluster::start(program, nodes, None, &self.profile, self.timeout);
         Results {
             title,
@@ -94,11 +99,13 @@ impl Plan {
 
 fn main() {
     let flags = Flags::given();
-    let plan = Plan::from(&flags);
+    let plan = Plan::from_flags(&flags);
     namespace::enter(&flags);
+
     let programs = programs(&flags);
     let sizes = plan.sizes.iter();
     let runs = sizes.flat_map(|&nodes| programs.iter().map(move |&program| (program, nodes)));
+
     if flags.has("--query") {
         let queries = flags.number("--queries", 9).max(1);
         let results =

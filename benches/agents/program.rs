@@ -40,10 +40,11 @@ pub fn api_address(index: usize) -> String {
     format!("127.0.0.1:{}", 20_000 + index)
 }
 
-/// Tag changes are logged at the debug level.
+/// rumord's log filter. It logs tag changes only at the debug level.
 const LOG_LEVEL: &str = "info,rumord::daemon::telemetry::journal=debug";
 
-fn index(name: &str) -> Option<usize> {
+/// The index of the agent with this name.
+fn index_of(name: &str) -> Option<usize> {
     name.strip_prefix('n')?.parse().ok()
 }
 
@@ -72,6 +73,7 @@ impl Program {
         command
     }
 
+    /// The arguments that all scenarios share.
     fn agent(self, index: usize, profile: &str, join_flag: &str) -> Command {
         let name = format!("n{index}");
         let api = api_address(index);
@@ -87,6 +89,7 @@ impl Program {
                 command.args(["agent", "--node", &name, "--rpc-addr", &api]);
             }
         }
+
         command.args(["--profile", profile, "--bind", &gossip_address(index)]);
         if index > 0 {
             command.args([join_flag, &gossip_address(0)]);
@@ -108,11 +111,12 @@ impl Program {
                 Command::new("serf").args(arguments).output().ok()?.stdout
             }
         };
+
         let table: Value = serde_json::from_slice(&body).ok()?;
         let members = table["members"].as_array()?.iter();
         members
             .filter(|member| matches!(member["status"].as_str(), Some("alive" | "suspect")))
-            .map(|member| index(member["name"].as_str()?))
+            .map(|member| index_of(member["name"].as_str()?))
             .collect()
     }
 
@@ -120,7 +124,7 @@ impl Program {
     pub fn settings(self, trial: usize, zone: Option<usize>) -> String {
         let tags = [("trial", trial)]
             .into_iter()
-            .chain(zone.map(|it| ("zone", it)));
+            .chain(zone.map(|zone| ("zone", zone)));
         match self {
             Program::Rumord => format!(
                 "tags = {}",
@@ -146,7 +150,7 @@ impl Program {
                     "member-dead" => Change::Dead,
                     _ => return None,
                 };
-                Some((index(line["member"].as_str()?)?, change))
+                Some((index_of(line["member"].as_str()?)?, change))
             }
             // Serf writes these lines when its table changes, before it coalesces the events.
             Program::Serf => {
@@ -158,7 +162,7 @@ impl Program {
                     "Failed" => Change::Dead,
                     _ => return None,
                 };
-                Some((index(member.split(' ').next()?)?, change))
+                Some((index_of(member.split(' ').next()?)?, change))
             }
         }
     }

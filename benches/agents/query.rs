@@ -14,7 +14,7 @@ const HANDLER: &str = "--event-handler=query:bench=echo pong";
 const START_GAP: Duration = Duration::from_millis(50);
 /// Time for the gossip of startup to end, since Serf's queries would queue behind it.
 const SETTLE: Duration = Duration::from_secs(10);
-/// Serf's command always waits this long.
+/// The timeout of a query. Serf's command always waits this long, even if all have responded.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The measurements of one cluster.
@@ -26,13 +26,14 @@ pub struct QueryResults {
     pub missing: usize,
 }
 
-/// Starts `nodes` agents and sends each of the `queries` from another one.
+/// Starts `nodes` agents and sends `queries` queries, each from a different agent.
 pub fn measure(program: Program, nodes: usize, profile: &str, queries: usize) -> QueryResults {
     let title = format!("{program}, {nodes} agents");
     eprintln!("measuring {title}");
     let crowd = Crowd::start(program, nodes, profile, START_GAP, &[HANDLER]);
     crowd.wait_for_active(nodes).expect("the cluster forms");
     thread::sleep(SETTLE);
+
     let trials: Vec<_> = (0..queries)
         .map(|trial| response_times(program, trial * nodes / queries))
         .collect();
@@ -46,11 +47,13 @@ pub fn measure(program: Program, nodes: usize, profile: &str, queries: usize) ->
     }
 }
 
+/// Runs the program's query command at agent `origin`, and times each response that it prints.
 fn response_times(program: Program, origin: usize) -> Vec<Duration> {
     let (path, api_flag) = match program {
         Program::Rumord => (binary::path(), "--http"),
         Program::Serf => ("serf", "--rpc-addr"),
     };
+
     thread::sleep(Duration::from_millis(330));
     let start = Instant::now();
     let mut client = Command::new(path)
@@ -64,6 +67,7 @@ fn response_times(program: Program, origin: usize) -> Vec<Duration> {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the command starts");
+
     let output = BufReader::new(client.stdout.take().expect("stdout is piped"));
     let responses = output
         .lines()

@@ -16,13 +16,15 @@ use crate::clients::Http;
 use crate::cluster::Cluster;
 use crate::instance::{Instance, health_path};
 use crate::program::Program;
-use crate::verdicts::Verdicts;
+use crate::verdicts::{VerdictCounts, Verdicts};
 use crate::{CLIENTS, IDLE, SETTLING};
-use plan::{Plan, SETUPS};
+use plan::{Deployment, Plan, SETUPS};
 use report::{Cost, Phase, Results};
 use watchers::Watchers;
 
+/// The time within which all instances must be listed.
 const REGISTRATION_LIMIT: Duration = Duration::from_secs(300);
+/// The longest wait for one change. A slower one is reported as a lower bound.
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 /// Work that follows the last change within this time counts towards the changes' cost.
 const AFTERMATH: Duration = Duration::from_secs(2);
@@ -43,7 +45,10 @@ pub fn compare(programs: &[Program], flags: &Flags) {
 
     for setup in setups {
         let plan = Plan::new(flags, setup);
-        let columns: Vec<_> = programs.iter().map(|it| measure(it, &plan)).collect();
+        let columns: Vec<_> = programs
+            .iter()
+            .map(|program| measure(program, &plan))
+            .collect();
         report::print(&plan, &columns);
     }
 }
@@ -55,15 +60,19 @@ fn measure(program: &Program, plan: &Plan) -> Results {
     cluster.servers = plan.servers;
     cluster.grow(plan.agents);
     cluster.await_voters();
+
     let ((), registration) = cost(&cluster, || register(plan));
+
     let watchers = Watchers::start(plan);
     thread::sleep(SETTLING);
     let ((), idle) = Usage::during(&cluster.agents, || thread::sleep(IDLE));
+
     let earlier_wakes = watchers.wakes();
     let failures = phase(&cluster, plan, &plan.failures, fail_check);
     let wakes = watchers.wakes() - earlier_wakes;
     let deployments = phase(&cluster, plan, &plan.deployments, deploy);
-    let [suspected, dead] = verdicts.count();
+
+    let VerdictCounts { suspected, dead } = verdicts.count();
     Results {
         title: program.to_string(),
         registration,
@@ -76,15 +85,18 @@ fn measure(program: &Program, plan: &Plan) -> Results {
     }
 }
 
+/// Runs `work`, and measures what the whole cluster spends meanwhile.
 fn cost<T>(cluster: &Cluster, work: impl FnOnce() -> T) -> (T, Cost) {
     let written = |agent: &Child| field(&format!("/proc/{}/io", agent.id()), "\nwrite_bytes:", 0);
     let disk_mb = || cluster.agents.iter().map(written).sum::<f64>() / 1e6;
     let earlier_disk_mb = disk_mb();
     let earlier_cpu_ms = Vec::from_iter(cluster.agents.iter().map(cpu_ms));
+
     let ((result, seconds), usage) = Usage::during(&cluster.agents, || {
         let start = Instant::now();
         (work(), start.elapsed().as_secs_f64())
     });
+
     let agent_seconds = cluster.agents.len() as f64 * seconds;
     let spent_ms = cluster
         .agents
@@ -110,13 +122,18 @@ fn register(plan: &Plan) {
             scope.spawn(move || {
                 for owner in (client..plan.agents).step_by(CLIENTS) {
                     let mut http = Http::new(owner);
-                    for instance in plan.instances.iter().filter(|it| it.owner == owner) {
+                    for instance in plan
+                        .instances
+                        .iter()
+                        .filter(|instance| instance.owner == owner)
+                    {
                         http.put("/v1/agent/service/register", &instance.definition());
                     }
                 }
             });
         }
     });
+
     // Every member has a check for its own liveness.
     let checks = plan.instances.len() + plan.agents;
     let start = Instant::now();
@@ -149,35 +166,49 @@ fn phase<T: Sync>(
             }
             trials
                 .into_iter()
-                .map(|it| it.join().expect("the trial ends"))
+                .map(|trial| trial.join().expect("the trial ends"))
                 .collect()
         });
         thread::sleep(AFTERMATH);
         delays
     });
+
     delays.sort();
     Phase { cost, delays }
 }
 
+/// Fails an instance's check, and times until that is visible.
 fn fail_check(plan: &Plan, instance: &Instance) -> Duration {
     let mut owner = Http::new(instance.owner);
     let path = format!("/v1/agent/check/fail/service:{}", instance.id);
-    delay(plan, instance, false, || owner.put(&path, ""))
+    time_change(plan, instance, Effect::Disappears, || owner.put(&path, ""))
 }
 
 /// Registers `new`, and removes `old` once that is visible.
-fn deploy(plan: &Plan, [old, new]: &[Instance; 2]) -> Duration {
+fn deploy(plan: &Plan, Deployment { old, new }: &Deployment) -> Duration {
     let mut owner = Http::new(new.owner);
-    let delay = delay(plan, new, true, || {
+    let delay = time_change(plan, new, Effect::Appears, || {
         owner.put("/v1/agent/service/register", &new.definition())
     });
     owner.put(&format!("/v1/agent/service/deregister/{}", old.id), "");
     delay
 }
 
+/// What a change does to an instance in the list of healthy ones.
+#[derive(PartialEq)]
+enum Effect {
+    Appears,
+    Disappears,
+}
+
 /// The time from `change` until another agent starts or stops returning the instance. The result is
 /// [`CHANGE_LIMIT`] if that takes longer, or if the agent never showed the state before the change.
-fn delay(plan: &Plan, instance: &Instance, appears: bool, change: impl FnOnce()) -> Duration {
+fn time_change(
+    plan: &Plan,
+    instance: &Instance,
+    effect: Effect,
+    change: impl FnOnce(),
+) -> Duration {
     let mut observer = Http::new((instance.owner + plan.agents / 2) % plan.agents);
     let path = health_path(instance.service);
     let mut wait_until_listed = |wanted: bool| {
@@ -191,10 +222,12 @@ fn delay(plan: &Plan, instance: &Instance, appears: bool, change: impl FnOnce())
         }
         false
     };
-    let was_current = wait_until_listed(!appears);
+
+    let appears = effect == Effect::Appears;
+    let saw_old_state = wait_until_listed(!appears);
     let start = Instant::now();
     change();
-    if was_current && wait_until_listed(appears) {
+    if saw_old_state && wait_until_listed(appears) {
         start.elapsed().min(CHANGE_LIMIT)
     } else {
         CHANGE_LIMIT

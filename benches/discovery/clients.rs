@@ -17,6 +17,7 @@ pub const DNS_PORT: usize = 12_000;
 /// The longest wait of a blocking query.
 pub const WAIT_MAX: Duration = Duration::from_secs(300);
 
+/// The loopback address with this port.
 pub fn address(port: usize) -> String {
     format!("127.0.0.1:{port}")
 }
@@ -25,22 +26,23 @@ pub fn address(port: usize) -> String {
 pub struct Http {
     client: ureq::Agent,
     origin: String,
+    /// The body of the latest response.
     body: Vec<u8>,
     /// The `X-Consul-Index` of the latest response.
-    index: u64,
+    consul_index: u64,
 }
 
 impl Http {
-    pub fn new(index: usize) -> Self {
+    pub fn new(agent: usize) -> Self {
         let config = http::config()
             .http_status_as_error(true)
             .timeout_global(None)
             .timeout_recv_response(Some(WAIT_MAX + BOUND));
         Http {
             client: config.build().into(),
-            origin: format!("http://{}", address(HTTP_PORT + index)),
+            origin: format!("http://{}", address(HTTP_PORT + agent)),
             body: Vec::new(),
-            index: 0,
+            consul_index: 0,
         }
     }
 
@@ -51,10 +53,12 @@ impl Http {
             .get(format!("{}{path}", self.origin))
             .call()
             .ok()?;
+
         let index = response.headers().get("X-Consul-Index");
-        self.index = index
-            .and_then(|it| it.to_str().ok()?.parse().ok())
+        self.consul_index = index
+            .and_then(|header| header.to_str().ok()?.parse().ok())
             .unwrap_or(0);
+
         self.body.clear();
         response
             .into_body()
@@ -69,7 +73,7 @@ impl Http {
     pub fn get_next(&mut self, path: &str, wait: Duration) -> Option<&[u8]> {
         self.get(&format!(
             "{path}&index={}&wait={}s",
-            self.index,
+            self.consul_index,
             wait.as_secs()
         ))
     }
@@ -80,6 +84,7 @@ impl Http {
         Some(list.len())
     }
 
+    /// Sends a request that must succeed.
     pub fn put(&mut self, path: &str, body: &str) {
         self.client
             .put(format!("{}{path}", self.origin))
@@ -100,19 +105,20 @@ pub struct Dns {
 }
 
 impl Dns {
-    pub fn new(index: usize, service: &str) -> Self {
-        Self::of(index, &format!("{service}.service.consul"))
+    pub fn new(agent: usize, service: &str) -> Self {
+        Self::for_name(agent, &format!("{service}.service.consul"))
     }
 
     /// Like `new`, for a whole name.
-    pub fn of(index: usize, name: &str) -> Self {
+    pub fn for_name(agent: usize, name: &str) -> Self {
         let socket = UdpSocket::bind(address(0)).expect("a free port");
         socket
-            .connect(address(DNS_PORT + index))
+            .connect(address(DNS_PORT + agent))
             .expect("loopback is up");
         socket
             .set_read_timeout(Some(BOUND))
             .expect("a valid timeout");
+
         let name = Name::vec_from_str(name).expect("a valid name");
         let mut query = MessageBuilder::new_vec().question();
         query.push((name, Rtype::A)).expect("the question fits");
@@ -129,14 +135,14 @@ impl Dns {
 
     /// Like `answers`, but `None` for SERVFAIL.
     pub fn try_answers(&self) -> Option<u16> {
-        self.ask(|message| {
+        self.send_query(|message| {
             (message.header().rcode() != Rcode::SERVFAIL).then(|| message.header_counts().ancount())
         })
     }
 
     /// Sends the query and returns the answer's addresses.
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
-        self.ask(|message| {
+        self.send_query(|message| {
             let records = message.answer().expect("an answer section").limit_to::<A>();
             records
                 .flatten()
@@ -145,7 +151,7 @@ impl Dns {
         })
     }
 
-    fn ask<T>(&self, read: impl FnOnce(&Message<[u8]>) -> T) -> T {
+    fn send_query<T>(&self, read: impl FnOnce(&Message<[u8]>) -> T) -> T {
         let mut buffer = [0; 512];
         self.socket.send(&self.query).expect("the query is sent");
         let length = self.socket.recv(&mut buffer).expect("the agent answers");

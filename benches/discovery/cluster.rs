@@ -10,10 +10,14 @@ use support::{Dir, key_file, poll};
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
 use crate::program::Program;
 
+/// The priority of agents with the production setup is lowered by this much.
+const PRODUCTION_NICENESS: u8 = 10;
+/// The gossip port of agent 0. Other agents add their index.
 const GOSSIP_PORT: usize = 10_000;
 /// A gossip key for both programs. It protects nothing, because the network is private.
 const KEY: &str = "cnVtb3JkIGRpc2NvdmVyeSBiZW5jaG1hcmsga2V5ISE=";
 
+/// How the agents are configured.
 enum Setup {
     /// One IP address, no encryption, and data in memory, so that agents do not compete for a disk.
     Plain,
@@ -36,6 +40,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// An empty cluster with the plain setup.
     pub fn new(program: &Program) -> Self {
         Self::create(program, Setup::Plain, "/dev/shm")
     }
@@ -80,12 +85,13 @@ impl Cluster {
                 let voters = raft["Servers"]
                     .as_array()?
                     .iter()
-                    .filter(|it| it["Voter"] == true);
+                    .filter(|server| server["Voter"] == true);
                 (voters.count() == self.servers).then_some(())
             });
         }
     }
 
+    /// A new client of the agent with this index.
     pub fn http(&self, index: usize) -> Http {
         Http::new(self.offset + index)
     }
@@ -94,7 +100,8 @@ impl Cluster {
         kill_process(Pid::from_child(&self.agents[index]), signal).expect("the agent runs");
     }
 
-    /// Restarts an agent with an announcement, or with SIGTERM if its program has none.
+    /// Restarts an agent with `rumord restart`, which announces the restart to its peers. For Consul,
+    /// or if that command fails, the agent gets SIGTERM and is started again.
     pub fn restart(&mut self, index: usize) {
         if let Program::Rumord(_) = self.program {
             let mut command = self.program.command(0);
@@ -109,6 +116,7 @@ impl Cluster {
             }
             eprintln!("{} did not announce the restart", self.program);
         }
+
         self.signal(index, Signal::TERM);
         self.agents[index].wait().expect("the agent exits");
         self.agents[index] = self.spawn(index);
@@ -123,11 +131,12 @@ impl Cluster {
             }
             Setup::Production(log) => {
                 let log = || log.try_clone().expect("a free file descriptor");
-                let mut command = self.program.command(10);
+                let mut command = self.program.command(PRODUCTION_NICENESS);
                 command.stdout(log()).stderr(log());
                 command
             }
         };
+
         command
             .current_dir(&self.dir)
             .args(self.arguments(index).split(' '))
@@ -135,6 +144,7 @@ impl Cluster {
         command.spawn().expect("the agent starts")
     }
 
+    /// The IP address at which the agent with this index gossips.
     pub fn host(&self, index: usize) -> String {
         let number = self.offset + index;
         match self.setup {
@@ -143,6 +153,7 @@ impl Cluster {
         }
     }
 
+    /// An agent's arguments, separated by single spaces.
     fn arguments(&self, index: usize) -> String {
         let [gossip, http, dns] =
             [GOSSIP_PORT, HTTP_PORT, DNS_PORT].map(|port| port + self.offset + index);
@@ -160,6 +171,7 @@ impl Cluster {
                  -dns-port {dns} -hcl disable_update_check=true"
             ),
         };
+
         let setup = match (&self.program, &self.setup) {
             (Program::Rumord(_), Setup::Plain) => "--log-level error",
             (Program::Rumord(_), Setup::Production(_)) => {
@@ -168,6 +180,7 @@ impl Cluster {
             (Program::Consul, Setup::Plain) => "-log-level err",
             (Program::Consul, Setup::Production(_)) => &format!("-log-level info -encrypt {KEY}"),
         };
+
         let seed = format!("{}:{}", self.host(0), GOSSIP_PORT + self.offset);
         let role = match (&self.program, index) {
             (Program::Rumord(_), 0) => "",
@@ -176,6 +189,7 @@ impl Cluster {
             (Program::Consul, _) if index < self.servers => &format!(" -server --join {seed}"),
             _ => &format!(" --join {seed}"),
         };
+
         format!("agent --data-dir n{index} {identity} {setup}{role}")
     }
 }

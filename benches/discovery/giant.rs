@@ -19,8 +19,10 @@ use crate::{IDLE, SETTLING};
 use members::Members;
 use script::{CLUSTER, Change, Script};
 
+/// The number of failed checks that the members announce.
 const CHANGES: usize = 300;
-const INTERVAL: Duration = Duration::from_millis(50);
+const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+/// The routes that list the whole cluster.
 const LISTINGS: [&str; 4] = [
     "/v1/members",
     "/v1/services",
@@ -44,7 +46,9 @@ pub fn run(flags: &Flags) {
             CHANGES,
         ))
     };
+
     let columns: Vec<_> = sizes.iter().map(column).collect();
+
     println!(
         "| Members, with {instances} instances each | {} |",
         sizes.join(" | ")
@@ -53,33 +57,40 @@ pub fn run(flags: &Flags) {
     for (row, (label, _)) in columns[0].iter().enumerate() {
         let cells: Vec<_> = columns
             .iter()
-            .map(|it| format!("{:.2}", it[row].1))
+            .map(|column| format!("{:.2}", column[row].1))
             .collect();
         println!("| {label} | {} |", cells.join(" | "));
     }
 }
 
+/// Returns the label and the value of each row.
 fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
     let members = Members::start(records);
     let dir = Dir::within(env!("CARGO_TARGET_TMPDIR"));
     let (agent, join_seconds) = join(0, &script::address(0).to_string(), &dir, &changes[0]);
+
     thread::sleep(SETTLING);
     let idle = cpu_ms(&agent, || thread::sleep(IDLE)) / IDLE.as_secs_f64();
+
     let start = Instant::now();
     let busy = cpu_ms(&agent, || {
         for change in &changes {
             members.send(change, &agent.gossip);
-            thread::sleep(INTERVAL);
+            thread::sleep(CHANGE_INTERVAL);
         }
     });
     let per_change = (busy - idle * start.elapsed().as_secs_f64()) / changes.len() as f64;
+
     let before_listing = private_mib(&agent);
-    let (mut http, start) = (Http::new(0), Instant::now());
+    let mut http = Http::new(0);
+    let start = Instant::now();
     for path in LISTINGS {
         http.get(path).expect(path);
     }
-    let (listing_seconds, after_listing) = (start.elapsed().as_secs_f64(), private_mib(&agent));
+    let listing_seconds = start.elapsed().as_secs_f64();
+    let after_listing = private_mib(&agent);
     assert_eq!(http.count("/v1/health/state/critical"), Some(changes.len()));
+
     let (_, seed_seconds) = join(1, &agent.gossip, &dir, &changes[0]);
     vec![
         ("Start to first lookup, s", join_seconds),
@@ -100,7 +111,8 @@ fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
 
 /// Starts an agent, and returns the seconds until it finds the service of `sample`.
 fn join(index: usize, seed: &str, dir: &Dir, sample: &Change) -> (Agent, f64) {
-    let (name, http) = (format!("n{index}"), address(HTTP_PORT + index));
+    let name = format!("n{index}");
+    let http = address(HTTP_PORT + index);
     let data = dir.path(&name);
     let start = Instant::now();
     let agent = Agent::start(
@@ -116,9 +128,10 @@ fn join(index: usize, seed: &str, dir: &Dir, sample: &Change) -> (Agent, f64) {
             &data,
         ],
     );
+
     let path = health_path(sample.instance.service);
     poll("the first lookup", || {
-        Http::new(index).count(&path).filter(|&it| it > 0)
+        Http::new(index).count(&path).filter(|&count| count > 0)
     });
     (agent, start.elapsed().as_secs_f64())
 }
@@ -130,6 +143,7 @@ fn cpu_ms(agent: &Agent, work: impl FnOnce()) -> f64 {
         let statistics = fs::read_to_string(task.path().join("schedstat")).ok()?;
         statistics.split(' ').next()?.parse().ok()
     };
+
     let before: Vec<_> = tasks.flatten().map(|task| (read(&task), task)).collect();
     work();
     before

@@ -1,4 +1,5 @@
-//! An instance as a scheduler would register it. Its UUID and commit hash do not compress.
+//! Generates service instances as a scheduler would register them, each with a UUID and a commit
+//! hash that do not compress.
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -9,7 +10,9 @@ pub const INSTANCES_PER_SERVICE: usize = 10;
 
 #[derive(Clone)]
 pub struct Instance {
+    /// The index of the agent that registers it.
     pub owner: usize,
+    /// The number in the name of its service.
     pub service: usize,
     pub id: String,
     port: u16,
@@ -45,9 +48,10 @@ impl Instance {
 
     /// The body of its registration.
     pub fn definition(&self) -> String {
-        let it = self.published(Health::Passing);
+        let instance = self.published(Health::Passing);
         let definition = json!({
-            "ID": it.id, "Name": it.name, "Port": it.port, "Meta": it.meta, "Tags": it.tags,
+            "ID": instance.id, "Name": instance.name, "Port": instance.port,
+            "Meta": instance.meta, "Tags": instance.tags,
             "Check": {"TTL": "1h", "Status": "passing"},
         });
         definition.to_string()

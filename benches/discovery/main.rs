@@ -55,20 +55,25 @@ use program::Program;
 
 /// The instances of the queried service, and the instances per agent in the large cluster.
 const INSTANCES: usize = 100;
+/// The number of concurrent clients that generate load.
 const CLIENTS: usize = 8;
-/// Time for gossip to settle before an idle measurement, and the length of that measurement.
+/// Time for gossip to settle before an idle measurement.
 const SETTLING: Duration = Duration::from_secs(8);
+/// The length of that measurement.
 const IDLE: Duration = Duration::from_secs(8);
 
 fn main() {
     let flags = Flags::given();
+    // The outage scenarios run this executable as their web server too.
     if let Some(address) = flags.value(outages::backend::FLAG) {
         return outages::backend::serve(address.into());
     }
+
     namespace::enter(&flags);
     if flags.has("--giant") {
         return giant::run(&flags);
     }
+
     let programs = Program::selected(&flags);
     if flags.has("--nearby") {
         return nearby::compare(&programs, &flags);
@@ -85,6 +90,7 @@ fn main() {
     busy::compare(&programs, &flags);
 }
 
+/// Measures propagation, request rates and idle cost in clusters without other changes.
 fn quiet_clusters(programs: &[Program], flags: &Flags) {
     let length = Duration::from_secs(flags.number("--seconds", 2));
     for program in programs {
@@ -93,13 +99,16 @@ fn quiet_clusters(programs: &[Program], flags: &Flags) {
         println!("\n{program}, {} agents", cluster.agents.len());
         propagation(&cluster, flags.number("--trials", 20).max(1));
         request_rates(&cluster, length);
+
         cluster.grow(flags.number("--large", 50));
         println!("{program}, {} agents", cluster.agents.len());
         idle_cost(&cluster);
     }
+
+    // rumord's request rates once more, by default with one instance per member.
     for program in programs
         .iter()
-        .filter(|it| matches!(it, Program::Rumord(_)))
+        .filter(|program| matches!(program, Program::Rumord(_)))
     {
         let mut cluster = Cluster::new(program);
         cluster.grow(flags.number("--members", INSTANCES).max(1));
@@ -128,12 +137,14 @@ fn propagation(cluster: &Cluster, trials: usize) {
         let name = format!("trial{trial}");
         let mut owner = Http::new(1 + trial % (agents - 1));
         register(&mut owner, &name, [0]);
+
         let resolvers: Vec<_> = (0..agents).map(|index| Dns::new(index, &name)).collect();
         for resolver in &resolvers {
             poll("the instance in DNS", || {
                 (resolver.answers() == 1).then_some(())
             });
         }
+
         thread::sleep(Duration::from_millis(300));
         let start = Instant::now();
         owner.put(&format!("/v1/agent/check/fail/service:{name}-0"), "");
@@ -144,16 +155,20 @@ fn propagation(cluster: &Cluster, trials: usize) {
             }
         }
         let elapsed = start.elapsed();
+
         owner.put(&format!("/v1/agent/service/deregister/{name}-0"), "");
         elapsed
     };
+
     let mut times: Vec<_> = (0..trials).map(trial).collect();
     times.sort();
-    let (median, worst) = (times[trials / 2], times[trials - 1]);
+    let median = times[trials / 2];
+    let worst = times[trials - 1];
     println!("  failed check out of DNS everywhere: median {median:.1?}, worst {worst:.1?}");
 }
 
-/// Queries agent 0, which for Consul is the server and so needs no network round trip.
+/// Measures HTTP and DNS lookups at agent 0. For Consul, that is the server, which needs no network
+/// round trip to answer.
 fn request_rates(cluster: &Cluster, length: Duration) {
     const HEALTH: &str = "/v1/health/service/web?passing";
     let agents = cluster.agents.len();
@@ -165,11 +180,12 @@ fn request_rates(cluster: &Cluster, length: Duration) {
         );
     }
     Http::new(0).await_list(HEALTH, INSTANCES);
-    let other = match cluster.program {
+
+    let second_path = match cluster.program {
         Program::Rumord(_) => "/v1/members",
         Program::Consul => "/v1/health/service/web?passing&cached",
     };
-    for path in [HEALTH, other] {
+    for path in [HEALTH, second_path] {
         let rate = rate(
             length,
             || Http::new(0),
@@ -178,6 +194,7 @@ fn request_rates(cluster: &Cluster, length: Duration) {
         let bytes = Http::new(0).get(path).map_or(0, <[u8]>::len);
         println!("  {path}: {rate:.0} requests/s, {bytes} bytes each");
     }
+
     let rate = rate(
         length,
         || Dns::new(0, "web"),
@@ -185,6 +202,7 @@ fn request_rates(cluster: &Cluster, length: Duration) {
     );
     let records = Dns::new(0, "web").answers();
     println!("  DNS A over UDP: {rate:.0} queries/s, {records} records each");
+
     for number in 0..INSTANCES {
         Http::new(number % agents).put(&format!("/v1/agent/service/deregister/web-{number}"), "");
     }
@@ -194,13 +212,15 @@ fn request_rates(cluster: &Cluster, length: Duration) {
 fn rate<C>(length: Duration, connect: impl Fn() -> C + Sync, send: impl Fn(&mut C) + Sync) -> f64 {
     let start = Instant::now();
     let run = || {
-        let (mut client, mut count) = (connect(), 0_u32);
+        let mut client = connect();
+        let mut count = 0_u32;
         while start.elapsed() < length {
             send(&mut client);
             count += 1;
         }
         count
     };
+
     let total: u32 = thread::scope(|scope| {
         let threads = [(); CLIENTS].map(|()| scope.spawn(run));
         threads
@@ -227,7 +247,9 @@ fn idle_cost(cluster: &Cluster) {
             usage.cpu_ms_per_second
         );
     };
+
     measure(0);
+
     let start = Instant::now();
     thread::scope(|scope| {
         for index in 0..agents {
@@ -238,6 +260,7 @@ fn idle_cost(cluster: &Cluster) {
             });
         }
     });
+
     for number in 1..=INSTANCES {
         Http::new(0).await_list(&format!("/v1/catalog/service/s{number}"), agents);
     }
@@ -248,5 +271,6 @@ fn idle_cost(cluster: &Cluster) {
         "  registered and visible everywhere after {:.1?}",
         start.elapsed()
     );
+
     measure(agents * INSTANCES);
 }

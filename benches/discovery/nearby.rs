@@ -1,4 +1,4 @@
-//! Compares the rates of nearby and plain lookups.
+//! Compares the rates of plain lookups and of nearby ones, which prefer the agent's own zone.
 
 use std::time::Duration;
 
@@ -16,18 +16,28 @@ const INSTANCES: usize = 300;
 const ZONES: [&str; 3] = ["a", "b", "c"];
 /// The two lookups take turns this often, so that other load on the machine affects both alike.
 const ROUNDS: u32 = 10;
-const PATHS: [&str; 2] = [
-    "/v1/services?service=web&passing",
-    "/v1/services?service=web&nearby",
-];
-const NAMES: [&str; 2] = ["web.service.consul", "web.nearby.consul"];
+const PATHS: Lookups = Lookups {
+    plain: "/v1/services?service=web&passing",
+    nearby: "/v1/services?service=web&nearby",
+};
+const NAMES: Lookups = Lookups {
+    plain: "web.service.consul",
+    nearby: "web.nearby.consul",
+};
 
+/// The two ways to look the service up over one interface.
+struct Lookups {
+    plain: &'static str,
+    nearby: &'static str,
+}
+
+/// Measures each rumord binary among `programs`.
 pub fn compare(programs: &[Program], flags: &Flags) {
     let length = Duration::from_secs(flags.number("--seconds", 2)) / ROUNDS;
     let agents = flags.number("--members", 100).max(ZONES.len());
     for program in programs
         .iter()
-        .filter(|it| matches!(it, Program::Rumord(_)))
+        .filter(|program| matches!(program, Program::Rumord(_)))
     {
         let mut cluster = Cluster::new(program);
         cluster.grow(agents);
@@ -40,9 +50,11 @@ pub fn compare(programs: &[Program], flags: &Flags) {
             );
         }
         Http::new(0).await_list("/v1/health/service/web?passing", INSTANCES);
+
         println!("\n{program}, {agents} agents, {INSTANCES} instances in three zones");
-        let local = (0..INSTANCES).filter(|it| (it % agents).is_multiple_of(ZONES.len()));
-        measure(local.count(), length);
+        let in_first_zone =
+            (0..INSTANCES).filter(|number| (number % agents).is_multiple_of(ZONES.len()));
+        measure(in_first_zone.count(), length);
 
         // The worst case is a lookup that finds nothing in its zone and then returns everything.
         set_zone(0, "");
@@ -53,15 +65,16 @@ pub fn compare(programs: &[Program], flags: &Flags) {
 fn set_zone(index: usize, zone: &str) {
     let tags = json!({"region": "eu", "zone": zone}).to_string();
     let answer = Client::new(&address(HTTP_PORT + index)).put("/v1/self/tags", &tags);
-    assert_eq!(answer.map(|it| it.status), Some(200));
+    assert_eq!(answer.map(|answer| answer.status), Some(200));
 }
 
 /// Measures agent 0, once it finds this many instances nearby.
 fn measure(nearby: usize, length: Duration) {
     poll("the nearby instances", || {
-        let list = Client::new(&address(HTTP_PORT)).json(PATHS[1])?;
+        let list = Client::new(&address(HTTP_PORT)).json(PATHS.nearby)?;
         (list["instances"].as_array()?.len() == nearby).then_some(())
     });
+
     println!("  {nearby} instances nearby");
     report("HTTP", PATHS, |path| {
         rate(
@@ -73,18 +86,20 @@ fn measure(nearby: usize, length: Duration) {
     report("DNS A over UDP", NAMES, |name| {
         rate(
             length,
-            || Dns::of(0, name),
+            || Dns::for_name(0, name),
             |dns| assert!(dns.answers() > 0),
         )
     });
 }
 
-fn report(interface: &str, lookups: [&str; 2], rate: impl Fn(&str) -> f64) {
-    let (mut plain, mut nearby) = (0.0, 0.0);
+fn report(interface: &str, lookups: Lookups, rate: impl Fn(&str) -> f64) {
+    let mut plain = 0.0;
+    let mut nearby = 0.0;
     for _ in 0..ROUNDS {
-        plain += rate(lookups[0]) / f64::from(ROUNDS);
-        nearby += rate(lookups[1]) / f64::from(ROUNDS);
+        plain += rate(lookups.plain) / f64::from(ROUNDS);
+        nearby += rate(lookups.nearby) / f64::from(ROUNDS);
     }
+
     let ratio = nearby / plain;
     println!("    {interface}: plain {plain:.0}/s, nearby {nearby:.0}/s, ratio {ratio:.2}");
 }

@@ -25,12 +25,12 @@ use proxy::Proxy;
 const SETTLING: Duration = Duration::from_secs(2);
 /// No further host is frozen for timing after this long.
 const TIMING_LIMIT: Duration = Duration::from_secs(25);
-/// The cluster behind the proxies. They read from its last agent.
+/// The size of the cluster behind the proxies. They read from its last agent.
 const PROXY_AGENTS: usize = 10;
 /// The agents with a backend, and the service that only each of them offers.
 const HOSTS: [(usize, &str); 3] = [(1, "solo1"), (2, "solo2"), (3, "solo3")];
 /// The service that all backends offer.
-const SHARED: &str = "web";
+const SHARED_SERVICE: &str = "web";
 
 /// The label and value of each figure of one program.
 type Column = Vec<(String, String)>;
@@ -45,6 +45,7 @@ pub fn compare(programs: &[Program], flags: &Flags) {
         column.extend(failed_requests(program, trials.min(HOSTS.len())));
         column
     };
+
     let mut columns: Vec<_> = match flags.has("--links-only") {
         true => vec![Column::new(); programs.len()],
         false => programs.iter().map(measure).collect(),
@@ -62,7 +63,10 @@ pub fn compare(programs: &[Program], flags: &Flags) {
     println!("\n| Outage | {} |", titles.join(" | "));
     println!("|---|{}", "--:|".repeat(titles.len()));
     for (row, (label, _)) in columns.first().into_iter().flatten().enumerate() {
-        let cells: Vec<_> = columns.iter().map(|it| it[row].1.as_str()).collect();
+        let cells: Vec<_> = columns
+            .iter()
+            .map(|column| column[row].1.as_str())
+            .collect();
         println!("| {label} | {} |", cells.join(" | "));
     }
 }
@@ -95,6 +99,7 @@ fn time_in_discovery(program: &Program, agents: usize, trials: usize) -> Column 
         let victim = Backend::start(&cluster, 1 + trial % (agents - 1));
         healthy.register(&name);
         victim.register(&name);
+
         let others = (0..agents).filter(|&index| index != victim.agent);
         let resolvers: Vec<_> = others.map(|index| Dns::new(index, &name)).collect();
         let await_answers = |count| {
@@ -107,57 +112,71 @@ fn time_in_discovery(program: &Program, agents: usize, trials: usize) -> Column 
             }
             start.elapsed()
         };
+
         await_answers(2);
         // The offset spreads the trials over the probe period.
         thread::sleep(SETTLING / 2 + Duration::from_secs_f64(trial as f64 / trials as f64));
         while_frozen(&cluster, &victim, || await_answers(1))
     };
+
     thread::sleep(2 * SETTLING);
     let start = Instant::now();
     let numbers = (0..trials).take_while(|_| start.elapsed() < TIMING_LIMIT);
-    let mut times: Vec<_> = numbers.map(|it| trial(it).as_secs_f64()).collect();
+    let mut times: Vec<_> = numbers.map(|number| trial(number).as_secs_f64()).collect();
     times.sort_by(f64::total_cmp);
+
     let count = times.len();
-    let (median, worst) = (times[count / 2], times[count - 1]);
+    let median = times[count / 2];
+    let worst = times[count - 1];
     vec![(
         format!("Frozen host out of DNS on all of {agents} agents, median (worst), s"),
         format!("{median:.2} ({worst:.2}) of {count}"),
     )]
 }
 
+/// Counts the requests through each proxy that fail during a rolling restart of the agents, and while
+/// each of `freezes` hosts is frozen.
 fn failed_requests(program: &Program, freezes: usize) -> Column {
     let mut cluster = start_cluster(program, PROXY_AGENTS);
     let backends = HOSTS.map(|(agent, service)| {
         let backend = Backend::start(&cluster, agent);
-        backend.register(SHARED);
+        backend.register(SHARED_SERVICE);
         backend.register(service);
         backend
     });
-    let (reader, singles) = (PROXY_AGENTS - 1, HOSTS.map(|(_, service)| service));
-    let proxies = Proxy::start_all(reader, &[&singles[..], &[SHARED]].concat());
+
+    let reader = PROXY_AGENTS - 1;
+    let solo_services = HOSTS.map(|(_, service)| service);
+    let proxies = Proxy::start_all(reader, &[&solo_services[..], &[SHARED_SERVICE]].concat());
+
     let settle = || {
         for proxy in &proxies {
-            proxy.await_backends(SHARED, HOSTS.len());
-            singles.iter().for_each(|it| proxy.await_backends(it, 1));
+            proxy.await_backends(SHARED_SERVICE, HOSTS.len());
+            solo_services
+                .iter()
+                .for_each(|service| proxy.await_backends(service, 1));
         }
         thread::sleep(SETTLING);
     };
     settle();
 
-    let [shared, single] = load::during(&proxies, [&[SHARED], &singles], || {
-        for (agent, _) in HOSTS {
-            cluster.restart(agent);
-            let own = || Http::new(agent).count("/v1/health/service/web?passing");
-            poll("the instances", || own().filter(|&it| it == HOSTS.len()));
-            thread::sleep(SETTLING);
-        }
-    });
+    let [shared_tallies, solo_tallies] =
+        load::during(&proxies, [&[SHARED_SERVICE], &solo_services], || {
+            for (agent, _) in HOSTS {
+                cluster.restart(agent);
+                let healthy_count = || Http::new(agent).count("/v1/health/service/web?passing");
+                poll("the instances", || {
+                    healthy_count().filter(|&count| count == HOSTS.len())
+                });
+                thread::sleep(SETTLING);
+            }
+        });
 
     let mut frozen = vec![Tally::default(); proxies.len()];
     for backend in &backends[..freezes] {
         settle();
         let [tallies] = while_frozen(&cluster, backend, || {
-            load::during(&proxies, [&[SHARED]], || {
+            load::during(&proxies, [&[SHARED_SERVICE]], || {
                 let critical = || Http::new(reader).count("/v1/health/state/critical");
                 poll("the verdict", || critical().filter(|&count| count > 0));
                 thread::sleep(SETTLING);
@@ -170,8 +189,11 @@ fn failed_requests(program: &Program, freezes: usize) -> Column {
 
     let outages = [
         (format!("a frozen host ({freezes} trials)"), frozen),
-        ("a rolling restart of agents".into(), shared),
-        ("the same with one instance per service".into(), single),
+        ("a rolling restart of agents".into(), shared_tallies),
+        (
+            "the same with one instance per service".into(),
+            solo_tallies,
+        ),
     ];
     let mut column = Column::new();
     for (outage, tallies) in outages {

@@ -21,25 +21,34 @@ use crate::verdicts::Verdicts;
 const AGENTS: usize = 8;
 /// The agent that answers the queries. It is never stopped, and neither is Consul's server, agent 0.
 const READER: usize = 1;
+/// The agents that never stall, and those that do.
 const STEADY: Range<usize> = 2..4;
 const STALLING: Range<usize> = 4..AGENTS;
 
 /// Time for gossip to settle before the stalls.
 const SETTLING: Duration = Duration::from_secs(10);
-/// rumord would learn a shorter freeze as a stall, and the host would no longer be steady.
+/// The shortest freeze. rumord would take a shorter one for a stall, and no longer treat the host as
+/// steady.
 const FREEZE_MIN: Duration = Duration::from_secs(4);
 
-struct Kind {
+/// One stall of an agent, which begins `gap` after the previous one has ended.
+struct Stall {
+    gap: Duration,
+    length: Duration,
+}
+
+/// How long and how frequent the stalls in one cluster are.
+struct StallKind {
     length_ms: Range<u64>,
     mean_gap: Duration,
 }
 
-const KINDS: [Kind; 2] = [
-    Kind {
+const KINDS: [StallKind; 2] = [
+    StallKind {
         length_ms: 100..400,
         mean_gap: Duration::from_secs(5),
     },
-    Kind {
+    StallKind {
         length_ms: 800..1500,
         mean_gap: Duration::from_secs(15),
     },
@@ -110,12 +119,12 @@ fn start_cluster(program: &Program, offset: usize) -> Cluster {
             .http(agent)
             .put("/v1/agent/service/register", &definition.to_string());
     }
-    Watcher::once_complete(&cluster);
+    Watcher::wait_for_all_hosts(&cluster);
     cluster
 }
 
-fn measure(cluster: &Cluster, kind: &Kind, length: Duration, trials: usize) -> Column {
-    let mut watcher = Watcher::once_complete(cluster);
+fn measure(cluster: &Cluster, kind: &StallKind, length: Duration, trials: usize) -> Column {
+    let mut watcher = Watcher::wait_for_all_hosts(cluster);
     let mut stalls = 0;
     let mut removals = [0; 2];
     thread::scope(|scope| {
@@ -129,7 +138,8 @@ fn measure(cluster: &Cluster, kind: &Kind, length: Duration, trials: usize) -> C
         // The extra second catches a removal for the last stall.
         while start.elapsed() < length + Duration::from_secs(1) {
             let removed = watcher.update();
-            removals[usize::from(start.elapsed() > length / 2)] += removed;
+            let half = usize::from(start.elapsed() > length / 2);
+            removals[half] += removed;
         }
     });
 
@@ -140,8 +150,8 @@ fn measure(cluster: &Cluster, kind: &Kind, length: Duration, trials: usize) -> C
     [stalls.to_string(), first_half, second_half, steady, stalled]
 }
 
-/// The gap before each stall of an agent, and the length of that stall.
-fn draw_schedule(kind: &Kind, agent: usize, total: Duration) -> Vec<(Duration, Duration)> {
+/// Draws an agent's stalls for the `total` time. They depend only on the arguments.
+fn draw_schedule(kind: &StallKind, agent: usize, total: Duration) -> Vec<Stall> {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(agent as u64);
     let mut schedule = Vec::new();
     let mut elapsed = Duration::ZERO;
@@ -152,12 +162,12 @@ fn draw_schedule(kind: &Kind, agent: usize, total: Duration) -> Vec<(Duration, D
         if elapsed > total {
             return schedule;
         }
-        schedule.push((gap, length));
+        schedule.push(Stall { gap, length });
     }
 }
 
-fn stall(cluster: &Cluster, agent: usize, schedule: &[(Duration, Duration)]) {
-    for &(gap, length) in schedule {
+fn stall(cluster: &Cluster, agent: usize, schedule: &[Stall]) {
+    for &Stall { gap, length } in schedule {
         thread::sleep(gap);
         cluster.signal(agent, Signal::STOP);
         thread::sleep(length);
@@ -170,11 +180,11 @@ fn time_freezes(cluster: &Cluster, agents: Range<usize>, trials: usize) -> Strin
     let origin = Instant::now();
     let mut times = Vec::new();
     for (trial, agent) in agents.cycle().take(trials).enumerate() {
-        // The previous host returns first. The offset spreads the trials over the probe period.
-        Watcher::once_complete(cluster);
+        // Wait until the previous host is back. The offset then spreads the trials over the probe period.
+        Watcher::wait_for_all_hosts(cluster);
         let offset = trial as f64 / trials as f64 - origin.elapsed().as_secs_f64();
         thread::sleep(Duration::from_secs_f64(2.0 + offset.rem_euclid(1.0)));
-        let mut watcher = Watcher::once_complete(cluster);
+        let mut watcher = Watcher::wait_for_all_hosts(cluster);
 
         let start = Instant::now();
         cluster.signal(agent, Signal::STOP);
@@ -200,7 +210,7 @@ struct Watcher {
 
 impl Watcher {
     /// Starts watching, and waits until all hosts are in discovery.
-    fn once_complete(cluster: &Cluster) -> Self {
+    fn wait_for_all_hosts(cluster: &Cluster) -> Self {
         let mut watcher = Watcher {
             http: cluster.http(READER),
             offered: BTreeSet::new(),

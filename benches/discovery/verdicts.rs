@@ -13,7 +13,13 @@ enum Verdict {
     Dead,
 }
 
-/// Verdicts with the names of their subjects.
+/// The numbers of members that any agent has suspected, and that any has declared dead.
+pub struct VerdictCounts {
+    pub suspected: usize,
+    pub dead: usize,
+}
+
+/// The logged verdicts, each with the name of the member that it is about.
 pub struct Verdicts(Receiver<(Verdict, String)>);
 
 impl Verdicts {
@@ -24,7 +30,7 @@ impl Verdicts {
         thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
                 if let Some(verdict) = parse_rumord(&line).or_else(|| parse_consul(&line)) {
-                    // Verdicts that follow the count are not needed.
+                    // This fails once the receiver is gone, and then nobody needs the verdict.
                     let _ = sender.send(verdict);
                 }
             }
@@ -32,11 +38,19 @@ impl Verdicts {
         (Verdicts(verdicts), writer)
     }
 
-    /// Counts the members that any agent has suspected, and those that any has declared dead.
-    pub fn count(self) -> [usize; 2] {
+    /// Counts the members in the verdicts so far.
+    pub fn count(self) -> VerdictCounts {
         let distinct: BTreeSet<_> = self.0.try_iter().collect();
-        [Verdict::Suspect, Verdict::Dead]
-            .map(|kind| distinct.iter().filter(|(it, _)| *it == kind).count())
+        let count = |wanted: Verdict| {
+            distinct
+                .iter()
+                .filter(|(verdict, _)| *verdict == wanted)
+                .count()
+        };
+        VerdictCounts {
+            suspected: count(Verdict::Suspect),
+            dead: count(Verdict::Dead),
+        }
     }
 }
 

@@ -34,14 +34,16 @@ struct Plan {
     packets: u64,
     rate: u64,
     seconds: u64,
+    /// The number of dead members during the last flood.
     silent: u64,
     seed: u64,
+    /// Whether gossip is encrypted.
     sealed: bool,
 }
 
 impl Plan {
     /// Reads the parameters from the command line.
-    fn from(flags: &Flags) -> Self {
+    fn from_flags(flags: &Flags) -> Self {
         Plan {
             packets: flags.number("--packets", 1_000_000),
             rate: flags.number("--rate", 100_000).max(1),
@@ -54,7 +56,8 @@ impl Plan {
 }
 
 fn main() -> ExitCode {
-    let plan = Plan::from(&Flags::given());
+    let plan = Plan::from_flags(&Flags::given());
+
     let dir = Dir::new();
     let key = keyring::new_key().expect("generate a key");
     let file = key_file(&dir, "keys", &[&keyring::key_text(&key)]);
@@ -64,6 +67,7 @@ fn main() -> ExitCode {
     let agents = cluster.start();
     // Let startup gossip and memory use settle.
     std::thread::sleep(Duration::from_secs(5));
+
     let failures = run(&plan, &cluster, &agents, plan.sealed.then(|| ring.into()));
     match failures {
         0 => ExitCode::SUCCESS,
@@ -85,7 +89,8 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
         hosts,
     };
     let mutated = payload::mutations(&agents[0], ring, plan.seed);
-    let garbage = plan.rate * plan.seconds;
+    let garbage_packets = plan.rate * plan.seconds;
+
     let mut failures = 0;
     for (what, flood) in [
         (
@@ -94,27 +99,34 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
         ),
         (
             "garbage from one host",
-            flood(payload::garbage(plan.seed), garbage, plan.rate, 1),
+            flood(payload::garbage(plan.seed), garbage_packets, plan.rate, 1),
         ),
         (
             "garbage from 250 hosts",
-            flood(payload::garbage(plan.seed), garbage, plan.rate, 250),
+            flood(payload::garbage(plan.seed), garbage_packets, plan.rate, 250),
         ),
     ] {
-        failures += Trial::of(what, agents, flood).print();
+        failures += Trial::run(what, agents, flood).print();
     }
-    lose_members(plan, cluster, agents);
-    let half = flood(payload::garbage(plan.seed), garbage / 2, plan.rate / 2, 250);
-    failures + Trial::of("garbage, with dead members", agents, half).print()
+
+    add_dead_members(plan, cluster, agents);
+    let half_rate = flood(
+        payload::garbage(plan.seed),
+        garbage_packets / 2,
+        plan.rate / 2,
+        250,
+    );
+    failures + Trial::run("garbage, with dead members", agents, half_rate).print()
 }
 
 /// Starts members, kills them, and waits until they are declared dead.
-fn lose_members(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3]) {
+fn add_dead_members(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3]) {
     let start = |number| cluster.launch(3 + number as usize, &["--join", &agents[0].gossip]);
     let silent: Vec<Agent> = (0..plan.silent).map(start).collect();
     for agent in agents {
         agent.wait_for("all", |table| count(table, "alive") == 3 + plan.silent);
     }
+
     drop(silent);
     for agent in agents {
         agent.wait_for("the dead", |table| count(table, "dead") == plan.silent);

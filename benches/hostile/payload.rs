@@ -23,8 +23,9 @@ const CLUSTER: &str = "default";
 
 /// Mutations of the messages of `agent`'s cluster that no longer decode.
 pub fn mutations(agent: &Agent, ring: Option<Arc<Keyring>>, seed: u64) -> Payload {
-    let (mut captured, mut rng) = (Captured::from(agent, ring), Rng::seeded(seed));
-    Box::new(move || captured.undecodable(&mut rng))
+    let mut templates = Templates::new(agent, ring);
+    let mut rng = Rng::seeded(seed);
+    Box::new(move || templates.undecodable(&mut rng))
 }
 
 /// Random bytes, frames with only a valid header, and empty datagrams.
@@ -39,35 +40,36 @@ fn random_datagram(rng: &mut Rng) -> Vec<u8> {
     match rng.below(4) {
         0 => bytes.clear(),
         1 => {
-            let head = wire::encode(ClusterTag::of(CLUSTER), &news());
-            let head = &head[..wire::HEADER_BYTES];
-            bytes.splice(0..0, head.iter().copied());
+            let header = wire::encode(ClusterTag::of(CLUSTER), &news());
+            let header = &header[..wire::HEADER_BYTES];
+            bytes.splice(0..0, header.iter().copied());
         }
         _ => {
             for _ in 0..8.min(length) {
-                let place = rng.below(length);
-                bytes[place] = rng.byte();
+                let index = rng.below(length);
+                bytes[index] = rng.byte();
             }
         }
     }
     bytes
 }
 
-/// Frames of a cluster.
-struct Captured {
+/// The valid frames that the mutations start from.
+struct Templates {
     frames: Vec<Vec<u8>>,
     /// Encrypts and decrypts like a member.
     sealer: Sealer,
 }
 
-impl Captured {
+impl Templates {
     /// Builds messages of every kind for the agent's cluster. With a keyring, both encrypted and
     /// plaintext versions are included.
-    fn from(agent: &Agent, ring: Option<Arc<Keyring>>) -> Self {
+    fn new(agent: &Agent, ring: Option<Arc<Keyring>>) -> Self {
         let table = agent.members(0).expect("GET /v1/members");
         let members = table["members"].as_array().expect("`members` is a list");
         let records: Vec<Record> = members.iter().filter_map(record).collect();
         let sealer = Sealer::new(CLUSTER, ring, SealingMode::Require);
+
         let mut frames = seeds::frames();
         for from in &records {
             for about in &records {
@@ -76,16 +78,17 @@ impl Captured {
                 }
             }
         }
+
         if sealer.seals() {
-            let sealed = |(frame, number): (&Vec<u8>, u8)| {
+            let seal = |(frame, number): (&Vec<u8>, u8)| {
                 let nonce = [number; NONCE_BYTES];
                 sealer.seal(Carrier::Datagram, None, nonce, frame.clone())
             };
             let numbers = (0..=u8::MAX).cycle();
-            let sealed: Vec<_> = frames.iter().zip(numbers).map(sealed).collect();
+            let sealed: Vec<_> = frames.iter().zip(numbers).map(seal).collect();
             frames.extend(sealed);
         }
-        Captured { frames, sealer }
+        Templates { frames, sealer }
     }
 
     /// A mutation that no longer decodes. One that still decoded could legitimately change the
@@ -104,12 +107,14 @@ impl Captured {
     fn decodes(&mut self, mut bytes: Vec<u8>) -> bool {
         let opened = self.sealer.open(Carrier::Datagram, None, &mut bytes);
         opened.is_ok_and(|opened| {
-            let (cluster, frame) = (ClusterTag::of(CLUSTER), &bytes[opened.frame]);
+            let cluster = ClusterTag::of(CLUSTER);
+            let frame = &bytes[opened.frame];
             wire::decode(cluster, frame, Carrier::Datagram).is_ok()
         })
     }
 }
 
+/// The record for a row of `GET /v1/members`.
 fn record(row: &Value) -> Option<Record> {
     let name: NodeName = row["name"].as_str()?.parse().ok()?;
     let generation = Generation(row["generation"].as_u64()?);
@@ -142,11 +147,13 @@ fn sample_messages(from: &Record, about: &Record, all: &[Record]) -> Vec<Message
         member: about.name.hash(),
         generation: about.standing.generation,
     };
-    let (seq, extensions) = (ProbeSeq(7), List::default());
+    let seq = ProbeSeq(7);
+    let extensions = List::default();
     let gossip = Gossip {
         updates: all.iter().map(update).collect::<Vec<_>>().into(),
         ..Gossip::default()
     };
+
     vec![
         Message::Ping(Ping {
             sender,

@@ -29,6 +29,7 @@ const PREFIX: &str = "shard.";
 /// Time for the cluster to form and go quiet.
 const SETTLING: Duration = Duration::from_secs(8);
 
+/// The values of the flags.
 struct Plan {
     nodes: usize,
     keys: usize,
@@ -51,10 +52,10 @@ fn address(index: usize) -> SocketAddr {
     ([127, 0, 0, 1], 10_000 + index as u16).into()
 }
 
-/// Collects the delays of changes. A changed value is the time at which it was set.
+/// Collects the delays of changes. Each new value is a timestamp, so its receiver can tell its delay.
 struct Delays {
     origin: Instant,
-    all: Mutex<Vec<Duration>>,
+    samples: Mutex<Vec<Duration>>,
 }
 
 impl Delays {
@@ -62,9 +63,10 @@ impl Delays {
         format!("{:010}", self.origin.elapsed().as_micros())
     }
 
+    /// Records the delay of a received value. Initial values are not timestamps, and are skipped.
     fn observe(&self, value: &str) {
         if let Ok(set_at) = value.parse().map(Duration::from_micros) {
-            self.all
+            self.samples
                 .lock()
                 .expect("no observer panics")
                 .push(self.origin.elapsed() - set_at);
@@ -72,21 +74,22 @@ impl Delays {
     }
 
     fn count(&self) -> usize {
-        self.all.lock().expect("no observer panics").len()
+        self.samples.lock().expect("no observer panics").len()
     }
 
     fn percentile_ms(&self, percent: usize) -> f64 {
-        let mut all = self.all.lock().expect("no observer panics");
-        all.sort();
-        all[all.len() * percent / 100].as_secs_f64() * 1e3
+        let mut samples = self.samples.lock().expect("no observer panics");
+        samples.sort();
+        samples[samples.len() * percent / 100].as_secs_f64() * 1e3
     }
 }
 
+/// A node of one of the compared libraries.
 trait Library {
     /// Starts a node that joins node 0 and reports the other nodes' values to `delays`.
     async fn start(index: usize, plan: &Plan, delays: Arc<Delays>) -> Self;
     async fn set(&self, key: String, value: String);
-    async fn end(self);
+    async fn stop_node(self);
 }
 
 impl Library for Node {
@@ -96,8 +99,9 @@ impl Library for Node {
         let builder = Node::builder().name(&name).bind(address(index)).join(seed);
         let builder = plan
             .initial_keys()
-            .fold(builder, |it, (key, value)| it.tag(key, value));
+            .fold(builder, |builder, (key, value)| builder.tag(key, value));
         let node = builder.spawn().await.expect("the node starts");
+
         let mut changes = node.follow_tags(PREFIX);
         tokio::spawn(async move {
             while let Some(change) = changes.next().await {
@@ -113,7 +117,7 @@ impl Library for Node {
         self.set_tag(key, value).await.expect("the tag fits");
     }
 
-    async fn end(self) {
+    async fn stop_node(self) {
         self.stop().await;
     }
 }
@@ -135,6 +139,7 @@ impl Library for ChitchatHandle {
         };
         let node = spawn_chitchat(config, plan.initial_keys().collect(), &UdpTransport);
         let node = node.await.expect("the node starts");
+
         let listener = node
             .chitchat()
             .lock()
@@ -156,7 +161,7 @@ impl Library for ChitchatHandle {
             .set(key, value);
     }
 
-    async fn end(self) {
+    async fn stop_node(self) {
         self.shutdown().await.expect("the node stops");
     }
 }
@@ -171,6 +176,7 @@ fn main() {
         seconds: flags.number("--seconds", 15).max(1),
         interval: Duration::from_millis(flags.number("--interval", 100).max(1)),
     };
+
     println!("| Library | Changes seen | Delay, median (p99), ms | CPU, ms/s | Traffic, kB/s |");
     println!("|---|--:|--:|--:|--:|");
     let runtime = Runtime::new().expect("the runtime starts");
@@ -182,16 +188,19 @@ fn main() {
 async fn measure<L: Library>(title: &str, plan: &Plan) {
     let delays = Arc::new(Delays {
         origin: Instant::now(),
-        all: Mutex::default(),
+        samples: Mutex::default(),
     });
     let mut nodes = Vec::new();
     for index in 0..plan.nodes {
         nodes.push(L::start(index, plan, Arc::clone(&delays)).await);
     }
     sleep(SETTLING).await;
+
     let changes = plan.nodes * plan.rate * plan.seconds;
     let mut ticks = interval(Duration::from_secs(1) / (plan.nodes * plan.rate) as u32);
-    let (start, earlier_cpu, earlier_bytes) = (Instant::now(), cpu_ms(), loopback_bytes());
+    let start = Instant::now();
+    let earlier_cpu = cpu_ms();
+    let earlier_bytes = loopback_bytes();
     for change in 0..changes {
         ticks.tick().await;
         let key = key(change / plan.nodes % plan.keys);
@@ -199,20 +208,26 @@ async fn measure<L: Library>(title: &str, plan: &Plan) {
             .set(key, delays.timestamp())
             .await;
     }
+
     let node_seconds = plan.nodes as f64 * start.elapsed().as_secs_f64();
     let cpu = (cpu_ms() - earlier_cpu) / node_seconds;
     let traffic = (loopback_bytes() - earlier_bytes) / 1e3 / node_seconds;
-    let (expected, end) = (changes * (plan.nodes - 1), Instant::now() + BOUND);
-    while delays.count() < expected && Instant::now() < end {
+
+    // Every other node should see each change.
+    let expected = changes * (plan.nodes - 1);
+    let deadline = Instant::now() + BOUND;
+    while delays.count() < expected && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;
     }
-    let [median, tail] = [50, 99].map(|it| delays.percentile_ms(it));
+
+    let [median, tail] = [50, 99].map(|percent| delays.percentile_ms(percent));
     let seen = delays.count();
     println!(
         "| {title} | {seen} of {expected} | {median:.1} ({tail:.1}) | {cpu:.1} | {traffic:.1} |"
     );
+
     for node in nodes {
-        node.end().await;
+        node.stop_node().await;
     }
 }
 

@@ -20,7 +20,9 @@ pub fn during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> (T, Ve
     socket.set_read_timeout(Some(BOUND)).expect("a timeout");
     let cluster = ClusterTag::of("default");
     let ping = wire::encode(cluster, &ping(agent));
-    let (mut buffer, mut delays) = ([0; 2048], Vec::new());
+
+    let mut buffer = [0; 2048];
+    let mut delays = Vec::new();
     let result = thread::scope(|scope| {
         let worker = scope.spawn(work);
         while !worker.is_finished() {
@@ -34,10 +36,12 @@ pub fn during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> (T, Ve
         }
         worker.join().expect("the load panicked")
     });
+
     delays.sort();
     (result, delays)
 }
 
+/// A ping from a non-member to the agent `n1`.
 fn ping(agent: &Agent) -> Message {
     let hash = |name: &str| name.parse::<NodeName>().expect("a valid name").hash();
     let generation = agent.json("/v1/members/n1")["generation"].as_u64();

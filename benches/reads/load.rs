@@ -1,4 +1,4 @@
-//! Requests at a fixed rate, on connections that stay open.
+//! Sends HTTP requests at a fixed rate, on connections that stay open.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ pub struct Outcome {
     path: &'static str,
     seconds: f64,
     /// Sorted latencies, measured from each request's scheduled time.
-    late: Vec<Duration>,
+    latencies: Vec<Duration>,
     /// The size of one response body.
     bytes: usize,
     /// CPU seconds per second.
@@ -33,47 +33,50 @@ pub struct Outcome {
 
 impl Load {
     /// Runs the load against `agent`.
-    pub fn put_on(&self, agent: &Agent) -> Outcome {
-        let before = agent.processor_time();
+    pub fn run(&self, agent: &Agent) -> Outcome {
+        let earlier_cpu_time = agent.processor_time();
         let begin = Instant::now() + Duration::from_millis(100);
         let threads: Vec<_> = (0..self.connections)
             .map(|number| {
                 let client = Client::connect(&agent.http, self.path);
-                let turns = self.turns(number);
-                thread::spawn(move || client.ask(begin, turns))
+                let schedule = self.schedule(number);
+                thread::spawn(move || client.send_all(begin, schedule))
             })
             .collect();
-        let mut late = Vec::new();
+
+        let mut latencies = Vec::new();
         let mut bytes = 0;
         for thread in threads {
-            let (moments, body) = thread
+            let (own_latencies, body) = thread
                 .join()
                 .expect("a client panicked")
                 .expect("a client panicked");
-            late.extend(moments);
+            latencies.extend(own_latencies);
             bytes = body;
         }
+
         let seconds = begin.elapsed().as_secs_f64();
-        let worked = agent.processor_time() - before;
-        late.sort();
+        let cpu_time = agent.processor_time() - earlier_cpu_time;
+        latencies.sort();
         Outcome {
             path: self.path,
             seconds,
-            late,
+            latencies,
             bytes,
-            cpu: worked.as_secs_f64() / seconds,
+            cpu: cpu_time.as_secs_f64() / seconds,
         }
     }
 
-    /// The send schedule of connection `number`. Connections take turns.
-    fn turns(&self, number: usize) -> Vec<Duration> {
+    /// The times after the start at which connection `number` sends. Connections take turns.
+    fn schedule(&self, number: usize) -> Vec<Duration> {
         let all = self.rate * self.seconds;
         let own = (number as u64..all).step_by(self.connections);
-        own.map(|turn| Duration::from_nanos(turn * 1_000_000_000 / self.rate))
+        own.map(|request| Duration::from_nanos(request * 1_000_000_000 / self.rate))
             .collect()
     }
 }
 
+/// A minimal HTTP client that repeats one request on one connection.
 struct Client {
     stream: TcpStream,
     request: Vec<u8>,
@@ -96,40 +99,45 @@ impl Client {
 
     /// Sends each request on schedule, or once the previous response arrives. Returns the latencies
     /// and the size of the last body.
-    fn ask(mut self, begin: Instant, turns: Vec<Duration>) -> io::Result<(Vec<Duration>, usize)> {
-        let mut late = Vec::with_capacity(turns.len());
+    fn send_all(
+        mut self,
+        begin: Instant,
+        schedule: Vec<Duration>,
+    ) -> io::Result<(Vec<Duration>, usize)> {
+        let mut latencies = Vec::with_capacity(schedule.len());
         let mut bytes = 0;
-        for turn in turns {
-            let due = begin + turn;
+        for offset in schedule {
+            let due = begin + offset;
             thread::sleep(due.saturating_duration_since(Instant::now()));
             self.stream.write_all(&self.request)?;
-            bytes = self.answer()?;
-            late.push(due.elapsed());
+            bytes = self.read_response()?;
+            latencies.push(due.elapsed());
         }
-        Ok((late, bytes))
+        Ok((latencies, bytes))
     }
 
     /// Reads one response and returns its body size.
-    fn answer(&mut self) -> io::Result<usize> {
-        let mut held = 0;
-        let mut whole = None;
-        while whole.is_none_or(|(head, body)| held < head + body) {
-            let read = self.stream.read(&mut self.buffer[held..])?;
+    fn read_response(&mut self) -> io::Result<usize> {
+        let mut filled = 0;
+        let mut sizes = None;
+        while sizes.is_none_or(|(head, body)| filled < head + body) {
+            let read = self.stream.read(&mut self.buffer[filled..])?;
             if read == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            held += read;
-            whole = whole.or_else(|| lengths(&self.buffer[..held]));
+            filled += read;
+            sizes = sizes.or_else(|| response_sizes(&self.buffer[..filled]));
         }
-        Ok(whole.map_or(0, |(_, body)| body))
+        Ok(sizes.map_or(0, |(_, body)| body))
     }
 }
 
 /// The header and body lengths of a response, once its headers are complete.
-fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
+fn response_sizes(bytes: &[u8]) -> Option<(usize, usize)> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).expect("the headers are UTF-8");
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
+
     let length = head.lines().find_map(|line| {
         let (name, value) = line.split_once(": ")?;
         let is_length = name.eq_ignore_ascii_case("content-length");
@@ -141,17 +149,20 @@ fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
 impl Outcome {
     /// Responses per second.
     pub fn rate(&self) -> f64 {
-        self.late.len() as f64 / self.seconds
+        self.latencies.len() as f64 / self.seconds
     }
 
     /// The latency quantile for `share`, from 0 to 1.
     pub fn percentile(&self, share: f64) -> Duration {
-        let last = self.late.len().saturating_sub(1);
-        let place = (self.late.len() as f64 * share) as usize;
-        self.late.get(place.min(last)).copied().unwrap_or_default()
+        let last = self.latencies.len().saturating_sub(1);
+        let index = (self.latencies.len() as f64 * share) as usize;
+        self.latencies
+            .get(index.min(last))
+            .copied()
+            .unwrap_or_default()
     }
 
-    /// A line of the table.
+    /// Prints a line of the table.
     pub fn print(&self) {
         let ms = |share| self.percentile(share).as_secs_f64() * 1000.0;
         println!(

@@ -41,7 +41,7 @@ struct Plan {
 
 impl Plan {
     /// Reads the parameters from the command line.
-    fn from(flags: &Flags) -> Self {
+    fn from_flags(flags: &Flags) -> Self {
         Plan {
             members: flags.number("--members", 100),
             rate: flags.number("--rate", 10_000).max(1),
@@ -52,34 +52,37 @@ impl Plan {
 }
 
 fn main() -> ExitCode {
-    let plan = Plan::from(&Flags::given());
+    let plan = Plan::from_flags(&Flags::given());
     let agent = Agent::start("n1", &[]);
     let runtime = Runtime::new().expect("create a runtime");
-    let nodes = runtime.block_on(others(&agent, plan.members));
+    let nodes = runtime.block_on(start_members(&agent, plan.members));
     let all = plan.members as u64;
     agent.wait_for("all alive", |table| count(table, "alive") == all);
     std::thread::sleep(SETTLING);
+
     println!(
         "{} members, {} requests a second for {} s on {} connections",
         plan.members, plan.rate, plan.seconds, plan.connections
     );
     println!("                bytes   answers/s       p50       p99     worst  CPU of agent");
-    let reference = run(&plan, &agent, "/livez");
-    reference.print();
-    let suspected = suspicions(&agent, &nodes);
+    let baseline = run(&plan, &agent, "/livez");
+    baseline.print();
+
+    let earlier_suspicions = suspicions(&agent, &nodes);
     let outcome = run(&plan, &agent, "/v1/members");
     outcome.print();
     saturate(&plan, &agent);
-    let suspected = suspicions(&agent, &nodes) - suspected;
+
+    let suspected = suspicions(&agent, &nodes) - earlier_suspicions;
     println!("suspicions      {suspected}");
-    match holds(&plan, &outcome, suspected) {
+    match check_bounds(&plan, &outcome, suspected) {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     }
 }
 
-/// Members in this process, which join through `agent`.
-async fn others(agent: &Agent, members: usize) -> Vec<Node> {
+/// Starts the other members in this process. They join through `agent`.
+async fn start_members(agent: &Agent, members: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     for number in 2..=members as u64 {
         let name = format!("n{number}").parse().expect("a valid name");
@@ -99,7 +102,7 @@ fn run(plan: &Plan, agent: &Agent, path: &'static str) -> Outcome {
         seconds: plan.seconds,
         connections: plan.connections,
     }
-    .put_on(agent)
+    .run(agent)
 }
 
 /// Prints the highest read rate, and the delay of acks at that rate.
@@ -110,8 +113,9 @@ fn saturate(plan: &Plan, agent: &Agent) {
         seconds: 1,
         connections: plan.connections,
     };
-    let (outcome, delays) = acks::during(agent, || load.put_on(agent));
-    let [median, p99, worst] = [50, 99, 100].map(|it| delays[(delays.len() - 1) * it / 100]);
+    let (outcome, delays) = acks::during(agent, || load.run(agent));
+    let [median, p99, worst] =
+        [50, 99, 100].map(|percent| delays[(delays.len() - 1) * percent / 100]);
     println!("saturated       {:.0} answers/s", outcome.rate());
     println!("ack delay       p50 {median:.2?}, p99 {p99:.2?}, worst {worst:.2?}");
 }
@@ -127,7 +131,8 @@ fn suspicions(agent: &Agent, nodes: &[Node]) -> u64 {
     others.sum::<u64>() + own as u64
 }
 
-fn holds(plan: &Plan, outcome: &Outcome, suspected: u64) -> bool {
+/// Prints whether each bound holds, and returns whether all do.
+fn check_bounds(plan: &Plan, outcome: &Outcome, suspected: u64) -> bool {
     let wanted = plan.rate as f64 * RATE_SHARE;
     let bounds = [
         (outcome.rate() >= wanted, format!("{wanted:.0} answers/s")),
@@ -137,6 +142,7 @@ fn holds(plan: &Plan, outcome: &Outcome, suspected: u64) -> bool {
         ),
         (suspected == 0, "no suspicion".to_owned()),
     ];
+
     for (holds, bound) in &bounds {
         println!("{}  {bound}", if *holds { "holds " } else { "BROKEN" });
     }

@@ -51,6 +51,13 @@ pub const SETUPS: [Setup; 3] = [
     },
 ];
 
+/// The replacement of an instance by a new one of the same service, on the same agent.
+pub struct Deployment {
+    pub old: Instance,
+    pub new: Instance,
+}
+
+/// The cluster, its instances and the changes to them.
 pub struct Plan {
     pub agents: usize,
     /// The number of Consul's agents that are servers.
@@ -60,8 +67,8 @@ pub struct Plan {
     pub watched: Vec<usize>,
     /// The instances whose checks fail, one per `interval`.
     pub failures: Vec<Instance>,
-    /// Instances and their replacements, at the same rate.
-    pub deployments: Vec<[Instance; 2]>,
+    /// The replacements, also one per `interval`.
+    pub deployments: Vec<Deployment>,
     pub interval: Duration,
 }
 
@@ -95,19 +102,25 @@ impl Plan {
             sample.truncate(rate as usize * seconds);
             sample
         };
-        let (failures, replaced) = (sample(), sample());
+        let failures = sample();
+        let replaced = sample();
         let deploy = |old: Instance| {
             let new = create(old.owner, old.service, &mut rng);
-            [old, new]
+            Deployment { old, new }
+        };
+
+        // Each agent watches a range of consecutive services.
+        let watched_service = |watcher: usize| {
+            let agent = watcher % agents;
+            let nth_of_agent = watcher / agents;
+            (agent * watches + nth_of_agent) % services
         };
 
         Plan {
             agents,
             servers: servers.min(agents),
             instances,
-            watched: (0..agents * watches)
-                .map(|it| (it % agents * watches + it / agents) % services)
-                .collect(),
+            watched: (0..agents * watches).map(watched_service).collect(),
             failures,
             deployments: replaced.into_iter().map(deploy).collect(),
             interval: Duration::from_secs(1) / rate,
@@ -119,7 +132,7 @@ impl Plan {
         let watchers = |failed: &Instance| {
             self.watched
                 .iter()
-                .filter(|&&it| it == failed.service)
+                .filter(|&&service| service == failed.service)
                 .count()
         };
         self.failures.iter().map(watchers).sum()

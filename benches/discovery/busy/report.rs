@@ -1,4 +1,4 @@
-//! The Markdown table of results.
+//! Prints the results of the busy cluster as a Markdown table, with one column per program.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct Cost {
 /// A series of changes of one kind.
 pub struct Phase {
     pub cost: Cost,
-    /// Sorted, and never empty.
+    /// The time until each change was visible on another agent. Sorted, and never empty.
     pub delays: Vec<Duration>,
 }
 
@@ -34,19 +34,23 @@ pub struct Results {
     pub idle: Usage,
     pub failures: Phase,
     pub deployments: Phase,
+    /// The responses to blocking queries while checks were failing.
     pub wakes: usize,
+    /// The members that were suspected or declared dead, although all were healthy.
     pub suspected: usize,
     pub dead: usize,
 }
 
+/// Prints the workload and the table.
 pub fn print(plan: &Plan, columns: &[Results]) {
     let row = |label: &str, cell: &dyn Fn(&Results) -> String| {
         let cells: Vec<_> = columns.iter().map(cell).collect();
         println!("| {label} | {} |", cells.join(" | "));
     };
     let figure = |label: &str, value: &dyn Fn(&Results) -> f64| {
-        row(label, &|it| format!("{:.1}", value(it)));
+        row(label, &|column| format!("{:.1}", value(column)));
     };
+
     let changes = plan.failures.len();
     println!(
         "\n{} agents, {} instances, {changes} changes of each kind, {:.0?} apart; watches per agent: {}; \
@@ -57,50 +61,64 @@ pub fn print(plan: &Plan, columns: &[Results]) {
         plan.watched.len() / plan.agents,
         plan.servers
     );
-    row("Whole cluster", &|it| it.title.clone());
+    row("Whole cluster", &|column| column.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
-    let phase = |name: &str, of: fn(&Results) -> &Phase| {
+
+    let phase_rows = |name: &str, select: fn(&Results) -> &Phase| {
         row(
             &format!("{name}: seen on another agent, median (worst), ms"),
-            &|it| {
-                let [median, worst] =
-                    [changes / 2, changes - 1].map(|rank| milliseconds(of(it).delays[rank]));
+            &|column| {
+                let [median, worst] = [changes / 2, changes - 1]
+                    .map(|rank| milliseconds(select(column).delays[rank]));
                 format!("{median} ({worst})")
             },
         );
-        figure(&format!("{name}: CPU, s"), &|it| of(it).cost.cpu_seconds);
-        row(&format!("{name}: CPU of the busiest host, s"), &|it| {
-            format!("{:.2}", of(it).cost.busiest_cpu_seconds)
+        figure(&format!("{name}: CPU, s"), &|column| {
+            select(column).cost.cpu_seconds
         });
-        figure(&format!("{name}: network, MB"), &|it| {
-            of(it).cost.network_mb
+        row(&format!("{name}: CPU of the busiest host, s"), &|column| {
+            format!("{:.2}", select(column).cost.busiest_cpu_seconds)
         });
-        figure(&format!("{name}: disk writes, MB"), &|it| {
-            of(it).cost.disk_mb
+        figure(&format!("{name}: network, MB"), &|column| {
+            select(column).cost.network_mb
+        });
+        figure(&format!("{name}: disk writes, MB"), &|column| {
+            select(column).cost.disk_mb
         });
     };
-    phase("Replacements", |it| &it.deployments);
-    phase("Failed checks", |it| &it.failures);
+
+    phase_rows("Replacements", |column| &column.deployments);
+    phase_rows("Failed checks", |column| &column.failures);
     let label = format!(
         "Watchers woken, for {} changed results",
         plan.watched_changes()
     );
-    row(&label, &|it| it.wakes.to_string());
-    figure("Registering: time, s", &|it| it.registration.seconds);
-    figure("Registering: CPU, s", &|it| it.registration.cpu_seconds);
-    figure("Registering: network, MB", &|it| it.registration.network_mb);
-    figure("Registering: disk writes, MB", &|it| {
-        it.registration.disk_mb
+    row(&label, &|column| column.wakes.to_string());
+
+    figure("Registering: time, s", &|column| {
+        column.registration.seconds
     });
-    figure("Idle CPU per agent, ms/s", &|it| it.idle.cpu_ms_per_second);
-    figure("Idle traffic per agent, B/s", &|it| {
-        it.idle.bytes_per_second
+    figure("Registering: CPU, s", &|column| {
+        column.registration.cpu_seconds
     });
-    figure("Private memory per agent, MiB", &|it| {
-        it.deployments.cost.private_mib
+    figure("Registering: network, MB", &|column| {
+        column.registration.network_mb
     });
-    row("Healthy members declared dead (suspected)", &|it| {
-        format!("{} ({})", it.dead, it.suspected)
+    figure("Registering: disk writes, MB", &|column| {
+        column.registration.disk_mb
+    });
+
+    figure("Idle CPU per agent, ms/s", &|column| {
+        column.idle.cpu_ms_per_second
+    });
+    figure("Idle traffic per agent, B/s", &|column| {
+        column.idle.bytes_per_second
+    });
+    figure("Private memory per agent, MiB", &|column| {
+        column.deployments.cost.private_mib
+    });
+    row("Healthy members declared dead (suspected)", &|column| {
+        format!("{} ({})", column.dead, column.suspected)
     });
 }
 

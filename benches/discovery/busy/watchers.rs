@@ -1,4 +1,4 @@
-//! The blocking queries of the agents.
+//! Keeps blocking queries open at the agents, as local proxies would, and counts their responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,11 +26,13 @@ impl Watchers {
             },
         )
         .expect("the hard limit is allowed");
+
         let wakes = Arc::new(AtomicUsize::new(0));
         for (agent, &service) in (0..plan.agents).cycle().zip(&plan.watched) {
             let wakes = Arc::downgrade(&wakes);
             thread::spawn(move || {
-                let (mut http, path) = (Http::new(agent), health_path(service));
+                let mut http = Http::new(agent);
+                let path = health_path(service);
                 while wakes.strong_count() > 0 {
                     if http.get_next(&path, WAIT_MAX).is_none() {
                         thread::sleep(RETRY_PAUSE);
@@ -43,6 +45,7 @@ impl Watchers {
         Watchers(wakes)
     }
 
+    /// The number of responses so far.
     pub fn wakes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,5 +1,6 @@
-//! Answers joins and probes for the scripted members, which claim to hold the prober's table.
+//! Answers joins and probes on behalf of the scripted members.
 //!
+//! Each ack repeats the ping's fingerprint, so the members appear to have the same table as the agent.
 //! They answer no fetches, so a change arrives only if its patch applies.
 
 use std::io;
@@ -21,6 +22,7 @@ pub struct Members {
     runtime: Runtime,
 }
 
+/// What the tasks of all members need to answer.
 struct Shared {
     records: Vec<RecordUpdate>,
     /// The frames that answer a join.
@@ -29,6 +31,7 @@ struct Shared {
 
 impl Members {
     pub fn start(records: Vec<RecordUpdate>) -> Self {
+        // Each member has a socket.
         let maximum = getrlimit(Resource::Nofile).maximum;
         setrlimit(
             Resource::Nofile,
@@ -38,11 +41,14 @@ impl Members {
             },
         )
         .expect("raise the limit");
+
         let record_bytes = wire::update_bytes(&Update::Record(records[0].clone()));
         let parts = records.chunks((wire::STREAM_FRAME_BYTES_MAX / 2).div_ceil(record_bytes));
         let last = parts.len() - 1;
-        let frame = |(at, part)| script::encode(&script::table(&records[0], part, at == last));
+        let frame =
+            |(index, part)| script::encode(&script::table(&records[0], part, index == last));
         let table = parts.enumerate().map(frame).collect();
+
         let runtime = Runtime::new().expect("the runtime starts");
         let sockets = runtime.block_on(listen(Arc::new(Shared { records, table })));
         Members {
@@ -51,6 +57,7 @@ impl Members {
         }
     }
 
+    /// Announces `change` from the socket of the member that owns the instance.
     pub fn send(&self, change: &Change, to: &str) {
         let sending = self.sockets[change.instance.owner].send_to(&change.datagram, to);
         self.runtime
@@ -66,6 +73,8 @@ async fn listen(shared: Arc<Shared>) -> io::Result<Vec<Arc<UdpSocket>>> {
         tokio::spawn(Arc::clone(&shared).serve_datagrams(member, Arc::clone(&socket)));
         sockets.push(socket);
     }
+
+    // One listener serves all members. The local address of a stream tells which one was called.
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -94,6 +103,7 @@ impl Shared {
         let IpAddr::V4(ip) = stream.local_addr()?.ip() else {
             unreachable!("the listener has an IPv4 address");
         };
+
         let mut request = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut request).await?;
         for frame in self.answer((ip.to_bits() - FIRST_IP) as usize, &request) {
@@ -114,11 +124,11 @@ impl Shared {
                     fingerprint: ping.gossip.fingerprint,
                     ..Gossip::default()
                 };
-                let (seq, period) = (ping.seq, ping.period);
+
                 vec![script::encode(&Message::Ack(Ack {
                     sender,
-                    seq,
-                    period,
+                    seq: ping.seq,
+                    period: ping.period,
                     gossip,
                 }))]
             }

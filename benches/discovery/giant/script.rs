@@ -1,4 +1,4 @@
-//! Records what each member sends, by running its protocol core beforehand in virtual time.
+//! Records what each scripted member will send, by running its protocol core beforehand in virtual time.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, UNIX_EPOCH};
@@ -17,8 +17,10 @@ use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 
 pub const CLUSTER: &str = "giant";
 pub const PORT: u16 = 7490;
+/// The IP address of member 0. Other members add their index.
 pub const FIRST_IP: u32 = Ipv4Addr::new(127, 2, 0, 1).to_bits();
 
+/// Every member's record, and the changes that they announce.
 pub struct Script {
     pub records: Vec<RecordUpdate>,
     pub changes: Vec<Change>,
@@ -38,14 +40,16 @@ impl Script {
         let instances: Vec<_> = (0..total)
             .map(|number| Instance::new(number / per_member, number % services, &mut rng))
             .collect();
+
         let failing = index::sample(&mut rng, total, changes.min(total)).into_iter();
         let mut changes: Vec<_> = failing
-            .map(|it| Change {
-                instance: instances[it].clone(),
+            .map(|number| Change {
+                instance: instances[number].clone(),
                 datagram: Vec::new(),
             })
             .collect();
-        // A core broadcasts only if it has a peer.
+
+        // A core broadcasts only if it has a peer, so each one joins a made-up extra member.
         let (_, peer) = Core::new(members, &[]).request_join();
         let record = |(owner, instances)| {
             let mut core = Core::new(owner, instances);
@@ -53,11 +57,16 @@ impl Script {
             let frame = &encode(&table(&peer, &[peer.clone(), record.clone()], true));
             core.run(Input::Reply { exchange, frame });
             core.run(Input::ExchangeEnded { exchange });
-            for change in changes.iter_mut().filter(|it| it.instance.owner == owner) {
-                change.datagram = core.fail(&change.instance);
+
+            for change in changes
+                .iter_mut()
+                .filter(|change| change.instance.owner == owner)
+            {
+                change.datagram = core.fail_check(&change.instance);
             }
             record
         };
+
         let records = instances
             .chunks(per_member)
             .enumerate()
@@ -67,6 +76,7 @@ impl Script {
     }
 }
 
+/// The protocol core of one scripted member.
 struct Core {
     node: Node,
     now: Instant,
@@ -84,14 +94,16 @@ impl Core {
             tags: Default::default(),
             services: Vec::new(),
         };
+
         let now = Instant::ORIGIN;
         let node = Node::new(identity, Config::lan(), Bootstrap::Join, 1, now);
         let mut core = Core {
             node: node.expect("a valid identity"),
             now,
         };
+
         core.run(Input::WallClock { since_epoch });
-        let put = |it: &Instance| ServiceChange::Put(it.published(Health::Passing));
+        let put = |instance: &Instance| ServiceChange::Put(instance.published(Health::Passing));
         core.run(Command::ChangeServices(&Vec::from_iter(
             instances.iter().map(put),
         )));
@@ -107,17 +119,22 @@ impl Core {
 
     /// Runs `command` and then the timers, until `select` accepts a transmission.
     fn run_until<T>(&mut self, command: Command<'_>, select: fn(Transmit) -> Option<T>) -> T {
-        let (mut transmits, end) = (self.run(command), self.now + Duration::from_secs(60));
+        let mut transmits = self.run(command);
+        let deadline = self.now + Duration::from_secs(60);
         loop {
             if let Some(found) = transmits.into_iter().find_map(select) {
                 return found;
             }
             self.now = self.now.max(self.node.next_deadline());
-            assert!(self.now < end, "the core has not sent the expected message");
+            assert!(
+                self.now < deadline,
+                "the core has not sent the expected message"
+            );
             transmits = self.run(Input::Deadline);
         }
     }
 
+    /// Starts a join, and returns its exchange and the record that the member sends about itself.
     fn request_join(&mut self) -> (ExchangeId, RecordUpdate) {
         let addresses = &[(Ipv4Addr::LOCALHOST, PORT).into()];
         self.run_until(Input::Join { addresses }.into(), |transmit| {
@@ -134,7 +151,8 @@ impl Core {
         })
     }
 
-    fn fail(&mut self, instance: &Instance) -> Vec<u8> {
+    /// Makes an instance critical, and returns the datagram that announces this with a patch.
+    fn fail_check(&mut self, instance: &Instance) -> Vec<u8> {
         let put = ServiceChange::Put(instance.published(Health::Critical));
         // After a pause, the change is sent at once.
         self.now = self.now + Duration::from_secs(1);
@@ -147,7 +165,7 @@ impl Core {
             };
             let mut extensions = news.gossip.extensions.iter();
             extensions
-                .any(|it| it.tag == Extension::KEYED_PATCHES)
+                .any(|extension| extension.tag == Extension::KEYED_PATCHES)
                 .then_some(payload)
         })
     }
@@ -165,6 +183,7 @@ pub fn sender(member: &RecordUpdate) -> Sender {
     }
 }
 
+/// One part of the table with which `seed` answers a join.
 pub fn table(seed: &RecordUpdate, records: &[RecordUpdate], last: bool) -> Message {
     Message::Table(Table {
         sender: sender(seed),

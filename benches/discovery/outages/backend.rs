@@ -24,6 +24,7 @@ pub async fn serve(address: String) {
     server.await.expect("the server runs");
 }
 
+/// A running web server on the host of one agent.
 pub struct Backend {
     /// The index of the agent on its host.
     pub agent: usize,

@@ -16,8 +16,9 @@ use crate::clients::{DNS_PORT, Dns, HTTP_PORT, Http, address};
 use crate::program::Program;
 
 const HOSTS: usize = 6;
-/// The indexes of the host that makes the calls, and of the one with the bad link. Neither is Consul's server.
+/// The index of the host that makes the calls. Host 0 is left to Consul's server.
 const CALLER: usize = 1;
+/// The index of the host with the bad link.
 const FAULTY: usize = 2;
 const WEB_PORT: u16 = 8080;
 
@@ -29,9 +30,11 @@ const FLAP: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy)]
 enum Fault {
-    /// The percentage of lost packets, towards the host or from it.
+    /// The host loses this percentage of the packets to it.
     Incoming(u8),
+    /// The host loses this percentage of the packets from it.
     Outgoing(u8),
+    /// The link alternates between down and up.
     Flapping,
 }
 
@@ -43,9 +46,11 @@ const FAULTS: [(&str, Fault); 5] = [
     ("is down for 3 s of every 6", Fault::Flapping),
 ];
 
+/// The outcome of one lookup and the request that followed it.
 struct Call {
     /// The time since the fault began.
     at: Duration,
+    /// Whether the lookup returned the host with the bad link.
     was_faulty_offered: bool,
     has_failed: bool,
 }
@@ -64,24 +69,25 @@ pub fn failed_calls(programs: &[Program], length: Duration) -> Vec<Column> {
 
     eprintln!("impairing links for {length:?}");
     thread::scope(|scope| {
-        let threads = Vec::from_iter(clusters.iter().map(|of_program| {
-            of_program.each_ref().map(|(label, fault, cluster)| {
+        let threads = Vec::from_iter(clusters.iter().map(|per_fault| {
+            per_fault.each_ref().map(|(label, fault, cluster)| {
                 scope.spawn(move || rows(label, &cluster.measure(*fault, length)))
             })
         }));
-        let columns = threads.into_iter().map(|of_program| {
-            let results = of_program.map(|thread| thread.join().expect("the measurement succeeds"));
+        let columns = threads.into_iter().map(|per_fault| {
+            let results = per_fault.map(|thread| thread.join().expect("the measurement succeeds"));
             results.concat()
         });
         columns.collect()
     })
 }
 
+/// The table rows for one fault.
 fn rows(fault: &str, calls: &[Call]) -> Column {
     let failed = calls.iter().filter(|call| call.has_failed).count();
     let percentage = 100.0 * failed as f64 / calls.len() as f64;
 
-    // The host counts as avoided once it stays out of the answers for the second half at least.
+    // The host counts as avoided only if no answer in the second half of the run contains it.
     let last_offer = calls.iter().rposition(|call| call.was_faulty_offered);
     let avoided = match last_offer.map_or(0, |index| index + 1) {
         index if index <= calls.len() / 2 => format!("{:.0}", calls[index].at.as_secs_f64()),
@@ -132,6 +138,7 @@ impl Cluster {
         })
     }
 
+    /// Applies `fault`. Packet loss stays in place after this returns, while flapping blocks for `length`.
     fn impair(&self, fault: Fault, start: Instant, length: Duration) {
         let faulty = &self.lab.hosts[FAULTY];
         let lose = |host: &Host, source: &str, percentage| {
@@ -147,6 +154,7 @@ impl Cluster {
                 self.lab.on_all(|host| lose(host, &source, percentage));
             }
             Fault::Flapping => {
+                // The link goes down by leaving the bridge, and comes up by joining it again.
                 let changes = (0..).map(|number| number * FLAP);
                 let states = ["nomaster", "master hub"].into_iter().cycle();
                 for (at, state) in changes.take_while(|&at| at < length).zip(states) {
@@ -241,6 +249,7 @@ fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
     })
 }
 
+/// Whether the web server at `ip` answers in time.
 fn call(ip: Ipv4Addr) -> bool {
     let client = Client::with_timeout(&format!("{ip}:{WEB_PORT}"), TIMEOUT);
     client.get("/").is_some()

@@ -1,4 +1,4 @@
-//! Requests at a steady rate, however long earlier ones take.
+//! Sends requests through the proxies at a steady rate, however long earlier ones take.
 
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +12,7 @@ use super::proxy::Proxy;
 /// The time between the requests of one stream.
 const INTERVAL: Duration = Duration::from_millis(20);
 
+/// How many requests were sent, and how many of them failed.
 #[derive(Clone, Copy, Default)]
 pub struct Tally {
     pub failed: usize,
@@ -26,7 +27,7 @@ impl AddAssign for Tally {
 }
 
 /// Sends each of `streams` through each proxy while `outage` runs. A stream takes turns among its
-/// services.
+/// services. Returns a tally for each stream and proxy.
 pub fn during<const N: usize>(
     proxies: &[Proxy],
     streams: [&[&str]; N],
@@ -38,15 +39,20 @@ pub fn during<const N: usize>(
             let start = |proxy| scope.spawn(move || send(proxy, services, done));
             proxies.iter().map(start).collect::<Vec<_>>()
         });
+
         outage();
         done.store(true, Ordering::Relaxed);
+
         threads.map(|threads| {
             let tallies = threads.into_iter().map(|thread| thread.join());
-            tallies.map(|it| it.expect("the stream ends")).collect()
+            tallies
+                .map(|tally| tally.expect("the stream ends"))
+                .collect()
         })
     })
 }
 
+/// Sends one stream of requests until `done` is set.
 fn send(proxy: &Proxy, services: &[&str], done: &AtomicBool) -> Tally {
     let start = Instant::now();
     thread::scope(|scope| {
@@ -59,8 +65,11 @@ fn send(proxy: &Proxy, services: &[&str], done: &AtomicBool) -> Tally {
             }
             requests.push(scope.spawn(move || proxy.request(service)));
         }
+
         let sent = requests.len();
-        let answers = requests.into_iter().filter_map(|it| it.join().ok()?);
+        let answers = requests
+            .into_iter()
+            .filter_map(|request| request.join().ok()?);
         let failed = sent - answers.count();
         Tally { failed, sent }
     })

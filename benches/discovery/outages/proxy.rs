@@ -17,6 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Proxy {
     pub name: &'static str,
+    /// The address at which it accepts requests.
     front: String,
     _process: Process,
     _dir: Dir,
@@ -25,14 +26,20 @@ pub struct Proxy {
 impl Proxy {
     /// Starts the proxies that are installed, reading from the agent with this index.
     pub fn start_all(agent: usize, services: &[&str]) -> Vec<Proxy> {
-        let haproxy = |front: &str| haproxy(agent, front, services);
-        let lenient = |front: &str| traefik(agent, front, &["passing", "warning"]);
-        let strict = |front: &str| traefik(agent, front, &["passing"]);
-        let traefik = ["traefik", "--configfile"];
+        let haproxy = |front: &str| haproxy_settings(agent, front, services);
+        let lenient = |front: &str| traefik_settings(agent, front, &["passing", "warning"]);
+        let strict = |front: &str| traefik_settings(agent, front, &["passing"]);
+
         let proxies = [
-            Self::start(0, "HAProxy", ["haproxy", "-f"], haproxy),
-            Self::start(1, "Traefik", traefik, lenient),
-            Self::start(2, "Traefik with `strictChecks=passing`", traefik, strict),
+            Self::start(0, "HAProxy", "haproxy", "-f", haproxy),
+            Self::start(1, "Traefik", "traefik", "--configfile", lenient),
+            Self::start(
+                2,
+                "Traefik with `strictChecks=passing`",
+                "traefik",
+                "--configfile",
+                strict,
+            ),
         ];
         proxies.into_iter().flatten().collect()
     }
@@ -40,7 +47,8 @@ impl Proxy {
     fn start(
         number: usize,
         name: &'static str,
-        [program, flag]: [&str; 2],
+        program: &str,
+        settings_flag: &str,
         settings: impl Fn(&str) -> String,
     ) -> Option<Self> {
         if tools::find(program).is_none() {
@@ -48,10 +56,11 @@ impl Proxy {
             return None;
         }
 
-        let (dir, front) = (Dir::new(), address(FIRST_PORT + number));
+        let dir = Dir::new();
+        let front = address(FIRST_PORT + number);
         let mut command = tools::command(program);
         command
-            .args([flag, &dir.write("settings.yml", &settings(&front))])
+            .args([settings_flag, &dir.write("settings.yml", &settings(&front))])
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         Some(Proxy {
@@ -77,8 +86,8 @@ impl Proxy {
     }
 }
 
-/// Follows SRV records, which it requests every 100 ms.
-fn haproxy(agent: usize, front: &str, services: &[&str]) -> String {
+/// Makes HAProxy follow SRV records, which it requests every 100 ms.
+fn haproxy_settings(agent: usize, front: &str, services: &[&str]) -> String {
     let common = format!(
         "global
             maxconn 200
@@ -107,8 +116,8 @@ fn haproxy(agent: usize, front: &str, services: &[&str]) -> String {
     })
 }
 
-/// Follows the catalog with blocking queries, and uses the instances in one of these `states`.
-fn traefik(agent: usize, front: &str, states: &[&str]) -> String {
+/// Makes Traefik follow the catalog with blocking queries, and use the instances in one of these `states`.
+fn traefik_settings(agent: usize, front: &str, states: &[&str]) -> String {
     let endpoint = json!({"address": address(HTTP_PORT + agent)});
     let catalog = json!({"endpoint": endpoint, "watch": true, "strictChecks": states});
     let settings = json!({
