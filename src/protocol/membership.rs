@@ -25,6 +25,15 @@
 //! [`probe_rounds`] sends the probes, [`Suspicion::verdict`] compares the evidence with the thresholds, and
 //! [`detector`] pushes the verdicts to all members. Late phi includes the heartbeat phi, and has no limit per observer.
 //!
+//! Three rules keep an observer's own problems from counting against the member:
+//!
+//! - A local miss counts only after another member has replied, which shows that the local link works. A reply that
+//!   follows the timeout validates only the latest miss, and only within a second of its ping. In a cluster of two, a
+//!   miss counts at once.
+//! - For a while after a local stall, a node's miss rate is at least 0.5, both for its own pings and in its nacks.
+//! - In the late window, which follows the pause tolerance, the miss rate is at least the share of silent relays: those
+//!   that sent neither an ack nor a nack. This needs six results from relays, and does not apply to a cluster of two.
+//!
 //! A cluster of two needs no witnesses, and a late phi of only 0.7. The same applies to a node without relays, if it
 //! knows that the member has stopped or if evicted members answer it.
 //!
@@ -33,43 +42,36 @@
 //! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
 //! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
 //! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
-//! comes from [`tcp_witnesses`]. A node judges its own [`link`](mod@link), and stops refuting while it is
-//! [`unprobed`].
+//! comes from [`tcp_witnesses`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
-//! healing [`partition`] or from another site are delayed so that they can be refuted. Members
-//! with heavy packet loss are subject to [`eviction`], and departed [`ephemeral`] ones are forgotten.
-//! The [`ledger`] records evidence to [`explain`] a status and never influences one. Neither does the
-//! [`shown_phi`].
+//! healing [`partition`] or from another site are delayed so that they can be refuted.
+//!
+//! # Modules
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`status`] | Decides a status, by the rule above and from gossip |
+//! | [`links`] | Evicts members with heavy packet loss, and judges this node's own link |
+//! | [`explanation`] | Records evidence to explain a verdict, and never influences one |
+//!
+//! [`allowance`]: status::allowance
+//! [`detector`]: status::detector
+//! [`exits`]: status::exits
+//! [`flaps`]: status::flaps
+//! [`isolation`]: status::isolation
+//! [`partition`]: status::partition
+//! [`probe_rounds`]: status::probe_rounds
+//! [`restarts`]: status::restarts
+//! [`suspicion`]: status::suspicion
+//! [`tcp_witnesses`]: status::tcp_witnesses
+//! [`updates`]: status::updates
 
-mod allowance;
-mod deferred;
-mod detector;
-mod ephemeral;
-mod eviction;
-mod exits;
-mod explain;
-mod flaps;
-mod isolation;
-mod ledger;
-mod link;
-mod loss_test;
-mod origins;
-mod panel;
-mod partition;
-mod probe_rounds;
-mod quarantine;
-mod recording;
-mod relay_choice;
-mod restarts;
-mod shown_phi;
-mod suspicion;
-mod tcp_witnesses;
+mod explanation;
+mod links;
+mod status;
 #[cfg(test)]
 mod tests;
-mod traffic;
-mod unprobed;
-mod updates;
 
 use super::context::Context;
 use super::gossip::{Disseminator, Piggyback};
@@ -77,25 +79,26 @@ use super::probe::Prober;
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use deferred::DeferredVerdicts;
-use exits::Exits;
-use flaps::FlapHistory;
-use ledger::Ledgers;
-use link::Link;
-use loss_test::{ClosedSuspicion, LossTest};
-use quarantine::Quarantine;
-use suspicion::Suspicion;
-use unprobed::Unprobed;
+use explanation::ledger::Ledgers;
+use links::member_loss::{ClosedSuspicion, LossTest};
+use links::own_link::Link;
+use links::quarantine::Quarantine;
+use links::unprobed::Unprobed;
+use status::deferred::DeferredVerdicts;
+use status::exits::Exits;
+use status::flaps::FlapHistory;
+use status::suspicion::Suspicion;
 
-pub use origins::{decision, receive_origins};
-pub use partition::{answer_accuser, invite_refutation};
-pub use updates::{Source, set_own_standing};
+pub use explanation::origins::{decision, receive_origins};
+pub use status::partition::{answer_accuser, invite_refutation};
+pub use status::updates::{Source, set_own_standing};
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    deferred::KEPT_MAX, detector::MAINTENANCE_SUSPICIONS_MAX, detector::SUSPICIONS_MAX,
-    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX, link::MISSES_MAX, link::SAMPLES_MAX,
+    explanation::ledger::LEDGERS_MAX, explanation::ledger::traffic::TRAFFIC_MAX,
+    links::own_link::MISSES_MAX, links::own_link::SAMPLES_MAX, status::deferred::KEPT_MAX,
+    status::detector::MAINTENANCE_SUSPICIONS_MAX, status::detector::SUSPICIONS_MAX,
 };
 
 /// Decides the status of members from probe results and gossip.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::Membership;
 use super::relay_choice::{self, Candidate};
 use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion, WITNESSES_FOR_DEATH};
 use crate::member::NameHash;
 use crate::protocol::context::{self, Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::membership::Membership;
 use crate::protocol::probe::{self, Priority, Prober, Purpose};
 use crate::situation;
 use crate::time::Instant;
@@ -347,7 +347,11 @@ impl Membership {
     }
 
     /// The pause tolerance for `member`.
-    pub(super) fn tolerance(&self, cx: &Context, member: NameHash) -> Duration {
+    pub(in crate::protocol::membership) fn tolerance(
+        &self,
+        cx: &Context,
+        member: NameHash,
+    ) -> Duration {
         let factor_max = cx.config.pause_tolerance_factor_max;
         let factor = self.flaps.factor(member, cx.now, cx.table.size());
         cx.config

@@ -3,17 +3,17 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use super::Membership;
-use super::eviction::RULE;
 use super::ledger::{
     AccusationNote, Ledger, PhiNote, ProbeNote, RefutationNote, SuspicionHistory, VerdictNote,
     WitnessNote,
 };
 use super::shown_phi::silence_phi;
-use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, NodeName, Status};
 use crate::protocol::context::Context;
 use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::links::eviction::RULE;
+use crate::protocol::membership::status::suspicion::{Phase, Suspicion};
 use crate::protocol::outbox::{
     Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
     PhiSample, ProbeReport, ProbeWay, RefutationReport, Thresholds, VerdictReport, WitnessReport,
@@ -29,7 +29,12 @@ const REPORTED_WITNESSES_MAX: usize = 12;
 
 impl Membership {
     /// The current evidence for a verdict about `member`.
-    pub(super) fn evidence(&self, cx: &Context, rule: &'static str, member: NameHash) -> Evidence {
+    pub(in crate::protocol::membership) fn evidence(
+        &self,
+        cx: &Context,
+        rule: &'static str,
+        member: NameHash,
+    ) -> Evidence {
         let silence = self.silence_of(cx, member);
         let Some(suspicion) = self.suspicions.get(&member) else {
             return Evidence::new(rule, silence);

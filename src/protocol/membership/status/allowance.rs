@@ -15,11 +15,11 @@
 
 use std::time::Duration;
 
-use super::Membership;
 use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Allowance, AllowanceBasis};
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::SuspicionOutcome;
@@ -55,7 +55,7 @@ impl Membership {
     }
 
     /// The phi of the silence of `member` if a stall were its only possible cause.
-    pub(super) fn stall_phi(
+    pub(in crate::protocol::membership) fn stall_phi(
         &self,
         cx: &Context,
         member: NameHash,

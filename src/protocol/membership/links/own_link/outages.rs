@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::protocol::context::Context;
-use crate::protocol::membership::suspicion::Suspicion;
+use crate::protocol::membership::status::suspicion::Suspicion;
 use crate::time::Instant;
 
 /// The silent relays that show an outage, unless the cluster has fewer.

@@ -4,11 +4,11 @@
 //! so a failure only brings the next probe forward and shortens the allowance. Successes are recorded
 //! for readers and change nothing.
 
-use super::Membership;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::input::TrafficTally;
+use crate::protocol::membership::Membership;
 use crate::protocol::outbox::TrafficReport;
 use crate::protocol::probe::{Prober, Purpose};
 use crate::time::Instant;
@@ -63,7 +63,11 @@ impl Membership {
     }
 
     /// The traffic that the application has reported for `member`.
-    pub(super) fn traffic_of(&self, member: NameHash, now: Instant) -> Option<TrafficReport> {
+    pub(in crate::protocol::membership) fn traffic_of(
+        &self,
+        member: NameHash,
+        now: Instant,
+    ) -> Option<TrafficReport> {
         let note = self.ledgers.traffic(member)?;
         Some(TrafficReport {
             answered: note.answered,

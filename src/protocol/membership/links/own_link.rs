@@ -1,13 +1,13 @@
 //! Finds out whether this node's own link is faulty, and marks the node if so.
 //!
-//! A link is faulty if it fails a [`link_test`], which lost probes to two peers start, or if it has repeated
+//! A link is faulty if it fails a [link test](diagnosis), which lost probes to two peers start, or if it has repeated
 //! [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members, but
 //! no status changes. Loss that proves no fault is only [`report`]ed.
 //!
 //! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
 //! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
 
-mod link_test;
+mod diagnosis;
 mod mark;
 mod misses;
 mod outages;
@@ -18,18 +18,18 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 
-use super::loss_test::ROUND;
-use super::suspicion::Suspicion;
+use super::member_loss::ROUND;
 use crate::member::{Attribute, NameHash, Site};
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::membership::status::suspicion::Suspicion;
 use crate::protocol::metadata;
 use crate::protocol::probe::{Probe, Prober};
 use crate::protocol::stats::ProbeOutcome;
 use crate::situation;
 use crate::time::{Instant, doubled};
-use link_test::{Finding, LinkTest};
+use diagnosis::{Finding, LinkTest};
 use mark::{Fault, Mark};
 use misses::Misses;
 use outages::Outages;
@@ -49,7 +49,7 @@ const REST_MAX: Duration = Duration::from_secs(240);
 
 /// The loss measurements, the running test and the fault mark of this node's network link.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Link {
+pub struct Link {
     /// Whether a fault is published as a mark.
     pub is_marking: bool,
     misses: Misses,

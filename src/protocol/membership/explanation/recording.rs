@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::explain::phi_by_source;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
-use super::{Membership, origins};
+use super::origins;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::Context;
+use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, Evidence, ProbeWay, Refutation};
 use crate::protocol::probe::{Probe, Purpose, probe_kind};
 use crate::protocol::stats::ProbeOutcome;
@@ -21,7 +22,12 @@ impl Membership {
     }
 
     /// Records a finished probe. A late ack amends the earlier timeout.
-    pub(super) fn record_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
+    pub(in crate::protocol::membership) fn record_probe(
+        &mut self,
+        cx: &Context,
+        probe: &Probe,
+        outcome: ProbeOutcome,
+    ) {
         let (way, other) = match probe.purpose {
             // These probe an address or a name and say nothing about the member's status.
             Purpose::Remembered { .. } | Purpose::Admission(_) => return,
@@ -58,7 +64,7 @@ impl Membership {
     }
 
     /// Records a nack from `witness` about `member`.
-    pub(super) fn record_witness(
+    pub(in crate::protocol::membership) fn record_witness(
         &mut self,
         cx: &Context,
         witness: NameHash,
@@ -72,7 +78,7 @@ impl Membership {
     }
 
     /// Records the phi of an open suspicion, at most once per second.
-    pub(super) fn sample_phi(&mut self, cx: &Context, member: NameHash) {
+    pub(in crate::protocol::membership) fn sample_phi(&mut self, cx: &Context, member: NameHash) {
         if self.ledgers.is_phi_due(member, cx.now) {
             self.record_phi(cx, member);
         }
@@ -96,7 +102,7 @@ impl Membership {
     }
 
     /// Records a local verdict and its evidence.
-    pub(super) fn record_verdict(
+    pub(in crate::protocol::membership) fn record_verdict(
         &mut self,
         cx: &Context,
         member: NameHash,
@@ -109,7 +115,11 @@ impl Membership {
     }
 
     /// Records a verdict made during isolation, once.
-    pub(super) fn record_isolated_verdict(&mut self, cx: &Context, member: NameHash) {
+    pub(in crate::protocol::membership) fn record_isolated_verdict(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+    ) {
         let Some(entry) = cx.table.get(member).filter(|entry| !entry.isolated_verdict) else {
             return;
         };
@@ -120,13 +130,18 @@ impl Membership {
     }
 
     /// Records a received claim that `member` is suspect or dead.
-    pub(super) fn record_accusation(&mut self, cx: &Context, member: NameHash, claim: Standing) {
+    pub(in crate::protocol::membership) fn record_accusation(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        claim: Standing,
+    ) {
         let note = AccusationNote::of(cx.current_sender, claim, cx.now);
         self.ledgers.note_accusation(member, note);
     }
 
     /// Records a status learned through gossip and returns its evidence.
-    pub(super) fn record_remote_verdict(
+    pub(in crate::protocol::membership) fn record_remote_verdict(
         &mut self,
         cx: &Context,
         member: NameHash,
@@ -154,7 +169,11 @@ impl Membership {
     }
 
     /// Records that an ack cleared `member`. The latest recorded probe shows how.
-    pub(super) fn record_cleared(&mut self, cx: &Context, member: NameHash) {
+    pub(in crate::protocol::membership) fn record_cleared(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+    ) {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
@@ -188,7 +207,7 @@ impl Membership {
     }
 
     /// Records and reports a suspicion or death that was refuted within the same generation.
-    pub(super) fn record_false_positive(
+    pub(in crate::protocol::membership) fn record_false_positive(
         &mut self,
         cx: &mut Context,
         member: NameHash,
@@ -230,7 +249,7 @@ impl Membership {
     }
 
     /// Records that this node refuted `claim`.
-    pub(super) fn record_own_refutation(
+    pub(in crate::protocol::membership) fn record_own_refutation(
         &mut self,
         cx: &Context,
         claim: Standing,
@@ -249,7 +268,11 @@ impl Membership {
     }
 
     /// Records a claim against this node.
-    pub(super) fn record_own_accusation(&mut self, cx: &Context, claim: Standing) {
+    pub(in crate::protocol::membership) fn record_own_accusation(
+        &mut self,
+        cx: &Context,
+        claim: Standing,
+    ) {
         let note = AccusationNote::of(cx.current_sender, claim, cx.now);
         self.ledgers.begin(cx.local.hash);
         self.ledgers.note_accusation(cx.local.hash, note);

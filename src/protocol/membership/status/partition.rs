@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use super::Membership;
 use super::deferred::{Absence, Deferred};
 use crate::member::{NameHash, Record, Standing, Status};
 use crate::protocol::context::{Context, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
+use crate::protocol::membership::Membership;
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::Entry;

@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use super::Membership;
 use super::suspicion::Phase;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::membership::Membership;
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::table::Change;
@@ -27,7 +27,7 @@ const EXTRA_RELAYS_MAX: usize = 6;
 
 /// The exits being verified, and those that proved false.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Exits {
+pub struct Exits {
     signals: SortedMap<NameHash, Signal>,
     distrusted_until: SortedMap<NameHash, Instant>,
     /// The time since which all watches have been closed by their members.
@@ -111,7 +111,11 @@ impl Membership {
     }
 
     /// Whether the watch closed, the port refused a connection and probes confirmed the silence.
-    pub(super) fn is_exit_verified(&self, cx: &Context, member: NameHash) -> bool {
+    pub(in crate::protocol::membership) fn is_exit_verified(
+        &self,
+        cx: &Context,
+        member: NameHash,
+    ) -> bool {
         let signal = self.exits.signals.get(&member);
         let Some((signal, suspicion)) = signal.zip(self.suspicions.get(&member)) else {
             return false;

@@ -1,19 +1,20 @@
-//! Takes a suspicion from the first missed probe to a verdict, or closes it. The [parent module](super) states the rule.
+//! Takes a suspicion from the first missed probe to a verdict, or closes it. The [`membership`](crate::protocol::membership)
+//! module states the rule.
 
 use std::time::Duration;
 
 use rand::RngExt;
 
-use super::Membership;
 use super::deferred::Absence;
-use super::eviction::was_evicted;
-use super::loss_test::ClosedSuspicion;
 use super::probe_rounds::{STREAM_STAGE, round_interval};
 use super::suspicion::{Conditions, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
 use crate::protocol::context::{self, Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::links::eviction::was_evicted;
+use crate::protocol::membership::links::member_loss::ClosedSuspicion;
 use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::situation;
@@ -133,7 +134,7 @@ impl Membership {
     }
 
     /// Opens a suspicion of a silence since `began`. Returns whether that was possible.
-    pub(super) fn open_suspicion(
+    pub(in crate::protocol::membership) fn open_suspicion(
         &mut self,
         cx: &mut Context,
         member: NameHash,
@@ -184,7 +185,11 @@ impl Membership {
     }
 
     /// The thresholds and connectivity under which `member` is judged.
-    pub(super) fn conditions(&self, cx: &Context, member: NameHash) -> Conditions {
+    pub(in crate::protocol::membership) fn conditions(
+        &self,
+        cx: &Context,
+        member: NameHash,
+    ) -> Conditions {
         let cluster = cx.table.size();
         let recent = cx.config.pause_tolerance / 2 + cx.config.probe_period;
         let answering = cx.contacts.iter().filter(|&(other, contact)| {
@@ -498,7 +503,11 @@ impl Membership {
 
     /// The time since `member` last answered, or since its last heartbeat before the suspicion
     /// began. Later heartbeats do not count, because the member may be unable to receive.
-    pub(super) fn silence_of(&self, cx: &Context, member: NameHash) -> Duration {
+    pub(in crate::protocol::membership) fn silence_of(
+        &self,
+        cx: &Context,
+        member: NameHash,
+    ) -> Duration {
         let sign = last_sign_of(cx, member);
         let silent_since = match self.suspicions.get(&member) {
             Some(suspicion) => sign.min(suspicion.began),
@@ -596,7 +605,7 @@ impl Membership {
 }
 
 /// The phi required for a death at the current cluster size.
-pub(super) fn death_threshold(cx: &Context) -> f64 {
+pub fn death_threshold(cx: &Context) -> f64 {
     let decisions_per_year = cx.table.size() as f64 * SECONDS_PER_YEAR;
     cx.config.phi_dead.max(libm::log10(decisions_per_year))
 }

@@ -4,7 +4,7 @@
 //! under suspicion gets its own ledger. Reports are computed only on request.
 
 mod notes;
-pub(super) mod traffic;
+pub mod traffic;
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! The probes of a [link test](super::link_test), and the statistics of their results.
+//! The probes of a [link test](super::diagnosis), and the statistics of their results.
 
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::protocol::membership::loss_test::binomial_phi;
+use crate::protocol::membership::links::member_loss::binomial_phi;
 use crate::protocol::stats::{ProbeOutcome, Transport};
 use crate::time::Instant;
 

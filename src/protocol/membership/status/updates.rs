@@ -1,13 +1,17 @@
 //! Applies status changes, whether decided here or received, and refutes claims about this node.
+//!
+//! It also forgets ephemeral members soon after they have died or left.
 
 use std::time::Duration;
 
 use super::deferred::Absence;
-use super::{Membership, ephemeral, origins, partition, restarts};
+use super::{partition, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
-use crate::protocol::context::{Context, Timer, restated, state_update};
+use crate::protocol::context::{Context, Life, Timer, restated, state_update};
 use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
 use crate::protocol::heartbeat_phi::ArrivalWindow;
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::explanation::origins;
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
@@ -162,7 +166,7 @@ impl Membership {
     }
 
     /// Like [`Self::declare_status`], with a complete member state.
-    pub(super) fn declare_standing(
+    pub(in crate::protocol::membership) fn declare_standing(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
@@ -316,7 +320,7 @@ impl Membership {
             self.ledgers.forget(member);
         }
 
-        ephemeral::arm_retention(cx, member);
+        arm_retention(cx, member);
         prober.on_member_change(cx, member, change);
         cx.emit_change(member, change, evidence);
     }
@@ -345,6 +349,38 @@ impl Membership {
         if has_refuted {
             self.deferred.note_return(member, Absence::Brief, cx.now);
         }
+    }
+
+    /// Forgets the ephemeral `member`, whose retention has ended. Only an admitted node may gossip that.
+    ///
+    /// The result is an ordinary tombstone. Nodes of every release therefore apply it, and a member that
+    /// was only cut off returns by itself.
+    pub fn on_retention_timer(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if cx.life == Life::Ready && cx.table.get(member).is_some_and(|entry| entry.listed) {
+            self.declare_forgotten(cx, gossip, prober, member, None);
+        }
+    }
+}
+
+/// Sets the retention timer of `member` if it is ephemeral and has died or left, and cancels it otherwise.
+fn arm_retention(cx: &mut Context, member: NameHash) {
+    let entry = cx.table.get(member);
+    let gone = entry.filter(|entry| !entry.record.standing.status.is_active());
+    let left = gone.and_then(|entry| {
+        let retention = entry.record.current_metadata()?.ephemeral_retention()?;
+        let retention = retention.min(cx.table.retention());
+        Some(retention.saturating_sub(cx.now.since(entry.since)))
+    });
+
+    match left {
+        Some(left) => cx.timers.set(Timer::Retention(member), cx.now, left),
+        None => cx.timers.cancel(Timer::Retention(member)),
     }
 }
 

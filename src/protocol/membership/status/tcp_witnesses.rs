@@ -5,11 +5,11 @@
 
 use std::cmp::Reverse;
 
-use super::Membership;
 use super::suspicion::WITNESSES_FOR_DEATH;
 use crate::member::NameHash;
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::membership::Membership;
 use crate::protocol::probe::{self, Priority, Probe, Prober};
 use crate::situation;
 use crate::wire::Nack;

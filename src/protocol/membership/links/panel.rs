@@ -7,9 +7,9 @@
 
 use rand::seq::IndexedRandom;
 
-use super::deferred::{Absence, DeferredVerdicts, RETURN_MEMORY};
 use crate::member::{Distance, NameHash};
 use crate::protocol::context::Context;
+use crate::protocol::membership::status::deferred::{Absence, DeferredVerdicts, RETURN_MEMORY};
 use crate::protocol::probe;
 
 /// The maximum number of other members in a panel.

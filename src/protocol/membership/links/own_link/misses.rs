@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use crate::member::NameHash;
 use crate::protocol::context::Context;
-use crate::protocol::membership::loss_test::MATURITY;
+use crate::protocol::membership::links::member_loss::MATURITY;
 use crate::protocol::probe::{Probe, Prober};
 use crate::protocol::stats::ProbeOutcome;
 use crate::sorted::SortedSet;

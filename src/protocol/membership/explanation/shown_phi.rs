@@ -6,11 +6,11 @@
 
 use std::f64::consts::LOG10_E;
 
-use super::Membership;
-use super::detector::death_threshold;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, miss_phi};
 use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::status::detector::death_threshold;
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 

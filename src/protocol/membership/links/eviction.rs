@@ -2,14 +2,15 @@
 
 use rand::seq::IndexedRandom;
 
-use super::loss_test::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
+use super::member_loss::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
 use super::panel::{Panel, neighbours};
 use super::quarantine::{Quarantine, Step};
-use super::updates::set_own_standing;
-use super::{Membership, ledger};
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::{Context, Life, Punctuality, Timer};
 use crate::protocol::gossip::{Disseminator, Form, Piggyback};
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::explanation::ledger;
+use crate::protocol::membership::status::updates::set_own_standing;
 use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::stats::ProbeOutcome;
@@ -20,11 +21,11 @@ use crate::wire::{Nack, RelayedAck};
 /// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
 const LOSS_TESTS_MAX: usize = 4;
 /// The rule by which a lossy member is declared dead.
-pub(super) const RULE: &str = ledger::DEGRADED;
+pub const RULE: &str = ledger::DEGRADED;
 
 impl Membership {
     /// Keeps the statistics of a suspicion that an ack has closed.
-    pub(super) fn record_closed(
+    pub(in crate::protocol::membership) fn record_closed(
         &mut self,
         cx: &mut Context,
         prober: &Prober,
@@ -52,7 +53,12 @@ impl Membership {
     }
 
     /// Starts measuring the packet loss of `member`.
-    pub(super) fn start_loss_test(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
+    pub(in crate::protocol::membership) fn start_loss_test(
+        &mut self,
+        cx: &mut Context,
+        prober: &Prober,
+        member: NameHash,
+    ) {
         if self.loss_tests.len() >= LOSS_TESTS_MAX || self.loss_tests.contains_key(&member) {
             return;
         }
@@ -76,18 +82,22 @@ impl Membership {
         self.loss_tests
             .insert(member, LossTest::new(target, panel, cx.now));
         cx.timers
-            .set(Timer::LossTest(member), cx.now, loss_test::ROUND);
+            .set(Timer::LossTest(member), cx.now, member_loss::ROUND);
     }
 
     /// Cancels the loss test of `member`.
-    pub(super) fn drop_loss_test(&mut self, cx: &mut Context, member: NameHash) {
+    pub(in crate::protocol::membership) fn drop_loss_test(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+    ) {
         if self.loss_tests.remove(&member).is_some() {
             cx.timers.cancel(Timer::LossTest(member));
         }
     }
 
     /// Counts a nack towards the loss test of `member`.
-    pub(super) fn sample_nack(
+    pub(in crate::protocol::membership) fn sample_nack(
         &mut self,
         cx: &mut Context,
         prober: &Prober,
@@ -184,7 +194,7 @@ impl Membership {
                     test.panel.on_request(relay);
                 }
                 cx.timers
-                    .set(Timer::LossTest(member), now, loss_test::ROUND);
+                    .set(Timer::LossTest(member), now, member_loss::ROUND);
             }
             Finding::Cleared => self.drop_loss_test(cx, member),
             // Members in maintenance are not evicted.
@@ -236,7 +246,7 @@ impl Membership {
     }
 
     /// Accepts an eviction of this node.
-    pub(super) fn enter_quarantine(
+    pub(in crate::protocol::membership) fn enter_quarantine(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
@@ -311,7 +321,7 @@ impl Membership {
     }
 
     /// Whether this node is evicted and has not returned.
-    pub(super) fn is_evicted(&self, cx: &Context) -> bool {
+    pub(in crate::protocol::membership) fn is_evicted(&self, cx: &Context) -> bool {
         cx.life == Life::Ready && self.quarantine.is_some()
     }
 }
@@ -336,7 +346,7 @@ fn recovery_targets(cx: &mut Context, count: usize) -> Vec<NameHash> {
 }
 
 /// Whether `member` is dead and has been evicted before. If it answers, it is in quarantine.
-pub(super) fn was_evicted(cx: &Context, member: NameHash) -> bool {
+pub fn was_evicted(cx: &Context, member: NameHash) -> bool {
     let held = cx.table.get(member).map(|entry| entry.record.standing);
     held.is_some_and(|held| held.status == Status::Dead && held.strikes > 0)
 }

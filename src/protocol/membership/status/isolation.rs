@@ -9,13 +9,13 @@
 //! alone could come from a firewall. The node first waits for witnesses, so such a verdict comes up to half the
 //! pause tolerance and one probe period later than usual.
 
-use super::Membership;
 use super::deferred::Absence;
 use super::suspicion::Suspicion;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::heartbeat_phi::ArrivalWindow;
+use crate::protocol::membership::Membership;
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::situation;
@@ -48,7 +48,10 @@ impl Membership {
     }
 
     /// Isolates an evicted node that nobody answers. It has no suspicions that would show this.
-    pub(super) fn check_contact_in_quarantine(&mut self, cx: &mut Context) {
+    pub(in crate::protocol::membership) fn check_contact_in_quarantine(
+        &mut self,
+        cx: &mut Context,
+    ) {
         if cx.table.size() > 2 && cx.now.since(self.contact_at) >= 2 * cx.config.pause_tolerance {
             for member in cx.table.active().to_vec() {
                 self.declare_unreachable(cx, member);
@@ -63,7 +66,7 @@ impl Membership {
     }
 
     /// Lifts all verdicts made during isolation.
-    pub(super) fn end_isolation(&mut self, cx: &mut Context) {
+    pub(in crate::protocol::membership) fn end_isolation(&mut self, cx: &mut Context) {
         if !self.isolated {
             return;
         }

@@ -24,7 +24,7 @@ use super::rounds::{Kind, RETRANSMISSION_DELAY, Results, Round, Tally};
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
-use crate::protocol::membership::loss_test::{MATURITY, binomial_phi};
+use crate::protocol::membership::links::member_loss::{MATURITY, binomial_phi};
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Transport};
 use crate::time::Instant;

@@ -4,11 +4,11 @@
 //! The latter also restrains nodes that missed the announcement or do not understand it. If the
 //! member does not return, its next missed probe opens an ordinary suspicion.
 
-use super::Membership;
 use crate::member::{NameHash, Record, Status};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
+use crate::protocol::membership::Membership;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::SuspicionOutcome;
 use crate::wire::{Extension, Ping};

@@ -32,7 +32,7 @@ fn current_verdict(cx: &Context, update: &Update) -> Option<(NameHash, Standing)
 }
 
 /// Stores this node as the origin of `standing`.
-pub(super) fn record_own(
+pub fn record_own(
     cx: &mut Context,
     gossip: &mut Disseminator,
     member: NameHash,

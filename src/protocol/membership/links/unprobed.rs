@@ -20,7 +20,7 @@ const REFUTATIONS_MAX: u32 = 2;
 
 /// The refutations since the latest incoming ping or published event.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Unprobed {
+pub struct Unprobed {
     since: Instant,
     refutations: u32,
     /// The advertised address at the latest refutation.
