@@ -1,14 +1,27 @@
 //! How members enter and leave the cluster.
 //!
-//! A node [`join`]s over TCP and receives the full table. The other side runs [`admission`], which
-//! probes the current holder of a contested name first. If two processes still share a name, the
-//! lower one falls silent ([`conflict`]). A member departs by a graceful [`leave`], after the
-//! [`handover`] of its events, or because an operator makes the cluster [`forget`] it; one that is in
-//! fact running takes a new [`generation`].
-//! Nodes that start together admit each other ([`founding`]).
-//! A node that has lost all members tries to [`rejoin`] through cached addresses. Its [`search`]
-//! and its contact with members decide its [`cluster_view`]. It follows the [`renames`] of its saved peers, and
-//! announces its return to those that [`left_together`] with it.
+//! # Joining
+//!
+//! A node [`join`]s through its [`seeds`] over TCP and receives the full table. The other side runs [`admission`],
+//! which probes the current holder of a contested name first. Nodes that start together admit each other
+//! ([`founding`]). A node whose clock is ahead is refused ([`refused_clock`]).
+//!
+//! # Keeping a name
+//!
+//! A node answers the [`claims`] that others make about its name, if necessary by taking a new [`generation`]. If two
+//! processes share a name, the lower one yields it ([`conflict`]). A node can also change its [`address`].
+//!
+//! # Departing
+//!
+//! A member departs by a graceful [`leave`], after the [`handover`] of its events. An operator can make the cluster
+//! [`forget`] a stopped member, and one that never returns from a restart may count as a [`scale_down`].
+//!
+//! # Returning
+//!
+//! A node saves its [`last_view`] of the cluster, and the [`join_list`] decides whether the next run returns there.
+//! A node that has lost all members tries to [`rejoin`] through its [`peer_cache`]. It waits for its [`saved_peers`],
+//! follows their [`renames`], and announces its return to those that [`left_together`] with it. Its [`search`] and
+//! its contact with members decide its [`cluster_view`].
 //!
 //! Only this subsystem changes the node's [`Life`](super::Life) and generation.
 
@@ -49,7 +62,7 @@ use crate::wire::{Join, RefusalCode};
 use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
-use generation::{Presence, Raises};
+use generation::{Presence, RaiseBackoff};
 use handover::Handover;
 use leave::Leaving;
 use left_together::LeftTogether;
@@ -63,7 +76,7 @@ pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
-pub use join::become_ready;
+pub use join::{JoinRoute, become_ready};
 pub use leave::{Departure, notify_successor};
 pub use rejoin::active_peers;
 
@@ -86,7 +99,7 @@ pub struct Lifecycle {
     admitted: bool,
     /// Whether this run or an earlier one has listed another member.
     has_known_others: bool,
-    /// Whether this node will start after the events of its seed, as of the last command.
+    /// Whether this node will skip the events that its seed already has, as of the last command.
     is_new_member: bool,
     view: ClusterView,
     /// The view before a departure was announced.
@@ -100,22 +113,24 @@ pub struct Lifecycle {
     contact_series: Option<ContactSeries>,
     saved_peers: SavedPeers,
     left_together: LeftTogether,
-    /// The node ids that several members held at the end of the last run.
+    /// The node ids that several members had at the end of the last run.
     shared_ids: SortedSet<NodeId>,
+    /// Whether a member that never returns from an announced restart counts as having left.
     expects_scale_downs: bool,
     /// The open joins whose table was announced as partial.
     partial_replies: SortedSet<ExchangeId>,
     /// The earliest time of the next join through a member.
-    ask_at: Instant,
-    raises: Raises,
+    next_member_join_at: Instant,
+    raises: RaiseBackoff,
     presence: Presence,
     refused_clock: RefusedClock,
     /// The metadata version that introduced the current address; 0 if it never changed.
     address_version: u32,
     /// Whether this node has received its own join request and not yet the answer.
-    self_join: bool,
+    has_received_own_join: bool,
     /// Input before this time was queued during a suspension and is discarded.
     discard_until: Instant,
+    /// The joiners that wait while the holder of their name is probed.
     admissions: SortedMap<StreamId, Admission>,
     /// The requests that wait for this node's own join.
     held_joins: SortedMap<StreamId, Join>,
@@ -127,6 +142,7 @@ pub struct Lifecycle {
     /// The number of events that the handover has given up.
     events_given_up: usize,
     leaving: Option<Leaving>,
+    /// The members that this node was asked to forget.
     removals: SortedMap<NameHash, Stage>,
 }
 
@@ -158,12 +174,12 @@ impl Lifecycle {
             shared_ids: SortedSet::new(),
             expects_scale_downs: false,
             partial_replies: SortedSet::new(),
-            ask_at: Instant::ORIGIN,
-            raises: Raises::default(),
+            next_member_join_at: Instant::ORIGIN,
+            raises: RaiseBackoff::default(),
             presence: Presence::default(),
             refused_clock: RefusedClock::default(),
             address_version: 0,
-            self_join: false,
+            has_received_own_join: false,
             discard_until: Instant::ORIGIN,
             admissions: SortedMap::new(),
             held_joins: SortedMap::new(),
@@ -178,15 +194,13 @@ impl Lifecycle {
 
     /// Refuses pending admissions and abandons removals in progress.
     pub fn reset(&mut self, cx: &mut Context) {
-        let admissions = std::mem::take(&mut self.admissions)
-            .into_iter()
-            .map(|it| it.0);
-        let held = std::mem::take(&mut self.held_joins)
-            .into_iter()
-            .map(|it| it.0);
-        for stream in admissions.chain(held) {
+        for (stream, _) in std::mem::take(&mut self.admissions) {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         }
+        for (stream, _) in std::mem::take(&mut self.held_joins) {
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+        }
+
         self.removals.clear();
     }
 

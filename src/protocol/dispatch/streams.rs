@@ -140,6 +140,11 @@ impl Subsystems {
         asked: SocketAddr,
         message: Message,
     ) {
+        let route = lifecycle::JoinRoute {
+            seed: address,
+            asked,
+        };
+
         match message {
             Message::EventHeads(heads) => {
                 self.piggyback.events.on_join_heads(exchange, &heads);
@@ -164,7 +169,7 @@ impl Subsystems {
                     &mut self.piggyback,
                     &mut self.prober,
                     &mut self.membership,
-                    (address, asked),
+                    route,
                     &refused,
                 );
             }
@@ -178,7 +183,7 @@ impl Subsystems {
                     cx,
                     &mut self.piggyback,
                     &mut self.membership,
-                    (address, asked),
+                    route,
                     superseded.generation,
                 );
             }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
+use super::join::JoinRoute;
 use super::seeds::Seeds;
 use crate::member::{MetadataError, Record};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT};
@@ -24,14 +25,19 @@ impl Lifecycle {
         gossip: &mut Disseminator,
         address: SocketAddr,
     ) -> Result<MetadataOutcome, MetadataError> {
-        let Some(held) = cx.own_metadata().filter(|held| held.address != address) else {
+        let Some(current) = cx
+            .own_metadata()
+            .filter(|current| current.address != address)
+        else {
             return Ok(MetadataOutcome::Unchanged);
         };
-        let mut metadata = (**held).clone();
+
+        let mut metadata = (**current).clone();
         metadata.address = address;
         let lease_left = cx.lease_left(cx.local.hash);
         self.address_version =
             metadata::replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)?;
+
         match cx.life {
             Life::Ready => announce_address(cx, &self.seeds),
             Life::Joining => {
@@ -56,16 +62,11 @@ impl Lifecycle {
             && version.is_some_and(|version| version < self.address_version)
     }
 
-    /// Handles a join that `asked` refused because it lists this node at an earlier address:
-    /// corrects its record and retries.
-    pub(super) fn retry_after_move(
-        &mut self,
-        cx: &mut Context,
-        address: SocketAddr,
-        asked: SocketAddr,
-    ) {
-        push_own_record(cx, asked);
-        self.on_join_refused(cx, address, RefusalReason::Unavailable);
+    /// Handles a join that a peer has refused because it lists this node at an earlier address:
+    /// corrects the peer's record and retries.
+    pub(super) fn retry_after_move(&mut self, cx: &mut Context, route: JoinRoute) {
+        push_own_record(cx, route.asked);
+        self.on_join_refused(cx, route.seed, RefusalReason::Unavailable);
     }
 }
 
@@ -81,8 +82,12 @@ fn announce_address(cx: &mut Context, seeds: &Seeds) {
     };
     let peers = peers.sample(&mut cx.rngs.join, ANNOUNCE_FANOUT);
     let mut targets: Vec<_> = peers.filter_map(|&peer| cx.address_of(peer)).collect();
-    let unlisted = seeds.responsive().filter(|&it| cx.active_at(it).is_none());
+
+    let unlisted = seeds
+        .responsive()
+        .filter(|&seed| cx.active_at(seed).is_none());
     targets.extend(unlisted.take(ANNOUNCE_FANOUT));
+
     for to in targets {
         push_own_record(cx, to);
     }
@@ -93,6 +98,7 @@ fn push_own_record(cx: &mut Context, to: SocketAddr) {
     let Some(own) = cx.table.get(cx.local.hash) else {
         return;
     };
+
     let delta = Message::Delta(Delta {
         sender: cx.sender(),
         ask: Ask(0),
@@ -103,6 +109,7 @@ fn push_own_record(cx: &mut Context, to: SocketAddr) {
         last: true,
         extensions: List::default(),
     });
+
     let exchange = cx.new_exchange_id();
     cx.open_exchange(exchange, Exchange::Announce, to, &[delta], TABLE_TIMEOUT);
 }

@@ -1,4 +1,7 @@
 //! Admits joiners without giving one name to two processes.
+//!
+//! If the table lists another process under a joiner's name, that *holder* is probed first. The joiner is refused if
+//! the holder answers, and admitted if it stays silent. Joiners beyond the rate limit are redirected to other members.
 
 use std::time::Duration;
 
@@ -35,6 +38,12 @@ pub(super) struct Admission {
     until: Instant,
 }
 
+impl Admission {
+    fn joiner(&self) -> &Record {
+        &self.request.record.record
+    }
+}
+
 impl Lifecycle {
     /// Screens a join request. Returns it if admission can proceed at once; otherwise the
     /// request has been answered or waits for a probe.
@@ -49,6 +58,7 @@ impl Lifecycle {
     ) -> Option<Join> {
         let joiner = &request.record;
         let member = joiner.record.name.hash();
+
         if let Err(reason) = cx.check_record(&joiner.record) {
             cx.reject(reason);
             let code = match reason {
@@ -58,11 +68,11 @@ impl Lifecycle {
             };
             cx.refuse(stream, code, None);
         } else if self.is_yielding(cx) {
-            // A refused clone may be listed as a join address. Admitting members would spread its
+            // A refused copy may be listed as a join address. Admitting members would spread its
             // later generation without a probe of the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
-            self.self_join |= self.is_own_process(cx, &joiner.record);
+            self.has_received_own_join |= self.is_own_process(cx, &joiner.record);
             cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member));
         } else if cx.life == Life::Leaving {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
@@ -92,13 +102,13 @@ impl Lifecycle {
         member: NameHash,
         request: Join,
     ) {
-        let record = &request.record;
-        let claimed = record.record.standing.generation;
-        let elsewhere = is_elsewhere(cx, &record.record);
-        if !elsewhere && cx.target(member).map(|target| target.generation) == Some(claimed) {
+        let joiner = &request.record.record;
+        let claimed = joiner.standing.generation;
+        let listed = cx.target(member).map(|target| target.generation);
+        if !is_elsewhere(cx, joiner) && listed == Some(claimed) {
             // With the same address and generation, the joiner would answer the ping meant for the
             // holder. It must take another generation first.
-            supersede(cx, stream, claimed);
+            answer_superseded(cx, stream, claimed);
             return;
         }
 
@@ -112,12 +122,12 @@ impl Lifecycle {
         }
 
         // The old host of a member that has moved is usually silent, and must not delay it for long.
-        let patience = if is_later_run(cx, &record.record) {
+        let timeout = if is_later_run(cx, joiner) {
             cx.config.probe_period
         } else {
             cx.config.pause_tolerance
         };
-        let until = cx.now + patience;
+        let until = cx.now + timeout;
         self.admissions.insert(stream, Admission { request, until });
 
         prober.ping_name_holder(cx, piggyback, stream, member);
@@ -128,7 +138,7 @@ impl Lifecycle {
     pub fn on_holder_refused(&mut self, cx: &mut Context, stream: StreamId) {
         if let Some(admission) = self.admissions.get_mut(&stream) {
             admission.until = cx.now;
-            let member = admission.request.record.record.name.hash();
+            let member = admission.joiner().name.hash();
             let wait = probe::ack_timeout(cx, member);
             cx.timers.set(Timer::Admission(stream), cx.now, wait);
         }
@@ -146,7 +156,8 @@ impl Lifecycle {
         let Some(admission) = self.admissions.get(&stream) else {
             return false;
         };
-        let member = admission.request.record.record.name.hash();
+
+        let member = admission.joiner().name.hash();
         if cx.now < admission.until && is_contested(cx, member, &admission.request.record) {
             ping_holder(cx, piggyback, prober, stream, member);
             return false;
@@ -158,7 +169,7 @@ impl Lifecycle {
     /// holder may have taken a new generation since it was probed.
     pub fn is_name_holder(&self, cx: &Context, stream: StreamId, sender: &Sender) -> bool {
         self.admissions.get(&stream).is_some_and(|admission| {
-            let joiner = &admission.request.record.record;
+            let joiner = admission.joiner();
             joiner.name.hash() == sender.member
                 && cx.is_current(sender)
                 && cx.table.is_active(sender.member)
@@ -185,6 +196,7 @@ impl Lifecycle {
         self.join_budget.take(cx.now, 1);
         self.refused_clock.seed_since.get_or_insert(cx.now);
         self.review_saved_peers(cx);
+
         // Serving a join makes this node a member, unless the cluster rejects its generation as
         // being in the future.
         if !self.refused_clock.at_latest_join {
@@ -201,9 +213,13 @@ pub fn redirect_joiner(cx: &mut Context, stream: StreamId, joiner: NameHash) {
         .copied()
         .filter(|&member| member != joiner)
         .collect();
-    let others = drawn.into_iter().filter(|&member| !cx.is_suspect(member));
-    let others = others.filter_map(|member| cx.address_of(member));
-    let others = others.take(REDIRECTS).collect();
+
+    let others = drawn
+        .into_iter()
+        .filter(|&member| !cx.is_suspect(member))
+        .filter_map(|member| cx.address_of(member))
+        .take(REDIRECTS)
+        .collect();
     cx.answer_busy(stream, others);
 }
 
@@ -216,7 +232,8 @@ fn announce_name_check(cx: &mut Context, stream: StreamId) {
     cx.answer(stream, &[Message::Busy(busy)]);
 }
 
-fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {
+/// Tells the joiner to try again with a generation after `generation`.
+fn answer_superseded(cx: &mut Context, stream: StreamId, generation: Generation) {
     let superseded = Superseded { generation };
     cx.answer(stream, &[Message::Superseded(superseded)]);
 }
@@ -225,24 +242,25 @@ fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {
 /// process itself, and its successor at the same address.
 fn is_contested(cx: &Context, member: NameHash, joiner: &RecordUpdate) -> bool {
     let joiner = &joiner.record;
-    let held = cx.table.get(member).map(|held| held.record.standing);
-    held.is_some_and(|held| {
+    let listed = cx.table.get(member).map(|entry| entry.record.standing);
+    listed.is_some_and(|listed| {
         let is_same_node =
-            held.instance() == joiner.standing.instance() || is_later_run(cx, joiner);
-        held.status.is_active() && (!is_same_node || is_elsewhere(cx, joiner))
+            listed.instance() == joiner.standing.instance() || is_later_run(cx, joiner);
+        listed.status.is_active() && (!is_same_node || is_elsewhere(cx, joiner))
     })
 }
 
 /// Whether `joiner` has the listed node id and a later generation: a restart, or a copied disk.
 fn is_later_run(cx: &Context, joiner: &Record) -> bool {
     let claimed = joiner.standing;
-    let held = cx
-        .table
-        .get(joiner.name.hash())
-        .map(|it| it.record.standing);
-    held.is_some_and(|held| held.node_id == claimed.node_id && held.generation < claimed.generation)
+    let entry = cx.table.get(joiner.name.hash());
+    let listed = entry.map(|entry| entry.record.standing);
+    listed.is_some_and(|listed| {
+        listed.node_id == claimed.node_id && listed.generation < claimed.generation
+    })
 }
 
+/// Pings the holder of a contested name over UDP, and schedules the next ping.
 fn ping_holder(
     cx: &mut Context,
     piggyback: &mut Piggyback,
@@ -259,25 +277,32 @@ fn ping_holder(
 pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdate) -> bool {
     let member = joiner.record.name.hash();
     let claimed = joiner.record.standing;
-    if let Some(held) = cx.table.get(member) {
-        let elsewhere = is_elsewhere(cx, &joiner.record);
-        let held = held.record.standing;
-        if held.forgotten && held.generation >= claimed.generation {
-            cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
-            return false;
-        }
-        let same_process = held.instance() == claimed.instance() && !elsewhere;
-        if held.generation >= claimed.generation && !same_process {
-            supersede(cx, stream, held.generation);
-            return false;
-        }
+    let Some(entry) = cx.table.get(member) else {
+        return true;
+    };
+    let listed = entry.record.standing;
+
+    if claimed.generation > listed.generation {
+        return true;
     }
-    true
+    if listed.forgotten {
+        cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
+        return false;
+    }
+
+    let is_listed_process =
+        listed.instance() == claimed.instance() && !is_elsewhere(cx, &joiner.record);
+    if !is_listed_process {
+        answer_superseded(cx, stream, listed.generation);
+    }
+    is_listed_process
 }
 
 /// Whether `joiner` advertises another address than the listed holder of its name.
 pub(super) fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
     let claimed = joiner.current_metadata().map(|metadata| metadata.address);
-    let both = cx.address_of(joiner.name.hash()).zip(claimed);
-    both.is_some_and(|(held, claimed)| held != claimed)
+    let listed = cx.address_of(joiner.name.hash());
+    listed
+        .zip(claimed)
+        .is_some_and(|(listed, claimed)| listed != claimed)
 }

@@ -1,8 +1,9 @@
-//! Answers the records that other members hold under this node's name.
-
-use std::cmp::Ordering;
+//! Answers *claims*: the records that other members have under this node's name.
+//!
+//! A claim may accuse this process, describe an earlier or a later run, or reveal another process with the same name.
 
 use super::Lifecycle;
+use super::conflict::{Claimant, NameGoesTo};
 use crate::member::{Record, Status};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life};
@@ -27,39 +28,38 @@ impl Lifecycle {
         let is_later_run = claimed.instance() > own.instance();
         let has_ended = claimed > own
             && (claimed.status == Status::Left || (claimed.status == Status::Dead && is_later_run));
+
         let address = claim.current_metadata().map(|metadata| metadata.address);
-        let is_here = address.is_some() && address == cx.address_of(cx.local.hash);
+        let is_at_own_address = address.is_some() && address == cx.address_of(cx.local.hash);
 
         match self.rank(cx, claim) {
             // The name has left or was forgotten, or a later run has died. Only a new generation
             // outranks that. A node without a cluster has nobody to convince.
             _ if has_ended && cx.life == Life::Ready && !cx.is_alone() => {
-                if self.raise_past(cx, piggyback, membership, claimed.generation)
-                    && claimed.forgotten
-                {
+                let has_raised = self.raise_past(cx, piggyback, membership, claimed.generation);
+                if has_raised && claimed.forgotten {
                     cx.notify(Notification::ForgottenWhileRunning);
                 }
             }
-            // A clone has started elsewhere, although this node has not been away.
+            // A copy has started elsewhere, although this node has not been away.
             _ if self.outranks_copy(cx, claim) => {
                 situation::note_if("copy-during-the-backoff", || self.raises.is_paused(cx));
                 self.raise_past(cx, piggyback, membership, claimed.generation);
             }
-            // An earlier run.
-            Some(Ordering::Less) => {}
-            // A later run, before the admission. A refused join reveals whether it still runs.
-            Some(Ordering::Greater) if cx.life == Life::Joining => {}
-            // A later run at this address, as after a revert. The next admission decides.
-            Some(Ordering::Greater) if is_here => _ = self.fall_silent(cx, membership),
-            // Another process has the name.
-            Some(Ordering::Greater) => {
-                self.on_rival(cx, prober, membership, claim, Ordering::Greater);
+            Claimant::EarlierRun => {}
+            // This node is not admitted yet. A refused join will reveal whether the winner still runs.
+            Claimant::Winner if cx.life == Life::Joining => {}
+            // A later run had this address, as after a revert to a snapshot. The next admission decides.
+            Claimant::Winner if is_at_own_address => {
+                self.yield_name(cx, membership);
             }
-            // This process, or a lower copy of it, which shares its status.
-            order @ (None | Some(Ordering::Equal)) => {
-                if order.is_some() && cx.life != Life::Joining {
-                    self.on_rival(cx, prober, membership, claim, Ordering::Equal);
+            Claimant::Winner => self.on_rival(cx, prober, membership, claim, NameGoesTo::Rival),
+            // A losing copy shares this process's status, so an accusation against either is refuted.
+            claimant @ (Claimant::ThisProcess | Claimant::LosingCopy) => {
+                if claimant == Claimant::LosingCopy && cx.life != Life::Joining {
+                    self.on_rival(cx, prober, membership, claim, NameGoesTo::ThisNode);
                 }
+
                 let may_answer = matches!(cx.life, Life::Ready | Life::Joining);
                 if claimed > own && !claimed.forgotten && may_answer {
                     membership.on_accusation(cx, &mut piggyback.gossip, claimed);
@@ -80,10 +80,14 @@ mod tests {
     #[test]
     fn a_claim_against_this_node_is_refuted_once() {
         let cx = &mut context(0, 3);
-        let (mut lifecycle, mut membership) = (Lifecycle::new(cx), Membership::new(cx));
-        let (mut piggyback, mut prober) = (Piggyback::new(cx), Prober::new(cx));
+        let mut lifecycle = Lifecycle::new(cx);
+        let mut membership = Membership::new(cx);
+        let mut piggyback = Piggyback::new(cx);
+        let mut prober = Prober::new(cx);
+
         let dead = cx.own_standing().with_status(Status::Dead);
         let claim = restated(cx.table.get(member(0)).unwrap(), dead).record;
+
         let answer =
             |()| lifecycle.on_claim(cx, &mut piggyback, &mut prober, &mut membership, &claim);
         assert_eq!([(), ()].map(answer), [true, false]);

@@ -53,21 +53,28 @@ impl Lifecycle {
             self.advance_search(cx, membership, events);
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
+
         self.review_restarts(cx);
         self.note_others(!cx.is_alone());
         self.is_new_member = cx.life == Life::Joining && events.is_new_member();
+
         let view = self.decide_view(cx, membership);
         if cx.life != Life::Leaving {
             self.lookup_view = view;
         }
         events.set_alone(view == ClusterView::Alone);
-        let rule = match (std::mem::replace(&mut self.view, view), view) {
-            (before, after) if before == after || after == ClusterView::Outsider => return,
+
+        let previous = std::mem::replace(&mut self.view, view);
+        if previous == view || view == ClusterView::Outsider {
+            return;
+        }
+        cx.table.note_seen_change();
+
+        let rule = match (previous, view) {
             (_, ClusterView::Alone) => Some("contact-lost"),
             (ClusterView::Alone, ClusterView::Whole) => Some("contact-regained"),
             _ => None,
         };
-        cx.table.note_seen_change();
         if let Some(rule) = rule {
             let evidence = Evidence::new(rule, cx.now.since(membership.last_contact()));
             cx.emit(cx.own_event(EventKind::Isolated, None, Some(evidence)));
@@ -84,7 +91,9 @@ impl Lifecycle {
         }
     }
 
-    /// A former member serves before its admission, unless somebody objects. It stays in
+    /// Whether this node must not answer as a member.
+    ///
+    /// A former member answers before its admission, unless it is refused or has a winning rival. It stays in
     /// [`Life::Joining`] meanwhile, so that a copy of its disk cannot outrank the original.
     pub(super) fn is_outsider(&self, cx: &Context) -> bool {
         match cx.life {
@@ -94,7 +103,7 @@ impl Lifecycle {
                     || self.search.is_none()
                     || self.refused_clock.at_latest_join
                     || self.seeds.all_refuse()
-                    || self.rival(cx).is_some_and(|it| it.prevails)
+                    || self.rival(cx).is_some_and(|rival| rival.prevails)
             }
             Life::Silent | Life::Leaving | Life::Forgotten => true,
         }

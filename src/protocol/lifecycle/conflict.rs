@@ -1,16 +1,15 @@
 //! Resolves two processes running under one name.
 //!
-//! The process with the lower (generation, node id) falls silent: it stops probing and gossiping
-//! and is not ready. If both are equal, as after copying a data directory, the one whose metadata
-//! loses the merge falls silent. It notifies its rival, so that both report the conflict, and
-//! asks a member to admit it again. That succeeds at once if the rival does not answer, as when it
-//! was a later run of a host that has been reverted to a snapshot.
+//! Each calls the other its *rival*. The process with the lower (generation, node id) yields the name and becomes
+//! [`Life::Silent`]: it stops probing and gossiping and is not ready. If both are equal, as after copying a data
+//! directory, the one whose metadata loses the merge yields. It notifies its rival, so that both report the
+//! conflict, and asks a member to admit it again. That succeeds at once if the rival does not answer, as when the
+//! rival was a later run on a host that has since been reverted to a snapshot.
 //!
 //! A refused copy of a data directory looks like a member that has moved, so members would give the
-//! original little time to answer. It therefore pings the original itself, and asks again only after
-//! a silence that no pause or restart explains.
+//! original little time to answer. The copy therefore pings the original itself, and asks for admission again only
+//! after a silence that no pause or restart explains.
 
-use std::cmp::Ordering;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ const REPORT_PERIOD: Duration = Duration::from_secs(60);
 /// The time for which the winner keeps showing a conflict after the last contact.
 const SHOWN_FOR: Duration = Duration::from_secs(180);
 /// The pause before the next attempt to rejoin, after the rival has been found running.
-const RETURN_PERIOD: Duration = Duration::from_secs(30);
+const REJOIN_PAUSE: Duration = Duration::from_secs(30);
 
 /// Another process that runs under this node's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,64 +48,105 @@ pub struct Rival {
     pub prevails: bool,
 }
 
+/// The process that a record under this node's name describes, ranked against this process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Claimant {
+    /// This process itself, possibly at an earlier address.
+    ThisProcess,
+    /// A process with a lower (generation, node id), usually an earlier run.
+    EarlierRun,
+    /// A copy with the same generation and node id at another address, whose metadata loses the merge.
+    LosingCopy,
+    /// A process with a higher (generation, node id), or a copy whose metadata wins the merge.
+    Winner,
+}
+
+/// The process that keeps a contested name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NameGoesTo {
+    ThisNode,
+    Rival,
+}
+
 /// The state of a conflict about this node's name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Conflict {
     rival: Option<Rival>,
-    met_at: Instant,
+    last_seen_at: Instant,
     reported_at: Option<Instant>,
-    /// The ping that notified the rival.
-    asked: Option<ProbeSeq>,
-    asked_at: Instant,
+    /// The latest ping to the rival, until it is answered.
+    pending_ping: Option<ProbeSeq>,
+    pinged_at: Instant,
     /// The earliest time at which this node asks a member for admission again.
-    pub(super) return_at: Instant,
+    pub(super) rejoin_at: Instant,
 }
 
 impl Lifecycle {
     /// Another process known to run under this node's name.
     pub fn rival(&self, cx: &Context) -> Option<Rival> {
-        let fresh = cx.now.since(self.conflict.met_at) < SHOWN_FOR;
-        let shown = |rival: &Rival| rival.prevails || fresh;
-        self.conflict.rival.filter(shown)
+        let is_recent = cx.now.since(self.conflict.last_seen_at) < SHOWN_FOR;
+        self.conflict
+            .rival
+            .filter(|rival| rival.prevails || is_recent)
+    }
+
+    fn has_winning_rival(&self) -> bool {
+        self.conflict.rival.is_some_and(|rival| rival.prevails)
     }
 
     /// Whether this node waits for a running rival to give up the name.
     pub(super) fn is_yielding(&self, cx: &Context) -> bool {
-        cx.now < self.conflict.return_at && self.conflict.rival.is_some_and(|it| it.prevails)
+        cx.now < self.conflict.rejoin_at && self.has_winning_rival()
     }
 
-    /// Whether a silent node serves `request`. One that only trails a later run at its own address
-    /// admits the members that it lists, or a cluster whose hosts were all reverted would stay silent.
+    /// Whether a node that has yielded its name serves `request`.
+    ///
+    /// A node that has yielded only to a later run at its own address still admits the members that it lists.
+    /// Otherwise a cluster whose hosts were all reverted to snapshots would never recover.
     pub fn serves_while_silent(&self, cx: &Context, request: &Message) -> bool {
-        !self.conflict.rival.is_some_and(|it| it.prevails)
-            && matches!(request, Message::Join(join) if cx.table.is_active(join.record.record.name.hash()))
+        let Message::Join(join) = request else {
+            return false;
+        };
+        let joiner = join.record.record.name.hash();
+        !self.has_winning_rival() && cx.table.is_active(joiner)
     }
 
-    /// Ranks the process of a record against this one, or returns `None` if it is this one.
-    pub(super) fn rank(&self, cx: &Context, incoming: &Record) -> Option<Ordering> {
-        let own = &cx.table.get(cx.local.hash)?.record;
-        let (own_process, process) = (own.standing.instance(), incoming.standing.instance());
-        if own_process != process {
-            return Some(process.cmp(&own_process));
+    /// Ranks the process that `incoming` describes against this one.
+    pub(super) fn rank(&self, cx: &Context, incoming: &Record) -> Claimant {
+        let Some(entry) = cx.table.get(cx.local.hash) else {
+            return Claimant::ThisProcess;
+        };
+        let own = &entry.record;
+
+        if incoming.standing.instance() > own.standing.instance() {
+            return Claimant::Winner;
+        }
+        if incoming.standing.instance() < own.standing.instance() {
+            return Claimant::EarlierRun;
         }
         if self.predates_address(cx, incoming) {
-            return None;
+            return Claimant::ThisProcess;
         }
-        // The same identity at another address is a copy of this process.
-        let (own, incoming) = (own.current_metadata()?, incoming.current_metadata()?);
-        (incoming.address != own.address).then(|| match incoming.cmp(own) {
-            Ordering::Greater => Ordering::Greater,
-            // The copy exists but ranks lower.
-            _ => Ordering::Equal,
-        })
+
+        // Only the address tells a copy from this process, because both have the same identity.
+        match (own.current_metadata(), incoming.current_metadata()) {
+            (Some(own), Some(incoming)) if incoming.address != own.address => {
+                if incoming.cmp(own).is_gt() {
+                    Claimant::Winner
+                } else {
+                    Claimant::LosingCopy
+                }
+            }
+            _ => Claimant::ThisProcess,
+        }
     }
 
     /// Whether the record describes this process.
     pub(super) fn is_own_process(&self, cx: &Context, incoming: &Record) -> bool {
-        incoming.name.hash() == cx.local.hash && self.rank(cx, incoming).is_none()
+        incoming.name.hash() == cx.local.hash && self.rank(cx, incoming) == Claimant::ThisProcess
     }
 
-    /// Yields to the running `holder` because of which a join was refused.
+    /// Yields the name after a join was refused because `holder` is running under it.
     pub(super) fn yield_to_holder(
         &mut self,
         cx: &mut Context,
@@ -114,8 +154,8 @@ impl Lifecycle {
         membership: &mut Membership,
         holder: &Record,
     ) {
-        self.conflict.return_at = cx.now + RETURN_PERIOD;
-        self.on_rival(cx, prober, membership, holder, Ordering::Greater);
+        self.conflict.rejoin_at = cx.now + REJOIN_PAUSE;
+        self.on_rival(cx, prober, membership, holder, NameGoesTo::Rival);
     }
 
     /// Whether this node yields to a process with the same data directory at another address.
@@ -127,54 +167,55 @@ impl Lifecycle {
         })
     }
 
-    /// Pings a prevailing copy while this node waits for it to stop. Runs once per period.
+    /// Pings a winning copy while this node waits for it to stop. Runs once per period.
     pub fn watch_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
-        let is_due = cx.now.since(self.conflict.asked_at) >= cx.config.pause_tolerance / 2;
+        let is_due = cx.now.since(self.conflict.pinged_at) >= cx.config.pause_tolerance / 2;
         if is_due && self.yields_to_copy(cx) && cx.life != Life::Leaving {
             self.notify_rival(cx, prober);
         }
     }
 
-    /// Postpones all further attempts to join, if a prevailing copy has just shown signs of life.
+    /// Postpones all further attempts to join, if a winning copy has just shown signs of life.
     pub(super) fn wait_for_copy(&mut self, cx: &Context) {
         if self.yields_to_copy(cx) {
             let tolerance = cx.config.pause_tolerance;
-            self.conflict.return_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
-            self.seeds.postpone_retries(self.conflict.return_at);
+            self.conflict.rejoin_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
+            self.seeds.postpone_retries(self.conflict.rejoin_at);
         }
     }
 
-    /// Records a rival, and falls silent if it ranks higher.
+    /// Records a rival, and yields the name if the rival wins it.
     pub(super) fn on_rival(
         &mut self,
         cx: &mut Context,
         prober: &mut Prober,
         membership: &mut Membership,
         incoming: &Record,
-        order: Ordering,
+        name_goes_to: NameGoesTo,
     ) {
         if cx.life == Life::Leaving {
             return;
         }
 
-        let falls_silent = order == Ordering::Greater && self.fall_silent(cx, membership);
+        let rival_wins = name_goes_to == NameGoesTo::Rival;
+        let has_just_yielded = rival_wins && self.yield_name(cx, membership);
         if !incoming.standing.status.is_active() {
             // The rival has already gone, so the name is free.
-            self.conflict.return_at = cx.now;
+            self.conflict.rejoin_at = cx.now;
             return;
         }
 
         let (generation, node_id) = incoming.standing.instance();
-        self.conflict.met_at = cx.now;
+        self.conflict.last_seen_at = cx.now;
         self.conflict.rival = Some(Rival {
             address: incoming.current_metadata().map(|metadata| metadata.address),
             generation,
             node_id,
-            prevails: order == Ordering::Greater,
+            prevails: rival_wins,
         });
 
-        let recent = |at: Instant| cx.now.since(at) < REPORT_PERIOD;
-        if falls_silent || !self.conflict.reported_at.is_some_and(recent) {
+        let is_recent = |at: Instant| cx.now.since(at) < REPORT_PERIOD;
+        if has_just_yielded || !self.conflict.reported_at.is_some_and(is_recent) {
             self.report_conflict(cx);
             self.notify_rival(cx, prober);
         }
@@ -182,19 +223,20 @@ impl Lifecycle {
 
     fn report_conflict(&mut self, cx: &mut Context) {
         self.conflict.reported_at = Some(cx.now);
-        let rival = self.conflict.rival.and_then(|rival| rival.address);
-        cx.emit(cx.own_event(EventKind::Conflict, rival, None));
+        let rival_address = self.conflict.rival.and_then(|rival| rival.address);
+        cx.emit(cx.own_event(EventKind::Conflict, rival_address, None));
     }
 
-    /// Pings the rival's generation, which only a concurrently running process can do.
+    /// Pings the rival at its generation. Only a concurrently running process can send such a ping.
     fn notify_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
-        let (Some(rival), Some(own)) = (self.conflict.rival, cx.table.get(cx.local.hash)) else {
+        let Some(rival) = self.conflict.rival else {
             return;
         };
-        let Some(to) = rival
-            .address
-            .filter(|&to| Some(to) != cx.address_of(cx.local.hash))
-        else {
+        let Some(own) = cx.table.get(cx.local.hash) else {
+            return;
+        };
+        let own_address = cx.address_of(cx.local.hash);
+        let Some(to) = rival.address.filter(|&to| Some(to) != own_address) else {
             return;
         };
 
@@ -209,8 +251,9 @@ impl Lifecycle {
         };
 
         let seq = prober.next_seq();
-        self.conflict.asked = Some(seq);
-        self.conflict.asked_at = cx.now;
+        self.conflict.pending_ping = Some(seq);
+        self.conflict.pinged_at = cx.now;
+
         let ping = Ping {
             sender: cx.sender(),
             seq,
@@ -225,7 +268,7 @@ impl Lifecycle {
     }
 
     /// Handles a ping from another process with this name, or returns `false` if it is from anybody
-    /// else. If the rival says that it yields, this node stays.
+    /// else. If the rival says that it yields, this node keeps the name.
     pub fn on_rival_ping(
         &mut self,
         cx: &mut Context,
@@ -237,28 +280,36 @@ impl Lifecycle {
             return false;
         }
 
-        let own = |update: &&Update| match update {
-            Update::Record(incoming) => incoming.record.name.hash() == cx.local.hash,
-            Update::Status(_) | Update::Announced(_) => false,
-        };
-        let incoming = match ping.gossip.updates.iter().find(own) {
-            Some(Update::Record(incoming)) => Arc::clone(&incoming.record),
-            _ => return true,
-        };
-
-        let is_valid = cx.check_record(&incoming).is_ok();
-        if is_valid && ping.gossip.extensions.has(Extension::YIELDS) {
-            // If this node had yielded too, nobody holds the name, and admission decides again.
-            self.conflict.return_at = self.conflict.return_at.min(cx.now);
-            self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);
-        } else if let Some(order) = self.rank(cx, &incoming).filter(|_| is_valid) {
-            // A node without admission yields to an admitted one regardless of generations.
-            let is_ready = cx.life == Life::Ready;
-            let order = if is_ready { order } else { Ordering::Greater };
-            // A copy's ping can overtake the gossip that makes this node supersede the copy.
-            if !self.outranks_copy(cx, &incoming) {
-                self.on_rival(cx, prober, membership, &incoming, order);
+        let under_own_name = ping.gossip.updates.iter().find_map(|update| match update {
+            Update::Record(incoming) if incoming.record.name.hash() == cx.local.hash => {
+                Some(Arc::clone(&incoming.record))
             }
+            Update::Record(_) | Update::Status(_) | Update::Announced(_) => None,
+        });
+        let Some(incoming) = under_own_name else {
+            return true;
+        };
+        if cx.check_record(&incoming).is_err() {
+            return true;
+        }
+
+        if ping.gossip.extensions.has(Extension::YIELDS) {
+            // If this node had yielded too, nobody holds the name, and admission decides again.
+            self.conflict.rejoin_at = self.conflict.rejoin_at.min(cx.now);
+            self.on_rival(cx, prober, membership, &incoming, NameGoesTo::ThisNode);
+            return true;
+        }
+
+        let name_goes_to = match self.rank(cx, &incoming) {
+            Claimant::ThisProcess => return true,
+            // A node without admission yields to an admitted one regardless of generations.
+            _ if cx.life != Life::Ready => NameGoesTo::Rival,
+            Claimant::Winner => NameGoesTo::Rival,
+            Claimant::EarlierRun | Claimant::LosingCopy => NameGoesTo::ThisNode,
+        };
+        // A copy's ping can overtake the gossip that makes this node supersede the copy.
+        if !self.outranks_copy(cx, &incoming) {
+            self.on_rival(cx, prober, membership, &incoming, name_goes_to);
         }
         true
     }
@@ -266,23 +317,26 @@ impl Lifecycle {
     /// Handles the rival's reply to a ping, or returns `false` if it is something else. A rival that
     /// has restarted replies with its new generation.
     pub fn on_rival_reply(&mut self, cx: &Context, seq: ProbeSeq, sender: &Sender) -> bool {
-        let answers = self.conflict.asked == Some(seq) && sender.member == cx.local.hash;
-        if let Some(rival) = self.conflict.rival.as_mut().filter(|_| answers) {
+        let is_from_rival =
+            self.conflict.pending_ping == Some(seq) && sender.member == cx.local.hash;
+        if is_from_rival && let Some(rival) = &mut self.conflict.rival {
             rival.generation = sender.generation;
-            (self.conflict.asked, self.conflict.met_at) = (None, cx.now);
+            self.conflict.pending_ping = None;
+            self.conflict.last_seen_at = cx.now;
             self.wait_for_copy(cx);
         }
-        answers
+        is_from_rival
     }
 
-    /// Stops taking part until the next admission. Returns whether the node was ready.
-    pub(super) fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
+    /// Stops probing and gossiping until the next admission. Returns whether the node was ready.
+    pub(super) fn yield_name(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
         let was_ready = cx.life == Life::Ready;
         if was_ready {
             cx.life = Life::Silent;
             self.admitted = false;
             membership.drop_all_suspicions(cx);
-            // The members that it lists may all be gone by the time the name is free.
+
+            // The seeds are needed again, because the listed members may all be gone by the time the name is free.
             self.seeds.resume(cx.now);
             self.try_seeds(cx);
         }
@@ -300,8 +354,8 @@ impl Lifecycle {
 
 /// The local record without tags and services, which might not fit into a ping.
 fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
-    let mut incoming = cx.record_update(own);
-    let mut record = Record::clone(&incoming.record);
+    let mut update = cx.record_update(own);
+    let mut record = Record::clone(&update.record);
     record.metadata = own.record.current_metadata().map(|metadata| {
         let bare = Metadata {
             tags: Tags::new(),
@@ -311,6 +365,7 @@ fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
         };
         bare.into()
     });
-    incoming.record = record.into();
-    incoming
+
+    update.record = record.into();
+    update
 }

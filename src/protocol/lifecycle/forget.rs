@@ -23,11 +23,12 @@ use crate::wire::{Target, Update};
 pub const REMOVALS_MAX: usize = 64;
 /// The time that the member gets to answer, in addition to the pause tolerance.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
-/// The interval between liveness probes, and the number of relays for each.
-const ASK_PAUSE: Duration = Duration::from_millis(500);
-const ASK_RELAYS: usize = 3;
+/// The interval between liveness probes.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of relays for each liveness probe.
+const PROBE_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
-const REFUSED_FOR: Duration = Duration::from_secs(60);
+const ANSWER_VALID_FOR: Duration = Duration::from_secs(60);
 /// The interval, batch size and timeout for confirming a tombstone.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
 const CONFIRM_BATCH: usize = 100;
@@ -37,17 +38,18 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
     /// The member is being probed.
-    Asking {
+    Probing {
         generation: Generation,
         since: Instant,
         until: Instant,
     },
     /// The member answered, so it stays or will come back.
-    Refused { generation: Generation, at: Instant },
+    Answered { generation: Generation, at: Instant },
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
         generation: Generation,
         confirmed: SortedSet<NameHash>,
+        /// The last member that was sent the tombstone. The next batch starts after it on the ring.
         cursor: NameHash,
         since: Instant,
     },
@@ -62,8 +64,8 @@ impl Stage {
 
     fn finished_at(&self) -> Option<Instant> {
         match *self {
-            Stage::Refused { at, .. } | Stage::Confirmed { at, .. } => Some(at),
-            Stage::Asking { .. } | Stage::Confirming { .. } => None,
+            Stage::Answered { at, .. } | Stage::Confirmed { at, .. } => Some(at),
+            Stage::Probing { .. } | Stage::Confirming { .. } => None,
         }
     }
 }
@@ -111,10 +113,11 @@ impl Lifecycle {
             return Forgetting::Itself;
         }
 
-        let held = cx.table.get(member);
-        let is_forgotten = held.is_some_and(|entry| entry.is_forgotten());
-        let is_listed = held.is_some_and(|entry| entry.listed);
+        let entry = cx.table.get(member);
+        let is_forgotten = entry.is_some_and(|entry| entry.is_forgotten());
+        let is_listed = entry.is_some_and(|entry| entry.listed);
         if !is_forgotten && !is_listed && self.stored_record(cx, member).is_none() {
+            // Without a record there is no tombstone to spread. Only a forced removal applies.
             return match self.removals.get(&member) {
                 _ if !self.has_left_lone_node(cx, member) => Forgetting::Unknown,
                 Some(_) => Forgetting::Spreading { known: 1, alive: 1 },
@@ -130,16 +133,16 @@ impl Lifecycle {
                 alive,
             },
             Some(Stage::Confirming { confirmed, .. }) => {
-                let knows = |member: &&NameHash| cx.is_awaited(**member);
-                let known = 1 + confirmed.iter().filter(knows).count();
+                let still_alive = confirmed.iter().filter(|&&peer| cx.is_awaited(peer));
+                let known = 1 + still_alive.count();
                 Forgetting::Spreading { known, alive }
             }
-            Some(Stage::Refused { at, .. }) => Forgetting::Refused {
+            Some(Stage::Answered { at, .. }) => Forgetting::Refused {
                 ago: cx.now.since(*at),
             },
             _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
-            Some(Stage::Asking { .. }) | None if self.is_cut_off(cx) => Forgetting::Isolated,
-            Some(Stage::Asking { until, .. }) => Forgetting::Asking {
+            Some(Stage::Probing { .. }) | None if self.is_cut_off(cx) => Forgetting::Isolated,
+            Some(Stage::Probing { until, .. }) => Forgetting::Asking {
                 left: until.since(cx.now),
             },
             None => Forgetting::Busy,
@@ -165,13 +168,13 @@ impl Lifecycle {
 
         let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
         if standing.forgotten {
-            if !self.is_decided(cx, member, standing.generation) {
+            if !self.has_liveness_check(cx, member, standing.generation) {
                 self.start_confirming(cx, member);
             }
         } else if !standing.status.is_active() && is_listed {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else if standing.status.is_active()
-            && !self.is_decided(cx, member, standing.generation)
+            && !self.has_liveness_check(cx, member, standing.generation)
             && !self.is_cut_off(cx)
         {
             self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
@@ -191,9 +194,10 @@ impl Lifecycle {
         if self.view == ClusterView::Outsider {
             return;
         }
+
         let stored = self.stored_record(cx, member);
         if cx.table.is_active(member) || stored.is_some() {
-            self.probe_liveness(cx, piggyback, prober, member, ASK_PAUSE);
+            self.probe_liveness(cx, piggyback, prober, member, PROBE_INTERVAL);
             self.removals.remove(&member);
             membership.declare_forgotten(cx, &mut piggyback.gossip, prober, member, stored);
         } else if self.has_left_lone_node(cx, member) && self.make_room_for(member) {
@@ -201,6 +205,7 @@ impl Lifecycle {
                 .insert(member, Stage::confirmed(Generation(0), cx.now));
             self.give_up_seeds();
         }
+
         self.forget(cx, piggyback, prober, membership, name);
     }
 
@@ -211,11 +216,12 @@ impl Lifecycle {
 
     /// The standing of `member`. One that is known only from an earlier run may still be alive.
     fn presumed_standing(&self, cx: &Context, member: NameHash) -> Option<Standing> {
-        let stored = self.stored_record(cx, member).map(|it| it.standing);
+        let stored = self.stored_record(cx, member).map(|record| record.standing);
         stored.or_else(|| Some(cx.table.get(member)?.record.standing))
     }
 
-    /// Whether silence proves nothing. That of the only peer counts, as in failure detection.
+    /// Whether this node may be the one that is unreachable, so that a member's silence proves nothing.
+    /// The silence of an only peer does count, as in failure detection.
     fn is_cut_off(&self, cx: &Context) -> bool {
         match cx.table.active().len() {
             0 => self.view != ClusterView::Whole,
@@ -226,18 +232,22 @@ impl Lifecycle {
 
     /// Whether this generation is being probed or has answered recently. An answer expires sooner
     /// if nobody would report the member's failure: during maintenance, and once it is forgotten.
-    fn is_decided(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
+    fn has_liveness_check(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
         match self.removals.get(&member) {
-            Some(Stage::Asking {
-                generation: asked, ..
-            }) => *asked == generation,
-            Some(Stage::Refused {
-                generation: asked,
+            Some(Stage::Probing {
+                generation: probed, ..
+            }) => *probed == generation,
+            Some(Stage::Answered {
+                generation: probed,
                 at,
             }) => {
-                let excused = cx.in_maintenance(member) || !cx.table.is_active(member);
-                let brief = excused.then_some(cx.config.pause_tolerance);
-                *asked == generation && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
+                let is_unmonitored = cx.in_maintenance(member) || !cx.table.is_active(member);
+                let valid_for = if is_unmonitored {
+                    cx.config.pause_tolerance
+                } else {
+                    ANSWER_VALID_FOR
+                };
+                *probed == generation && cx.now.since(*at) < valid_for
             }
             Some(Stage::Confirming { .. } | Stage::Confirmed { .. }) | None => false,
         }
@@ -257,11 +267,11 @@ impl Lifecycle {
         }
 
         let since = cx.now;
-        let patience = cx.config.pause_tolerance + ANSWER_MARGIN;
-        let until = since + patience;
+        let timeout = cx.config.pause_tolerance + ANSWER_MARGIN;
+        let until = since + timeout;
         self.removals.insert(
             member,
-            Stage::Asking {
+            Stage::Probing {
                 generation,
                 since,
                 until,
@@ -269,24 +279,26 @@ impl Lifecycle {
         );
 
         prober.ping_over_tcp(cx, piggyback, member, Priority::Exempt);
-        self.probe_liveness(cx, piggyback, prober, member, patience);
+        self.probe_liveness(cx, piggyback, prober, member, timeout);
     }
 
+    /// Probes `member` once, and schedules the next step within the `remaining` time of the check.
     fn probe_liveness(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
-        left: Duration,
+        remaining: Duration,
     ) {
         if cx.table.is_active(member) {
             probe_directly_and_indirectly(cx, piggyback, prober, member);
         } else {
             self.ping_cached_peer(cx, prober, member);
         }
-        cx.timers
-            .set(Timer::Forget(member), cx.now, left.min(ASK_PAUSE));
+
+        let pause = remaining.min(PROBE_INTERVAL);
+        cx.timers.set(Timer::Forget(member), cx.now, pause);
     }
 
     /// Makes room to track `member` by dropping the oldest finished removal, because a client may not
@@ -307,17 +319,18 @@ impl Lifecycle {
     /// Ends the removal of `member`, which answered a probe sent at `asked_at`.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         let generation = match self.removals.get(&member) {
-            Some(&Stage::Asking { since, .. }) if asked_at < since => return,
+            Some(&Stage::Probing { since, .. }) if asked_at < since => return,
             Some(
-                &(Stage::Asking { generation, .. }
+                &(Stage::Probing { generation, .. }
                 | Stage::Confirming { generation, .. }
                 | Stage::Confirmed { generation, .. }),
             ) => generation,
-            Some(Stage::Refused { .. }) | None => return,
+            Some(Stage::Answered { .. }) | None => return,
         };
+
         let at = cx.now;
         self.removals
-            .insert(member, Stage::Refused { generation, at });
+            .insert(member, Stage::Answered { generation, at });
         cx.timers.cancel(Timer::Forget(member));
     }
 
@@ -333,7 +346,7 @@ impl Lifecycle {
     ) {
         let now = cx.now;
         match self.removals.get_mut(&member) {
-            Some(Stage::Asking {
+            Some(Stage::Probing {
                 generation,
                 since,
                 until,
@@ -351,38 +364,41 @@ impl Lifecycle {
                     member,
                     generation: *generation,
                 };
-                let left = until.since(now);
-                self.decide_forgetting(cx, piggyback, prober, membership, target, left);
+                let remaining = until.since(now);
+                self.continue_liveness_check(cx, piggyback, prober, membership, target, remaining);
             }
             Some(Stage::Confirming { .. }) => self.confirm_round(cx, prober, member),
-            Some(Stage::Refused { .. } | Stage::Confirmed { .. }) | None => {}
+            Some(Stage::Answered { .. } | Stage::Confirmed { .. }) | None => {}
         }
     }
 
-    fn decide_forgetting(
+    /// Forgets `target` if it has stopped or has no time `remaining` to answer, and otherwise probes it again.
+    fn continue_liveness_check(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         membership: &mut Membership,
-        Target { member, generation }: Target,
-        left: Duration,
+        target: Target,
+        remaining: Duration,
     ) {
-        let Some(held) = self.presumed_standing(cx, member) else {
+        let member = target.member;
+        let Some(standing) = self.presumed_standing(cx, member) else {
             self.removals.remove(&member);
             return;
         };
-        if held.generation != generation {
+
+        if standing.generation != target.generation {
             // A new generation shows that the member is running.
-            let refused = Stage::Refused {
-                generation: held.generation,
+            let answered = Stage::Answered {
+                generation: standing.generation,
                 at: cx.now,
             };
-            self.removals.insert(member, refused);
-        } else if !held.status.is_active() || left == Duration::ZERO {
+            self.removals.insert(member, answered);
+        } else if !standing.status.is_active() || remaining == Duration::ZERO {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else {
-            self.probe_liveness(cx, piggyback, prober, member, left);
+            self.probe_liveness(cx, piggyback, prober, member, remaining);
         }
     }
 
@@ -407,15 +423,16 @@ impl Lifecycle {
             return;
         };
         let generation = entry.record.standing.generation;
+
         // Acks for an earlier generation's tombstone do not count.
-        let followed = matches!(
+        let is_tracked = matches!(
             self.removals.get(&member),
             Some(
-                Stage::Confirming { generation: held, .. }
-                | Stage::Confirmed { generation: held, .. }
-            ) if *held == generation
+                Stage::Confirming { generation: tracked, .. }
+                | Stage::Confirmed { generation: tracked, .. }
+            ) if *tracked == generation
         );
-        if followed || !self.make_room_for(member) {
+        if is_tracked || !self.make_room_for(member) {
             return;
         }
 
@@ -447,8 +464,8 @@ impl Lifecycle {
 
         let active = cx.table.active();
         let split = cx.table.ring_after(*cursor);
-        let around = active[split..].iter().chain(&active[..split]);
-        let unconfirmed = around.filter(|&peer| cx.is_awaited(*peer) && !confirmed.contains(peer));
+        let ring = active[split..].iter().chain(&active[..split]);
+        let unconfirmed = ring.filter(|&peer| cx.is_awaited(*peer) && !confirmed.contains(peer));
         let round: Vec<NameHash> = unconfirmed.take(CONFIRM_BATCH).copied().collect();
         if round.is_empty() {
             let stage = Stage::confirmed(*generation, cx.now);
@@ -499,9 +516,10 @@ fn probe_directly_and_indirectly(
     member: NameHash,
 ) {
     prober.ping_at_priority(cx, piggyback, member, Purpose::Contact, Priority::Exempt);
+
     let others = cx.table.active().iter().filter(|&&other| other != member);
     let others: Vec<NameHash> = others.copied().collect();
-    let relays = others.sample(&mut cx.rngs.relays, ASK_RELAYS);
+    let relays = others.sample(&mut cx.rngs.relays, PROBE_RELAYS);
     let relays: Vec<NameHash> = relays.copied().collect();
     for relay in relays {
         prober.ping_through(cx, piggyback, relay, member, Priority::Exempt);
@@ -509,16 +527,15 @@ fn probe_directly_and_indirectly(
 }
 
 fn send_tombstone(cx: &mut Context, prober: &mut Prober, peer: NameHash, member: NameHash) {
-    let (Some(to), Some(target), Some(entry)) =
-        (cx.address_of(peer), cx.target(peer), cx.table.get(member))
-    else {
+    let Some((to, target)) = cx.address_of(peer).zip(cx.target(peer)) else {
         return;
     };
+    let Some(entry) = cx.table.get(member) else {
+        return;
+    };
+
     let update = Update::Record(cx.record_update(entry));
-    let purpose = Purpose::Forget(member);
-    let (timeout, payload) = (
-        probe::ack_timeout(cx, peer),
-        gossip::bare_gossip(cx, vec![update]),
-    );
-    prober.ping_with(cx, (to, target), purpose, timeout, payload);
+    let timeout = probe::ack_timeout(cx, peer);
+    let payload = gossip::bare_gossip(cx, vec![update]);
+    prober.ping_with(cx, (to, target), Purpose::Forget(member), timeout, payload);
 }

@@ -2,8 +2,8 @@
 //!
 //! Nodes that start together found their cluster by admitting each other. Two replacements for members of
 //! a running cluster would do the same, and own every key. A node that is not yet a member therefore
-//! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a silent seed,
-//! and to the end for one that has said that it is checking the name.
+//! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a seed that does not
+//! answer. If a seed has said that it is checking the name, the node waits for the result.
 
 use std::time::Duration;
 
@@ -27,9 +27,11 @@ impl Lifecycle {
         if !self.would_found(cx) || joiner.name.hash() == cx.local.hash {
             return Some(request);
         }
+
         if let Some(metadata) = joiner.current_metadata() {
             self.seeds.note_joiner(metadata.address);
         }
+
         if self.held_joins.len() < ADMISSIONS_MAX {
             self.held_joins.insert(stream, request);
             self.try_seeds(cx);
@@ -45,12 +47,14 @@ impl Lifecycle {
         if self.held_joins.is_empty() {
             return SortedMap::new();
         }
+
         let until = self.founding_waits_until(cx);
         cx.timers.arm(Timer::Founding, cx.now, until);
         if until.is_some() {
             situation::note("joiner-waits-before-founding");
             return SortedMap::new();
         }
+
         std::mem::take(&mut self.held_joins)
     }
 
@@ -64,17 +68,19 @@ impl Lifecycle {
         cx.life == Life::Joining && self.last_view.is_none()
     }
 
+    /// The time until which a seed may still admit this node, or `None` if joiners need wait no longer.
     fn founding_waits_until(&self, cx: &Context) -> Option<Instant> {
         let until = if cx.is_downloading() {
             cx.now + cx.config.join_retry
         } else if self.awaits_lookup && cx.now < self.started_at + LOOKUP_WAIT {
             self.started_at + LOOKUP_WAIT
         } else if self.seeds.is_empty() {
-            // The caller has yet to pass them.
+            // The caller has yet to pass the seeds.
             self.started_at + cx.config.join_retry
         } else {
             self.seeds.awaited_until()?
         };
+
         (self.would_found(cx) && cx.now < until).then_some(until)
     }
 }

@@ -1,9 +1,9 @@
 //! Takes a later generation without a restart.
 //!
 //! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run
-//! outranks every incarnation, so a running node answers those with a new generation. It does so
-//! alone if the claim names no running process, and otherwise only after a member has probed that
-//! process. A node that was reverted to a snapshot also needs one, for its events.
+//! outranks every incarnation, so a running node answers those with a *raise*: a new generation. It needs
+//! nobody's consent if the claim names no running process. Otherwise a member must first have probed that
+//! process. A node that was reverted to a snapshot also needs a raise, for its events.
 //!
 //! A copy of the data directory can also spread its later generation without such a probe, for
 //! example when members join through it. An original that has not been away then supersedes it.
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::Lifecycle;
 use super::admission::is_elsewhere;
+use super::join::JoinRoute;
 use crate::member::{Generation, Metadata, Record, Standing, Version};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
@@ -24,10 +25,10 @@ use crate::wire::{Age, RecordUpdate};
 
 /// The longest pause between two raises. Twice this time without one resets the backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The step by which a ready node passes a later run. The generation between is for its events.
+/// The step by which a ready node passes a later run. The skipped generation is reserved for its renumbered events.
 const RAISE_STEP: u64 = 2;
 
-/// This node's contact with its cluster.
+/// Tracks whether this node has recently been out of contact with its cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Presence {
     heard_at: Option<Instant>,
@@ -37,11 +38,8 @@ pub(super) struct Presence {
 
 impl Presence {
     fn on_contact(&mut self, cx: &Context) {
-        if self
-            .heard_at
-            .replace(cx.now)
-            .is_some_and(|at| !is_recent(cx, at))
-        {
+        let previous = self.heard_at.replace(cx.now);
+        if previous.is_some_and(|at| !is_recent(cx, at)) {
             self.returned_at = Some(cx.now);
         }
     }
@@ -53,28 +51,29 @@ impl Presence {
     }
 }
 
-/// A probe period passes between contacts even without a pause.
+/// Whether `at` is within the pause tolerance, plus the probe period that passes between contacts anyway.
 fn is_recent(cx: &Context, at: Instant) -> bool {
     cx.now.since(at) <= cx.config.pause_tolerance + cx.config.probe_period
 }
 
 /// The backoff between raises.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Raises {
+pub(super) struct RaiseBackoff {
     count: u32,
     next_at: Instant,
 }
 
-impl Raises {
+impl RaiseBackoff {
     pub(super) fn is_paused(&self, cx: &Context) -> bool {
         cx.now < self.next_at
     }
 
     /// Whether a raise is allowed now. If so, it is counted.
-    fn admit(&mut self, cx: &Context) -> bool {
+    fn try_raise(&mut self, cx: &Context) -> bool {
         if self.is_paused(cx) {
             return false;
         }
+
         if cx.now.since(self.next_at) >= 2 * PAUSE_MAX {
             self.count = 0;
         }
@@ -90,8 +89,11 @@ impl Lifecycle {
         self.presence.on_contact(cx);
     }
 
-    /// Whether `claim` is a later copy of this node at another address, although this node has not been
-    /// away. A generation that is one raise after the local one is instead the original's answer.
+    /// Whether this node should supersede `claim`: a copy with a later generation at another address, which has
+    /// started although this node has not been away.
+    ///
+    /// A generation exactly one raise ahead is exempt. It shows that the other process is the original, and has
+    /// already superseded this one.
     pub(super) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
         let (generation, node_id) = claim.standing.instance();
         cx.life == Life::Ready
@@ -116,20 +118,22 @@ impl Lifecycle {
         }
     }
 
-    /// Handles the answer to a join that the cluster already knows `generation` of this name, and
-    /// that its process does not respond.
+    /// Handles the answer that a join needs a generation after `generation`, which the cluster already knows and
+    /// whose process does not respond.
     pub fn on_superseded(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         membership: &mut Membership,
-        (address, asked): (SocketAddr, SocketAddr),
+        route: JoinRoute,
         generation: Generation,
     ) {
+        // The peer lists this very process at its old address, so a new generation is not needed.
         if self.admitted && self.has_moved(cx) && generation == cx.local.generation {
-            return self.retry_after_move(cx, address, asked);
+            return self.retry_after_move(cx, route);
         }
-        self.rejoin_past(cx, piggyback, membership, address, generation);
+
+        self.rejoin_past(cx, piggyback, membership, route.seed, generation);
     }
 
     /// Repeats the join through `address` with a generation after `generation`.
@@ -145,10 +149,10 @@ impl Lifecycle {
             // The seed is trusted over the local clock.
             cx.wall.trust(cx.now, generation);
         }
-        // A lower one answers a request that was sent before the latest raise.
-        if generation < cx.local.generation
-            || self.raise_past(cx, piggyback, membership, generation)
-        {
+
+        // The answer may be to a request that was sent before the latest raise.
+        let is_already_past = generation < cx.local.generation;
+        if is_already_past || self.raise_past(cx, piggyback, membership, generation) {
             self.seeds.repeat(address, cx.now);
             self.try_seeds(cx);
         } else {
@@ -156,7 +160,7 @@ impl Lifecycle {
         }
     }
 
-    /// Continues with the same table and metadata as a generation after `past`, if allowed.
+    /// Takes a generation after `past`, keeping the table and the metadata. Returns whether that was allowed.
     pub(super) fn raise_past(
         &mut self,
         cx: &mut Context,
@@ -164,7 +168,8 @@ impl Lifecycle {
         membership: &mut Membership,
         past: Generation,
     ) -> bool {
-        if cx.life == Life::Leaving || cx.wall.is_ahead(cx.now, past) || !self.raises.admit(cx) {
+        if cx.life == Life::Leaving || cx.wall.is_ahead(cx.now, past) || !self.raises.try_raise(cx)
+        {
             return false;
         }
         let Some(entry) = cx.table.get(cx.local.hash) else {
@@ -215,11 +220,13 @@ mod tests {
     use crate::protocol::context::testing::{context, identity};
 
     #[test]
-    fn raises_back_off_until_a_calm_minute() {
-        let (mut cx, mut raises) = (context(0, 2), Raises::default());
+    fn raises_back_off_until_a_minute_passes_without_one() {
+        let mut cx = context(0, 2);
+        let mut raises = RaiseBackoff::default();
+
         let admitted = (0..100).chain(200..204).filter(|&second| {
             cx.now = Instant::ORIGIN + Duration::from_secs(second);
-            raises.admit(&cx)
+            raises.try_raise(&cx)
         });
         assert_eq!(
             Vec::from_iter(admitted),
@@ -230,14 +237,17 @@ mod tests {
     #[test]
     fn a_node_outranks_its_copy_only_if_it_has_not_been_away() {
         let mut copy = identity(0);
-        (copy.generation, copy.address) = (Generation(9), identity(7).address);
+        copy.generation = Generation(9);
+        copy.address = identity(7).address;
         let copy = copy.record().unwrap().record;
+
         for (silence, outranks) in [(1, true), (20, false)] {
             let cx = &mut context(0, 2);
             let mut lifecycle = Lifecycle::new(cx);
             lifecycle.note_contact(cx);
             cx.now = cx.now + Duration::from_secs(silence);
             assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
+
             lifecycle.note_contact(cx);
             assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
         }

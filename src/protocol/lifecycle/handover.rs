@@ -23,6 +23,7 @@ pub(super) struct Handover {
     departure: Departure,
     timeout: Duration,
     since: Instant,
+    /// The time until which the last change of the metadata may spread.
     not_before: Instant,
 }
 
@@ -32,6 +33,7 @@ impl Lifecycle {
         let sent_at = cx.local.metadata_sent_at;
         let sent_at = sent_at.filter(|_| departure == Departure::Leave);
         let head_start = cx.config.probe_period.min(timeout / 2);
+
         let handover = self.handover.get_or_insert(Handover {
             departure,
             timeout,
@@ -49,37 +51,37 @@ impl Lifecycle {
     }
 
     /// Ends the handover if it is complete or cannot continue. Returns the departure to announce,
-    /// and the time for that.
+    /// and the timeout of the announcement.
     pub fn end_handover(
         &mut self,
         cx: &mut Context,
         events: &mut UserEvents,
     ) -> Option<(Departure, Duration)> {
         let handover = self.handover?;
-        let left = (handover.since + handover.timeout).since(cx.now);
-        // A member that dies meanwhile may only be cut off.
+        let remaining = (handover.since + handover.timeout).since(cx.now);
+
+        // A member that has died during the handover is still awaited, because it may only be cut off.
         let was_active = |member| {
-            cx.table.is_active(member)
-                || cx
-                    .table
-                    .get(member)
-                    .is_some_and(|it| it.since > handover.since)
+            let entry = cx.table.get(member);
+            cx.table.is_active(member) || entry.is_some_and(|entry| entry.since > handover.since)
         };
         let count = events.count_not_handed_over(cx, &self.awaited(cx), &was_active);
         let is_spreading = events.is_broadcasting() || cx.now < handover.not_before;
         let is_pending = count > 0 || (is_spreading && !self.is_outsider(cx));
-        if cx.life != Life::Leaving && !left.is_zero() && is_pending {
+
+        if cx.life != Life::Leaving && !remaining.is_zero() && is_pending {
             situation::note_if("outsider-hands-over", || self.is_outsider(cx));
             if cx.timers.deadline(Timer::Leave).is_none() {
-                cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
+                cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
                 events.hurry_retries(cx);
             }
             return None;
         }
+
         self.handover = None;
         self.events_given_up = self.events_given_up.max(count);
         let at_least = handover.timeout.min(ANNOUNCEMENT_MIN);
-        Some((handover.departure, left.max(at_least)))
+        Some((handover.departure, remaining.max(at_least)))
     }
 
     /// Reports the events that remain after the announcement. Their only holders may have left with
@@ -89,8 +91,10 @@ impl Lifecycle {
         if count > 0 {
             cx.notify(Notification::EventsNotHandedOver(count));
         }
-        if let others @ 1.. = self.events_given_up.saturating_sub(count) {
-            cx.notify(Notification::EventsPartlyHandedOver(others));
+
+        let partly_handed_over = self.events_given_up.saturating_sub(count);
+        if partly_handed_over > 0 {
+            cx.notify(Notification::EventsPartlyHandedOver(partly_handed_over));
         }
     }
 }

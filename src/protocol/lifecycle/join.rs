@@ -1,4 +1,7 @@
-//! Joins a cluster through seed addresses.
+//! Joins a cluster: sends join requests to seeds and to known members, and handles their answers.
+//!
+//! An answer is a table, a refusal, or a redirect to other members. Failed joins are retried on the schedule of
+//! [`seeds`](super::seeds).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,7 +9,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::Lifecycle;
-use super::seeds::{Concurrency, Contact, JoinState, Origin};
+use super::seeds::{Attempt, Concurrency, Contact, DueSeed, JoinState, Origin};
 use crate::member::{NameHash, Record};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT, Timer};
 use crate::protocol::events::UserEvents;
@@ -22,6 +25,15 @@ use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCod
 /// The join is still tried, because the address may lead to another member.
 const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The addresses of one join request.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinRoute {
+    /// The seed on whose behalf the request is sent.
+    pub seed: SocketAddr,
+    /// The destination: the seed itself, or a member that it has redirected to.
+    pub asked: SocketAddr,
+}
+
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
@@ -29,16 +41,15 @@ impl Lifecycle {
             Life::Joining => Origin::Listed,
             Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Origin::Requested,
         };
+
         for &address in addresses {
             if !self.seeds.add(address, cx.now, origin) {
                 cx.drop_for_limit(Queue::Joins);
-                report_join(
-                    cx,
-                    address,
-                    JoinOutcome::Refused(RefusalReason::Unavailable),
-                );
+                let outcome = JoinOutcome::Refused(RefusalReason::Unavailable);
+                report_join(cx, address, outcome);
             }
         }
+
         self.try_seeds(cx);
     }
 
@@ -54,7 +65,7 @@ impl Lifecycle {
         if self.seeds.lead_only_here() {
             become_ready(cx, events);
         }
-        self.arm_join(cx);
+        self.arm_join_timer(cx);
     }
 
     /// Tries every seed that is due.
@@ -64,14 +75,18 @@ impl Lifecycle {
         if cx.is_downloading() {
             return cx.timers.cancel(Timer::Join);
         }
+
         loop {
             let concurrency = self.join_concurrency(cx);
             let due = self.seeds.take_due(cx.now, concurrency, &mut cx.rngs.join);
-            let Some((address, is_forced)) = due else {
+            let Some(DueSeed { address, attempt }) = due else {
                 break;
             };
-            let belongs = self.admitted && !cx.is_silent();
-            match cx.active_at(address).filter(|_| belongs && !is_forced) {
+
+            // A member need not join through an address at which it already lists an active member.
+            let is_member = self.admitted && !cx.is_silent();
+            let may_skip = is_member && attempt == Attempt::UnlessKnown;
+            match cx.active_at(address).filter(|_| may_skip) {
                 _ if cx.life == Life::Leaving => self.seeds.settle(address, JoinState::Itself),
                 Some(member) => {
                     let contact = Contact { member, address };
@@ -81,11 +96,12 @@ impl Lifecycle {
                 None => self.send_join(cx, address, address),
             }
         }
-        self.arm_join(cx);
+
+        self.arm_join_timer(cx);
     }
 
-    /// A node without a table needs only one, so it tries seeds in turn. Others try all at once, and so
-    /// does one that keeps joiners waiting.
+    /// A node without a table needs only one, so it tries seeds in turn. A node that has a table, or
+    /// keeps joiners waiting, tries all at once.
     fn join_concurrency(&self, cx: &Context) -> Concurrency {
         let lacks_table = matches!(cx.life, Life::Joining | Life::Silent) || self.search.is_some();
         if lacks_table && self.held_joins.is_empty() {
@@ -106,16 +122,18 @@ impl Lifecycle {
                 source.is_some() && cx.open_exchanges().next().is_none()
             });
             if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
-                self.ask_member(cx, address);
+                self.join_through_member(cx, address);
             }
         }
     }
 
-    /// Joins through a listed member that asks to join this silent node. It may have moved, and
-    /// be the only one that could admit this node. A node that lists nobody takes any joiner.
+    /// Joins through a listed member that asks to join this node, which has yielded its name. That member may have
+    /// moved, and be the only one that could admit this node. A node that lists nobody accepts any joiner.
     pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
         let member = joiner.name.hash();
-        if (cx.table.is_active(member) || (cx.table.active().is_empty() && member != cx.local.hash))
+        let is_only_contact = cx.table.active().is_empty() && member != cx.local.hash;
+
+        if (cx.table.is_active(member) || is_only_contact)
             && cx.check_record(joiner).is_ok()
             && let Some(metadata) = joiner.current_metadata()
         {
@@ -124,33 +142,33 @@ impl Lifecycle {
             });
             situation::note_if("silent-node-meets-a-moved-member", || {
                 cx.address_of(member)
-                    .is_some_and(|it| it != metadata.address)
+                    .is_some_and(|listed| listed != metadata.address)
             });
-            self.ask_member(cx, metadata.address);
+            self.join_through_member(cx, metadata.address);
         }
     }
 
-    /// Joins through a random member, if the node needs a table or its clock is refused. The
-    /// seeds may be gone.
+    /// Joins through a random member, if the node needs a table or its clock is refused. It cannot
+    /// rely on the seeds, which may be gone.
     pub fn join_through_any(&mut self, cx: &mut Context) {
         if let Some(address) = self.refused_clock.refuser(cx) {
-            self.ask_member(cx, address);
+            self.join_through_member(cx, address);
         } else if (self.needs_table(cx) || self.doubts_clock(cx))
             && let Some(&member) = cx.table.active().choose(&mut cx.rngs.join)
             && let Some(address) = cx.address_of(member)
         {
-            self.ask_member(cx, address);
+            self.join_through_member(cx, address);
         }
     }
 
     /// Tries to join through `address` once. At most one such attempt starts per half period.
-    pub(super) fn ask_member(&mut self, cx: &mut Context, address: SocketAddr) {
+    pub(super) fn join_through_member(&mut self, cx: &mut Context, address: SocketAddr) {
         // A join that was queued during a download would fetch the same table again.
-        if cx.now >= self.ask_at.max(self.conflict.return_at)
+        if cx.now >= self.next_member_join_at.max(self.conflict.rejoin_at)
             && !cx.is_downloading()
-            && self.seeds.discover(address, cx.now, true)
+            && self.seeds.discover(address, cx.now, Attempt::Forced)
         {
-            self.ask_at = cx.now + cx.config.probe_period / 2;
+            self.next_member_join_at = cx.now + cx.config.probe_period / 2;
             self.try_seeds(cx);
         }
     }
@@ -158,32 +176,34 @@ impl Lifecycle {
     /// Retries seeds whose member is no longer active, since the cluster may return there, and
     /// balancers that are due for a recheck.
     pub fn retry_lost_seeds(&mut self, cx: &mut Context) {
-        while let Some(address) = self.lost_address(cx) {
+        while let Some(address) = self.next_lost_seed(cx) {
             let pause = cx.config.join_retry.max(Duration::from_secs(1));
             self.seeds
                 .settle(address, JoinState::Waiting(cx.now + pause));
-            self.arm_join(cx);
+            self.arm_join_timer(cx);
         }
     }
 
-    fn lost_address(&self, cx: &Context) -> Option<SocketAddr> {
+    fn next_lost_seed(&self, cx: &Context) -> Option<SocketAddr> {
         if let Some(address) = self.seeds.due_recheck(cx.now) {
             return Some(address);
         }
+
         let mut joined = self.seeds.joined();
         let lost = joined.find(|(_, contact)| !cx.has_active_at(contact.address, contact.member));
         lost.map(|(address, _)| address)
     }
 
-    /// Sends a join request to `asked` on behalf of the seed `address`.
-    fn send_join(&self, cx: &mut Context, address: SocketAddr, asked: SocketAddr) {
+    /// Sends a join request to `asked` on behalf of `seed`.
+    fn send_join(&self, cx: &mut Context, seed: SocketAddr, asked: SocketAddr) {
         let Some(own) = cx.table.get(cx.local.hash) else {
             return;
         };
+
         let has_peers = !cx.table.active().is_empty();
         // Without the notice, a seed that is checking the name would look frozen, and this node
         // could found a second cluster meanwhile.
-        let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(address);
+        let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(seed);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
             self.is_new_member.then_some(Extension::NEW_MEMBER),
@@ -193,16 +213,21 @@ impl Lifecycle {
             record: cx.record_update(own),
             extensions: Vec::from_iter(marks.into_iter().flatten().map(Extension::mark)).into(),
         };
+
         let exchange = cx.new_exchange_id();
-        let purpose = Exchange::Join { address, asked };
-        let timeout = match is_own_address(cx, asked) {
-            true => OWN_ADDRESS_TIMEOUT,
-            false => TABLE_TIMEOUT,
+        let purpose = Exchange::Join {
+            address: seed,
+            asked,
+        };
+        let timeout = if is_own_address(cx, asked) {
+            OWN_ADDRESS_TIMEOUT
+        } else {
+            TABLE_TIMEOUT
         };
         cx.open_exchange(exchange, purpose, asked, &[Message::Join(join)], timeout);
     }
 
-    fn arm_join(&mut self, cx: &mut Context) {
+    fn arm_join_timer(&mut self, cx: &mut Context) {
         let due = self.seeds.next_due(self.join_concurrency(cx));
         cx.timers.arm(Timer::Join, cx.now, due);
     }
@@ -257,14 +282,14 @@ impl Lifecycle {
         match self.seeds.next_redirect(address, cx.now) {
             Some(other) => {
                 self.send_join(cx, address, other);
-                self.arm_join(cx);
+                self.arm_join_timer(cx);
             }
             // A NAT often does not route a host's public address back to it. A first seed that
             // lists only itself must still become ready.
             None if is_own_address(cx, address) => self.on_reached_itself(cx, events, address),
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
-                self.seeds.note_refusal(address, false);
+                self.seeds.set_refusing(address, false);
                 self.retry_join(cx, address);
             }
         }
@@ -276,6 +301,7 @@ impl Lifecycle {
             situation::note("seed-announces-a-name-check");
             self.seeds.note_name_check(address, cx.now + TABLE_TIMEOUT);
         }
+
         let own = cx.address_of(cx.local.hash);
         let others = busy.others.iter().copied();
         let others = others.filter(|&other| Some(other) != own).collect();
@@ -285,16 +311,19 @@ impl Lifecycle {
         }
     }
 
-    /// Handles a refusal.
+    /// Handles the refusal of a join, which may also show that the seed is this node itself.
     pub fn on_refused(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         membership: &mut Membership,
-        (address, asked): (SocketAddr, SocketAddr),
+        route: JoinRoute,
         refused: &Refused,
     ) {
+        let JoinRoute { seed, asked } = route;
+
+        // Only a later generation outranks a tombstone.
         if refused.reason == RefusalCode::FORGOTTEN
             && let Some(tombstone) = refused.holder.iter().next()
         {
@@ -302,30 +331,32 @@ impl Lifecycle {
             if cx.life == Life::Ready && !cx.is_alone() && claim.forgotten {
                 self.on_claim(cx, piggyback, prober, membership, &tombstone.record);
             }
-            return self.rejoin_past(cx, piggyback, membership, address, claim.generation);
+            return self.rejoin_past(cx, piggyback, membership, seed, claim.generation);
         }
 
-        let itself = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
-        if refused.holder.iter().any(itself) {
+        let is_this_process = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
+        if refused.holder.iter().any(is_this_process) {
             // A peer also names this node as the holder if it still answers at its old address.
-            if !std::mem::take(&mut self.self_join) && self.has_moved(cx) {
-                return self.retry_after_move(cx, address, asked);
+            let has_refused_itself = std::mem::take(&mut self.has_received_own_join);
+            if !has_refused_itself && self.has_moved(cx) {
+                return self.retry_after_move(cx, route);
             }
-            if asked != address {
-                return self.on_join_failed(cx, &mut piggyback.events, address);
+            // A redirect has led here, not the seed's own address.
+            if asked != seed {
+                return self.on_join_failed(cx, &mut piggyback.events, seed);
             }
-            return self.on_reached_itself(cx, &mut piggyback.events, address);
+            return self.on_reached_itself(cx, &mut piggyback.events, seed);
         }
 
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
             RefusalCode::NAME_CONFLICT => {
-                let held = |holder: &&RecordUpdate| {
+                let must_yield_to = |holder: &&RecordUpdate| {
                     holder.record.name.hash() == cx.local.hash
                         && cx.check_record(&holder.record).is_ok()
                         && !self.outranks_copy(cx, &holder.record)
                 };
-                if let Some(holder) = refused.holder.iter().find(held) {
+                if let Some(holder) = refused.holder.iter().find(must_yield_to) {
                     self.yield_to_holder(cx, prober, membership, &holder.record);
                 }
                 RefusalReason::NameConflict
@@ -336,7 +367,7 @@ impl Lifecycle {
             _ => RefusalReason::Unavailable,
         };
 
-        self.on_join_refused(cx, address, reason);
+        self.on_join_refused(cx, seed, reason);
         if reason == RefusalReason::NameConflict {
             self.wait_for_copy(cx);
         }
@@ -350,10 +381,10 @@ impl Lifecycle {
         address: SocketAddr,
     ) {
         let is_own = is_own_address(cx, address);
-        if self
+        let is_conclusive = self
             .seeds
-            .on_itself(address, is_own, cx.now, &mut cx.rngs.join)
-        {
+            .on_itself(address, is_own, cx.now, &mut cx.rngs.join);
+        if is_conclusive {
             if self.seeds.lead_only_here() {
                 become_ready(cx, events);
             }
@@ -373,8 +404,9 @@ impl Lifecycle {
         if self.refused_clock.at_latest_join {
             self.note_refused_clock(cx, address);
         }
-        self.seeds
-            .note_refusal(address, reason != RefusalReason::Unavailable);
+
+        let is_lasting = reason != RefusalReason::Unavailable;
+        self.seeds.set_refusing(address, is_lasting);
         report_join(cx, address, JoinOutcome::Refused(reason));
         self.retry_join(cx, address);
     }

@@ -1,7 +1,7 @@
 //! Decides whether a node returns to the cluster of its previous run.
 //!
-//! A stop and a start needs the saved peers, in case the seeds are down. A host that has moved must not
-//! contact them, or it would merge two clusters. The join list tells the two apart.
+//! A node that is stopped and started again needs its saved peers, in case the seeds are down. A host that has moved
+//! to another cluster must not contact them, or it would merge the two. The join list tells these cases apart.
 
 use std::net::SocketAddr;
 
@@ -12,37 +12,37 @@ use crate::protocol::saved::{LastRun, SavedState};
 use crate::protocol::startup::JoinEntry;
 
 impl Lifecycle {
-    /// Sets the join list of this run. The node's own address is omitted beside others, because it is in
-    /// the lists of any cluster.
+    /// Sets the join list of this run. The node's own address is omitted unless it is the only entry, because
+    /// it could be in the list of any cluster.
     pub fn set_join_list(&mut self, cx: &Context, mut entries: Vec<JoinEntry>) {
         if entries.len() > 1 {
-            entries.retain(|it| it.address != own_address(cx));
+            entries.retain(|entry| entry.address != own_address(cx));
         }
-        self.awaits_lookup = entries.iter().any(|it| it.address.is_none());
+
+        self.awaits_lookup = entries.iter().any(|entry| entry.address.is_none());
         self.join_list = entries;
     }
 
     /// Whether the node has left the cluster of its `saved` state, and is told to join another.
     pub fn is_changing_cluster(&self, saved: &SavedState) -> bool {
         let leads_back = |entry: &JoinEntry| {
+            let mut addresses = saved.members.iter().map(|member| member.address);
             saved.last_run.join.contains(&entry.text)
-                || saved
-                    .members
-                    .iter()
-                    .any(|it| Some(it.address) == entry.address)
+                || addresses.any(|address| Some(address) == entry.address)
         };
-        (saved.last_run.has_left || saved.members.is_empty())
-            && !self.join_list.is_empty()
-            && !self.join_list.iter().any(leads_back)
+
+        let has_no_cluster = saved.last_run.has_left || saved.members.is_empty();
+        has_no_cluster && !self.join_list.is_empty() && !self.join_list.iter().any(leads_back)
     }
 
-    /// The node's place in its cluster, to be saved for the next run.
+    /// What the next run needs to know about this one: its view, whether it has left, and its join list.
     pub fn last_run(&self, cx: &Context) -> LastRun {
-        let mut join = Vec::from_iter(self.join_list.iter().map(|it| it.text.clone()));
+        let mut join = Vec::from_iter(self.join_list.iter().map(|entry| entry.text.clone()));
         if join.is_empty() {
             // The first node of a cluster is its own seed.
-            join.extend(own_address(cx).map(|it| it.to_string()));
+            join.extend(own_address(cx).map(|address| address.to_string()));
         }
+
         LastRun {
             view: self.last_view(cx),
             has_left: cx.own_standing().status == Status::Left,

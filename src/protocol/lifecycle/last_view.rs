@@ -2,7 +2,7 @@
 
 use super::Lifecycle;
 use super::left_together::LeftTogether;
-use crate::member::{NameHash, Status};
+use crate::member::{NameHash, NodeName, Remembered, Status};
 use crate::protocol::context::Context;
 use crate::protocol::saved::{LastView, Peers};
 
@@ -29,66 +29,76 @@ impl Lifecycle {
         })
     }
 
-    /// A run that has not found its cluster passes on what it got.
+    /// The cluster as this run knows it. A run that has not found its cluster passes on the previous run's view.
     fn known_cluster(&self, cx: &Context) -> Option<LastView> {
         let has_peers = cx.awaited_members().next().is_some();
         if !self.has_table {
             let inherited = self.last_view.clone();
-            return match has_peers {
-                true => Some(with_running_peers(inherited)),
-                false => inherited,
+            return if has_peers {
+                Some(with_running_peers(inherited))
+            } else {
+                inherited
             };
         }
 
-        let others = cx
+        let left = self.left_to_save(cx);
+        let lists_others = !left.is_empty()
+            || !cx.table.active().is_empty()
+            || !cx.table.dead().is_empty()
+            || self.remembered(cx, cx.now).any(|peer| peer.stored);
+        let peers = if has_peers {
+            Peers::Running
+        } else if lists_others {
+            Peers::Departed
+        } else {
+            Peers::None
+        };
+
+        Some(LastView {
+            forgotten: self.forgotten_to_save(cx),
+            peers,
+            left,
+            ..LastView::default()
+        })
+    }
+
+    /// The members that have left or may have been scaled down, the latest first.
+    fn left_to_save(&self, cx: &Context) -> Vec<NodeName> {
+        let shown = cx
             .table
             .iter()
-            .filter(|(member, _)| *member != cx.local.hash);
-        let shown = others
-            .map(|(_, entry)| entry)
-            .filter(|entry| entry.is_shown());
+            .filter(|(member, entry)| *member != cx.local.hash && entry.is_shown())
+            .map(|(_, entry)| entry);
         let mut departed = Vec::from_iter(shown.filter(|entry| {
             entry.shown_status() == Status::Left
                 || self.may_be_scaled_down(cx, entry.record.name.hash())
         }));
         departed.sort_by_key(|entry| cx.now.since(entry.since));
 
-        let cached = self.remembered(cx, cx.now).map(|peer| peer.name);
-        let names = departed
-            .iter()
-            .map(|entry| entry.record.name.clone())
-            .chain(cached.filter(|name| self.has_left_earlier(name.hash())));
-        let left = Vec::from_iter(names.take(LEFT_MAX));
-
-        let lists_others = !left.is_empty()
-            || !cx.table.active().is_empty()
-            || !cx.table.dead().is_empty()
-            || self.remembered(cx, cx.now).any(|peer| peer.stored);
-        let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {
-            let has_tombstone = cx
-                .table
-                .get(*member)
-                .is_some_and(|entry| entry.is_forgotten());
-            !peer.stored && (has_tombstone || self.peer_cache.was_forgotten(*member))
-        });
-
-        Some(LastView {
-            forgotten: forgotten.map(|(_, peer)| peer).collect(),
-            peers: match (has_peers, lists_others) {
-                (true, _) => Peers::Running,
-                (false, true) => Peers::Departed,
-                (false, false) => Peers::None,
-            },
-            left,
-            ..LastView::default()
-        })
+        let in_this_run = departed.iter().map(|entry| entry.record.name.clone());
+        let in_earlier_runs = self
+            .remembered(cx, cx.now)
+            .map(|peer| peer.name)
+            .filter(|name| self.has_left_earlier(name.hash()));
+        in_this_run.chain(in_earlier_runs).take(LEFT_MAX).collect()
     }
 
+    /// The forgotten members whose addresses are still cached, in case they were only cut off.
+    fn forgotten_to_save(&self, cx: &Context) -> Vec<Remembered> {
+        let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {
+            let entry = cx.table.get(*member);
+            let has_tombstone = entry.is_some_and(|entry| entry.is_forgotten());
+            !peer.stored && (has_tombstone || self.peer_cache.was_forgotten(*member))
+        });
+        forgotten.map(|(_, peer)| peer).collect()
+    }
+
+    /// Whether this run or an earlier one has listed another member.
     pub fn has_known_others(&self) -> bool {
         self.has_known_others
     }
 
-    /// Records whether another member `is_known`, or was to an earlier run.
+    /// Records that this run or an earlier one has listed another member, if `is_known`. That is never unset.
     pub fn note_others(&mut self, is_known: bool) {
         self.has_known_others |= is_known;
     }
@@ -102,15 +112,15 @@ impl Lifecycle {
     pub(super) fn has_left_earlier(&self, member: NameHash) -> bool {
         self.last_view
             .iter()
-            .flat_map(|it| &it.left)
-            .any(|it| it.hash() == member)
+            .flat_map(|view| &view.left)
+            .any(|name| name.hash() == member)
     }
 
-    /// Drops the members that have come back from those that left earlier. Runs once per period.
+    /// Stops counting members as having left earlier once they are back. Runs once per period.
     pub fn note_returns(&mut self, cx: &Context) {
         if let Some(view) = &mut self.last_view {
-            view.left
-                .retain(|it| !cx.table.is_active(it.hash()) || cx.has_announced_restart(it.hash()));
+            let is_back = |member| cx.table.is_active(member) && !cx.has_announced_restart(member);
+            view.left.retain(|name| !is_back(name.hash()));
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Leaving {
     unconfirmed: SortedSet<NameHash>,
     acknowledged: SortedSet<NameHash>,
     /// Whether to notify nobody, for example because another process holds the name.
-    silent: bool,
+    notifies_nobody: bool,
     since: Instant,
     until: Instant,
     completed: bool,
@@ -53,12 +53,16 @@ impl Leaving {
     fn review_members(&mut self, cx: &Context) {
         // A member that restarts fetches its table from one that stays, and learns of the leave that way.
         let stays = |&member: &NameHash| cx.table.is_active(member) && !is_between_runs(cx, member);
-        let is_known = self.acknowledged.iter().any(stays);
+        let can_learn_later = self.acknowledged.iter().any(stays);
         let is_skipped = |member| {
-            let is_off = cx.is_off_for_maintenance(member);
+            let is_in_maintenance = cx.is_off_for_maintenance(member);
             match self.departure {
-                Departure::Leave => is_known && (is_off || is_between_runs(cx, member)),
-                Departure::Restart | Departure::Unannounced => is_off || cx.has_exited(member),
+                Departure::Leave => {
+                    can_learn_later && (is_in_maintenance || is_between_runs(cx, member))
+                }
+                Departure::Restart | Departure::Unannounced => {
+                    is_in_maintenance || cx.has_exited(member)
+                }
             }
         };
         let is_needed = |member| cx.table.is_active(member) && !is_skipped(member);
@@ -66,7 +70,7 @@ impl Leaving {
         self.expected
             .retain(|member| !is_skipped(*member) || self.acknowledged.contains(member));
         for &member in cx.table.active() {
-            if !self.silent && is_needed(member) && self.expected.insert(member) {
+            if !self.notifies_nobody && is_needed(member) && self.expected.insert(member) {
                 self.unconfirmed.insert(member);
             }
         }
@@ -84,19 +88,19 @@ impl Lifecycle {
         departure: Departure,
         mut timeout: Duration,
     ) {
-        let silent = match &self.leaving {
-            // A silent node must not announce anything on behalf of the name's holder.
+        let notifies_nobody = match &self.leaving {
+            // A node that has yielded its name must not announce anything on behalf of the holder.
             None => cx.life == Life::Silent || departure == Departure::Unannounced,
             Some(leaving) if leaving.completed || leaving.departure == Departure::Leave => return,
             Some(_) if departure != Departure::Leave => return,
-            Some(leaving) => leaving.silent,
+            Some(leaving) => leaving.notifies_nobody,
         };
 
         cx.life = Life::Leaving;
         if departure == Departure::Restart {
             // An unreachable member must not use up the grace period that the others have granted.
             timeout = timeout.min(cx.restart_grace() / 4);
-        } else if !silent {
+        } else if !notifies_nobody {
             let standing = cx.own_standing().with_status(Status::Left);
             membership::set_own_standing(cx, &mut piggyback.gossip, standing, Form::Status);
         }
@@ -106,7 +110,7 @@ impl Lifecycle {
             expected: SortedSet::new(),
             unconfirmed: SortedSet::new(),
             acknowledged: SortedSet::new(),
-            silent,
+            notifies_nobody,
             since: cx.now,
             until: cx.now + timeout,
             completed: false,
@@ -123,14 +127,15 @@ impl Lifecycle {
         prober: &mut Prober,
     ) {
         let has_joined = self.admitted || (self.has_table && !cx.is_alone());
-        let joining = !has_joined && is_being_admitted(cx);
+        let is_joining = !has_joined && is_being_admitted(cx);
         let Some(leaving) = &mut self.leaving else {
             return;
         };
 
         leaving.review_members(cx);
-        let waits = joining && !leaving.silent && cx.now.since(leaving.since) < ADMISSION_WAIT;
-        if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
+        let awaits_admission =
+            is_joining && !leaving.notifies_nobody && cx.now.since(leaving.since) < ADMISSION_WAIT;
+        if (leaving.unconfirmed.is_empty() && !awaits_admission) || cx.now >= leaving.until {
             self.complete_leave(cx, piggyback);
             return;
         }
@@ -141,7 +146,7 @@ impl Lifecycle {
             .filter_map(|&member| cx.target(member))
             .take(ROUND_MEMBERS_MAX)
             .collect();
-        let left = leaving.until.since(cx.now);
+        let remaining = leaving.until.since(cx.now);
         for target in round {
             match leaving.departure {
                 Departure::Leave => send_leave(cx, piggyback, prober, target.member),
@@ -149,7 +154,8 @@ impl Lifecycle {
                 Departure::Unannounced => {}
             }
         }
-        cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
+
+        cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
     }
 
     /// Continues a leave that was waiting for a join to end.
@@ -159,7 +165,11 @@ impl Lifecycle {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
     ) {
-        if self.leaving.as_ref().is_some_and(|it| !it.completed) {
+        if self
+            .leaving
+            .as_ref()
+            .is_some_and(|leaving| !leaving.completed)
+        {
             self.on_leave_round(cx, piggyback, prober);
         }
     }
@@ -175,7 +185,11 @@ impl Lifecycle {
     ) {
         // If the ack of a restart counted for the leave, this node could stop before its peers knew
         // that it has left.
-        let Some(leaving) = self.leaving.as_mut().filter(|it| it.departure == departure) else {
+        let Some(leaving) = self
+            .leaving
+            .as_mut()
+            .filter(|leaving| leaving.departure == departure)
+        else {
             situation::note("ack-of-a-replaced-restart");
             return;
         };
@@ -184,6 +198,7 @@ impl Lifecycle {
         }
         leaving.acknowledged.insert(member);
 
+        // This ack may have made the remaining ones unnecessary, so do not wait for the next round.
         let may_be_skipped = |&other: &NameHash| is_between_runs(cx, other);
         if leaving.unconfirmed.iter().all(may_be_skipped) {
             self.on_leave_round(cx, piggyback, prober);
@@ -198,6 +213,7 @@ impl Lifecycle {
             leaving.completed = true;
             let acknowledged = leaving.acknowledged.len();
             let expected = leaving.expected.len();
+
             self.report_handover(cx, &piggyback.events);
             cx.emit(Event::LeaveCompleted {
                 acknowledged,
@@ -214,8 +230,8 @@ fn is_between_runs(cx: &Context, member: NameHash) -> bool {
 
 /// Whether a join is in flight, whose answer may name more members to notify.
 fn is_being_admitted(cx: &Context) -> bool {
-    let asks = |exchange: &Exchange| matches!(exchange, Exchange::Join { .. });
-    cx.open_exchanges().any(asks)
+    let is_join = |exchange: &Exchange| matches!(exchange, Exchange::Join { .. });
+    cx.open_exchanges().any(is_join)
 }
 
 fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, member: NameHash) {
@@ -226,6 +242,7 @@ fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, 
     piggyback
         .gossip
         .publish_at(cx.local.hash, Form::Record, urgency, due);
+
     prober.ping(cx, piggyback, member, Purpose::Leave);
 }
 

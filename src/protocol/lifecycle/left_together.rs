@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Lifecycle;
-use super::rejoin::peer;
+use super::rejoin::cache_entry;
 use crate::member::{NodeId, Remembered, Status};
 use crate::protocol::context::{Context, Life};
 use crate::situation;
@@ -22,10 +22,10 @@ use crate::wire::MessageV2;
 
 /// The maximum number of saved peers. Those that left last stay.
 pub const LEFT_TOGETHER_MAX: usize = 256;
-/// A peer that left longer before this node cannot have seen this node leave.
+/// A peer that left more than this time before this node cannot have seen this node leave.
 const LEFT_WITHIN: Duration = Duration::from_secs(30);
 const ANNOUNCEMENTS_PER_PERIOD: usize = 16;
-/// The longest pause between two passes over the peers. One that starts later announces itself.
+/// The longest pause between two passes over the peers. A peer that starts later announces its own return.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The peers that left together with an earlier run, and have not returned.
@@ -34,12 +34,14 @@ pub(super) struct LeftTogether {
     pub(super) peers: Vec<Remembered>,
     /// The index of the next peer in the current pass.
     next: usize,
+    /// The completed passes. Each doubles the pause before the next.
     passes: u32,
     due: Instant,
 }
 
 impl LeftTogether {
-    /// Leaves the first period to the seeds, because their table is more likely to be whole.
+    /// Restores the saved `peers`. Announcements start only after a period, because a seed's table is more
+    /// likely to be whole.
     pub(super) fn restored(cx: &Context, peers: &[Remembered]) -> Self {
         LeftTogether {
             peers: peers.iter().take(LEFT_TOGETHER_MAX).cloned().collect(),
@@ -48,6 +50,7 @@ impl LeftTogether {
         }
     }
 
+    /// Announces this node's return to the next batch of peers.
     fn announce(&mut self, cx: &mut Context) {
         let Some(address) = cx.address_of(cx.local.hash) else {
             return;
@@ -88,6 +91,7 @@ impl Lifecycle {
         if has_expired || self.seeds.joined().next().is_some() {
             peers.clear();
         }
+
         peers.retain(|peer| {
             let entry = cx.table.get(peer.name.hash());
             entry.is_none_or(|entry| {
@@ -102,18 +106,19 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through `address`, if this node has saved the one that has returned there.
+    /// Joins through `address`, where `node_id` has announced its return, if this node has saved that id.
     pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
         // A node that missed the sender's leave has saved it as a member, but cannot ping it under a new name.
         let is_member = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
         let mut peers = self.left_together.peers.iter();
         let is_saved = is_member || peers.any(|peer| peer.node_id == node_id);
+
         // After a change of address, a node may receive its own announcement.
         let is_other = cx.address_of(cx.local.hash) != Some(address);
 
         if is_saved && is_other && cx.active_at(address).is_none() {
             situation::note("peers-that-left-together-meet");
-            self.ask_member(cx, address);
+            self.join_through_member(cx, address);
         }
     }
 }
@@ -135,7 +140,7 @@ fn leaving_with(cx: &Context) -> Vec<Remembered> {
 
     members
         .into_iter()
-        .filter_map(|(member, _)| peer(cx, member, Duration::ZERO, false))
+        .filter_map(|(member, _)| cache_entry(cx, member, Duration::ZERO))
         .take(LEFT_TOGETHER_MAX)
         .collect()
 }

@@ -1,4 +1,7 @@
 //! The addresses of former members that the table no longer lists.
+//!
+//! A peer that was loaded from an earlier run is *stored*, and shown to readers as dead until its retention ends. All
+//! other peers are *hidden*: they are kept only so that their addresses can be probed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,14 +12,14 @@ use crate::time::Instant;
 /// The maximum number of peers kept only for their address. The most recently seen stay.
 pub const ADDRESSES_MAX: usize = 256;
 /// The silence after which an address is probed less often.
-const PATIENCE: Duration = Duration::from_secs(600);
+const SLOW_PROBES_AFTER: Duration = Duration::from_secs(600);
 /// The probe interval for such an address.
 const SILENT_PAUSE: Duration = Duration::from_secs(30);
 /// The pause after a reply, whose resulting join may be refused.
 const ANSWERED_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
-struct Held {
+struct CachedPeer {
     member: Remembered,
     /// The time to which the silence in `member` refers.
     noted_at: Instant,
@@ -33,17 +36,22 @@ struct Held {
 /// The cached peers by name hash.
 #[derive(Clone, Debug, Default)]
 pub struct PeerCache {
-    held: BTreeMap<NameHash, Held>,
+    peers: BTreeMap<NameHash, CachedPeer>,
+    /// Counts the changes that readers can see.
     revision: u64,
+    /// Whether a stored peer has been active since the last one was added.
     has_met_stored: bool,
 }
 
 impl PeerCache {
     /// Adds `member` to the cache.
     pub fn remember(&mut self, member: Remembered, now: Instant) {
-        self.revision += u64::from(member.stored);
-        self.has_met_stored &= !member.stored;
-        let held = Held {
+        if member.stored {
+            self.revision += 1;
+            self.has_met_stored = false;
+        }
+
+        let cached = CachedPeer {
             noted_at: now,
             silent_since: now,
             due: now,
@@ -51,7 +59,7 @@ impl PeerCache {
             was_renamed: false,
             member,
         };
-        self.held.insert(held.member.name.hash(), held);
+        self.peers.insert(cached.member.name.hash(), cached);
     }
 
     /// Adds a member that an earlier run has forgotten.
@@ -63,44 +71,50 @@ impl PeerCache {
 
     /// Keeps `member` only in case it was cut off, so that it is still probed but no longer shown.
     pub fn forget(&mut self, member: NameHash) {
-        if let Some(held) = self.held.get_mut(&member) {
-            self.revision += u64::from(std::mem::take(&mut held.member.stored));
-            held.was_forgotten = true;
+        if let Some(cached) = self.peers.get_mut(&member) {
+            self.revision += u64::from(cached.hide());
+            cached.was_forgotten = true;
         }
     }
 
     /// Stops showing `member`. Unlike a forgotten one, it may return with any process.
     pub fn note_renamed(&mut self, member: NameHash) {
-        if let Some(held) = self.held.get_mut(&member) {
-            self.revision += u64::from(std::mem::take(&mut held.member.stored));
-            held.was_renamed = true;
+        if let Some(cached) = self.peers.get_mut(&member) {
+            self.revision += u64::from(cached.hide());
+            cached.was_renamed = true;
         }
     }
 
     pub fn was_renamed(&self, member: NameHash) -> bool {
-        self.held.get(&member).is_some_and(|held| held.was_renamed)
+        self.peers
+            .get(&member)
+            .is_some_and(|cached| cached.was_renamed)
     }
 
     /// The former names of the renamed peers.
     pub fn renamed(&self) -> Vec<NodeName> {
-        let renamed = self.held.values().filter(|held| held.was_renamed);
-        renamed.map(|held| held.member.name.clone()).collect()
+        let renamed = self.peers.values().filter(|cached| cached.was_renamed);
+        renamed.map(|cached| cached.member.name.clone()).collect()
     }
 
     /// Whether a peer of an earlier run that is still shown has `node_id`.
     pub fn has_stored(&self, node_id: NodeId) -> bool {
-        let mut peers = self.held.values().map(|held| &held.member);
+        let mut peers = self.peers.values().map(|cached| &cached.member);
         peers.any(|peer| peer.stored && peer.node_id == node_id)
     }
 
     pub fn was_forgotten(&self, member: NameHash) -> bool {
-        self.held.get(&member).is_some_and(|it| it.was_forgotten)
+        self.peers
+            .get(&member)
+            .is_some_and(|cached| cached.was_forgotten)
     }
 
     /// Records whether a peer that was restored from an earlier run is active again.
     pub fn note_active(&mut self, is_active: impl Fn(NameHash) -> bool) {
-        let mut held = self.held.iter();
-        self.has_met_stored |= held.any(|(&member, held)| held.member.stored && is_active(member));
+        self.has_met_stored |= self
+            .peers
+            .iter()
+            .any(|(&member, cached)| cached.member.stored && is_active(member));
     }
 
     /// Whether a peer of an earlier run has been active in this one.
@@ -111,41 +125,45 @@ impl PeerCache {
 
     /// Drops peers that the table replaces, and hides those silent for `retention`. Returns the number
     /// of hidden peers dropped because of the limit.
-    pub fn tidy(
+    ///
+    /// `is_replaced` gets each peer's name hash, and whether it is stored.
+    pub fn prune(
         &mut self,
         now: Instant,
         retention: Duration,
         is_replaced: impl Fn(NameHash, bool) -> bool,
     ) -> usize {
-        self.held.retain(|&member, held| {
-            let has_expired = held.was_forgotten && held.silence(now) >= retention;
-            !has_expired && !is_replaced(member, held.member.stored)
+        self.peers.retain(|&member, cached| {
+            let has_expired = cached.was_forgotten && cached.silence(now) >= retention;
+            !has_expired && !is_replaced(member, cached.member.stored)
         });
+
         let mut hidden = Vec::new();
-        for (&member, held) in &mut self.held {
-            let silence = held.silence(now);
-            if silence >= retention && std::mem::take(&mut held.member.stored) {
+        for (&member, cached) in &mut self.peers {
+            let silence = cached.silence(now);
+            if silence >= retention && cached.hide() {
                 self.revision += 1;
             }
-            if !held.member.stored {
+            if !cached.member.stored {
                 hidden.push((silence, member));
             }
         }
+
         hidden.sort_unstable();
         let surplus = hidden.split_off(hidden.len().min(ADDRESSES_MAX));
         for (_, member) in &surplus {
-            self.held.remove(member);
+            self.peers.remove(member);
         }
         surplus.len()
     }
 
     /// All peers as of `now`, ordered by name hash.
     pub fn iter(&self, now: Instant) -> impl Iterator<Item = (NameHash, Remembered)> + '_ {
-        self.held.iter().map(move |(&member, held)| {
-            let silence = held.silence(now);
+        self.peers.iter().map(move |(&member, cached)| {
+            let silence = cached.silence(now);
             let remembered = Remembered {
                 silence,
-                ..held.member.clone()
+                ..cached.member.clone()
             };
             (member, remembered)
         })
@@ -153,21 +171,24 @@ impl PeerCache {
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.peers.is_empty()
     }
 
-    /// Whether visible peers were restored from an earlier run within `patience`.
+    /// Whether any stored peer was restored from an earlier run within `timeout`.
     #[must_use]
-    pub fn is_expecting(&self, now: Instant, patience: Duration) -> bool {
-        let mut held = self.held.values();
-        held.any(|held| held.member.stored && now.since(held.noted_at) < patience)
+    pub fn is_expecting(&self, now: Instant, timeout: Duration) -> bool {
+        self.peers
+            .values()
+            .any(|cached| cached.member.stored && now.since(cached.noted_at) < timeout)
     }
 
     /// The peers that may be probed at `now`, the most recently seen first.
     #[must_use]
     pub fn due(&self, now: Instant) -> Vec<NameHash> {
-        let due = self.held.iter().filter(|(_, held)| held.due <= now);
-        let mut due: Vec<_> = due.map(|(&it, held)| (held.silence(now), it)).collect();
+        let due = self.peers.iter().filter(|(_, cached)| cached.due <= now);
+        let mut due: Vec<_> = due
+            .map(|(&member, cached)| (cached.silence(now), member))
+            .collect();
         due.sort_unstable();
         due.into_iter().map(|(_, member)| member).collect()
     }
@@ -175,23 +196,23 @@ impl PeerCache {
     /// The last known state of `member`.
     #[must_use]
     pub fn get(&self, member: NameHash) -> Option<&Remembered> {
-        self.held.get(&member).map(|held| &held.member)
+        self.peers.get(&member).map(|cached| &cached.member)
     }
 
     /// Records a probe of `member`.
-    pub fn asked(&mut self, member: NameHash, now: Instant) {
-        if let Some(held) = self.held.get_mut(&member)
-            && now.since(held.silent_since) >= PATIENCE
+    pub fn note_probed(&mut self, member: NameHash, now: Instant) {
+        if let Some(cached) = self.peers.get_mut(&member)
+            && now.since(cached.silent_since) >= SLOW_PROBES_AFTER
         {
-            held.due = now + SILENT_PAUSE;
+            cached.due = now + SILENT_PAUSE;
         }
     }
 
     /// Records a reply from the address of `member`.
-    pub fn answered(&mut self, member: NameHash, now: Instant) {
-        if let Some(held) = self.held.get_mut(&member) {
-            held.silent_since = now;
-            held.due = now + ANSWERED_PAUSE;
+    pub fn note_answered(&mut self, member: NameHash, now: Instant) {
+        if let Some(cached) = self.peers.get_mut(&member) {
+            cached.silent_since = now;
+            cached.due = now + ANSWERED_PAUSE;
         }
     }
 
@@ -202,7 +223,12 @@ impl PeerCache {
     }
 }
 
-impl Held {
+impl CachedPeer {
+    /// Stops showing the peer. Returns whether it was shown.
+    fn hide(&mut self) -> bool {
+        std::mem::take(&mut self.member.stored)
+    }
+
     fn silence(&self, now: Instant) -> Duration {
         self.member.silence.saturating_add(now.since(self.noted_at))
     }
@@ -227,44 +253,49 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_address_is_asked_every_half_minute_after_ten_minutes() {
+    fn a_silent_address_is_probed_every_half_minute_after_ten_minutes() {
         let mut cache = PeerCache::default();
         let start = Instant::ORIGIN;
         cache.remember(member(1, HOUR, false), start);
         let hash = member(1, HOUR, false).name.hash();
-        cache.asked(hash, start);
+        cache.note_probed(hash, start);
         assert_eq!(cache.due(start).len(), 1, "at a constant rate at first");
-        let later = start + PATIENCE;
-        cache.asked(hash, later);
+
+        let later = start + SLOW_PROBES_AFTER;
+        cache.note_probed(hash, later);
         assert!(cache.due(later + SILENT_PAUSE / 2).is_empty());
         assert_eq!(cache.due(later + SILENT_PAUSE).len(), 1);
-        cache.answered(hash, later);
+
+        cache.note_answered(hash, later);
         assert!(cache.due(later + ANSWERED_PAUSE / 2).is_empty());
-        cache.asked(hash, later + ANSWERED_PAUSE);
+        cache.note_probed(hash, later + ANSWERED_PAUSE);
         assert_eq!(cache.due(later + ANSWERED_PAUSE).len(), 1);
     }
 
     #[test]
-    fn the_shown_ones_are_hidden_in_time_and_the_hidden_ones_are_bounded() {
+    fn stored_peers_are_hidden_after_the_retention_and_hidden_peers_are_bounded() {
         let mut cache = PeerCache::default();
         let start = Instant::ORIGIN;
         for n in 0..300 {
             cache.remember(member(n, HOUR * u32::from(n % 30), true), start);
         }
+
         let revision = cache.revision();
-        let shown = |cache: &PeerCache, now| cache.iter(now).filter(|(_, m)| m.stored).count();
-        cache.tidy(start, 24 * HOUR, |_, _| false);
+        let shown =
+            |cache: &PeerCache, now| cache.iter(now).filter(|(_, peer)| peer.stored).count();
+        cache.prune(start, 24 * HOUR, |_, _| false);
         assert_eq!(
             (shown(&cache, start), cache.iter(start).count()),
             (240, 300)
         );
         assert_eq!(cache.revision(), revision + 60);
+
         let later = start + 24 * HOUR;
-        let dropped = cache.tidy(later, 24 * HOUR, |_, _| false);
+        let dropped = cache.prune(later, 24 * HOUR, |_, _| false);
         assert_eq!(dropped, 300 - ADDRESSES_MAX);
         assert_eq!(shown(&cache, later), 0);
         assert_eq!(cache.iter(later).count(), ADDRESSES_MAX);
-        let oldest = cache.iter(later).map(|(_, m)| m.silence).max();
+        let oldest = cache.iter(later).map(|(_, peer)| peer.silence).max();
         assert!(oldest < Some(53 * HOUR), "{oldest:?}");
     }
 
@@ -273,7 +304,7 @@ mod tests {
         let mut cache = PeerCache::default();
         cache.remember(member(1, HOUR, true), Instant::ORIGIN);
         let hash = member(1, HOUR, true).name.hash();
-        cache.tidy(Instant::ORIGIN, 24 * HOUR, |member, _| member == hash);
+        cache.prune(Instant::ORIGIN, 24 * HOUR, |member, _| member == hash);
         assert!(cache.is_empty());
         assert_eq!(cache.get(hash), None);
     }

@@ -10,8 +10,9 @@ use super::Lifecycle;
 use crate::protocol::context::{Context, Life};
 use crate::time::Instant;
 
-/// The probe periods for which a refusal counts, and for which only its sender is asked.
+/// The probe periods for which a refusal counts.
 const VALID_PERIODS: u32 = 15;
+/// The probe periods after a refusal in which this node asks only the refusing peer again.
 const REPEAT_PERIODS: u32 = 5;
 /// The probe periods within which a joiner that has accepted its seed probes it.
 const PROBED_PERIODS: u32 = 3;
@@ -30,19 +31,20 @@ pub(super) struct RefusedClock {
 }
 
 impl RefusedClock {
-    fn within(&self, cx: &Context, periods: u32) -> Option<SocketAddr> {
+    /// The sender of the latest refusal, if that is less than `periods` probe periods old.
+    fn refuser_within(&self, cx: &Context, periods: u32) -> Option<SocketAddr> {
         let (address, at) = self.latest?;
         let period = cx.config.probe_period.max(Duration::from_secs(1));
         (cx.now.since(at) < periods * period).then_some(address)
     }
 
     fn is_current(&self, cx: &Context) -> bool {
-        self.within(cx, VALID_PERIODS).is_some()
+        self.refuser_within(cx, VALID_PERIODS).is_some()
     }
 
     /// The peer to ask again, while it keeps refusing.
     pub(super) fn refuser(&self, cx: &Context) -> Option<SocketAddr> {
-        self.within(cx, REPEAT_PERIODS)
+        self.refuser_within(cx, REPEAT_PERIODS)
     }
 }
 
@@ -55,15 +57,18 @@ impl Lifecycle {
         }
     }
 
-    /// Whether to ask a member for an admission, because only that reveals a refusal.
+    /// Whether the cluster may be refusing this node's clock. Only a join request can find that out.
     pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
         // A seed may never send a join of its own. Its only sign of a refusal is then that no
         // joiner probes it.
         let is_overdue = |at| cx.now.since(at) >= PROBED_PERIODS * cx.config.probe_period;
-        self.refused_clock.is_current(cx)
-            || (!self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue))
+        let is_ignored =
+            !self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue);
+
+        self.refused_clock.is_current(cx) || is_ignored
     }
 
+    /// Whether any member has accepted this node's generation.
     fn was_accepted(&self) -> bool {
         self.admitted || self.refused_clock.was_pinged
     }
@@ -76,8 +81,8 @@ impl Lifecycle {
         self.note_contact(cx);
     }
 
-    /// Records that `address` has refused the clock. If this node has no peers, or they have accepted
-    /// it before, the fault is the sender's.
+    /// Records that `address` has refused the clock. A first refusal does not count if this node has
+    /// no peers or they have accepted it before, because then the sender's clock is at fault.
     pub(super) fn note_refused_clock(&mut self, cx: &Context, address: SocketAddr) {
         let has_peers = self.search.is_some() || !cx.table.active().is_empty();
         let is_unproven = has_peers && !self.was_accepted();

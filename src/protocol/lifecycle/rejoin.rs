@@ -1,7 +1,7 @@
 //! Finds the cluster again after a restart, a long partition or a long suspension.
 //!
 //! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
-//! from a known member leads to an ordinary join. Only seeds lead to strangers.
+//! from a known member leads to an ordinary join. Only seeds lead to unknown members.
 //!
 //! Forgotten members are not probed, with one exception. A node that forgets a dead member while at
 //! least half of its table is gone may be on the small side of a partition. For the dead retention,
@@ -13,7 +13,8 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Lifecycle;
-use super::search::RETURN_PATIENCE;
+use super::search::RETURN_TIMEOUT;
+use super::seeds::Attempt;
 use crate::member::{NameHash, NodeName, Record, Remembered, Standing, Status};
 use crate::protocol::common::favour_latest;
 use crate::protocol::context::{Context, Life, Timer};
@@ -36,6 +37,7 @@ impl Lifecycle {
             self.presume_running_peers();
             self.restore_peers(cx, peers);
         }
+
         cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
         self.seeds.resume(cx.now);
         self.try_seeds(cx);
@@ -43,20 +45,20 @@ impl Lifecycle {
 
     /// Adds the members known to an earlier run to the cache, and starts looking for them.
     pub fn restore_peers(&mut self, cx: &mut Context, members: &[Remembered]) {
-        for member in members.iter().take(MEMBERS_MAX) {
-            let mut member = member.clone();
-            if self.has_left_earlier(member.name.hash()) {
-                cx.restore_restart(
-                    member.name.hash(),
-                    (member.generation, member.node_id),
-                    Duration::ZERO,
-                );
-                member.stored = false;
+        for peer in members.iter().take(MEMBERS_MAX) {
+            let mut peer = peer.clone();
+            let member = peer.name.hash();
+
+            // A saved member that also counts as having left may have been scaled down. It is probed but not shown.
+            if self.has_left_earlier(member) {
+                cx.restore_restart(member, (peer.generation, peer.node_id), Duration::ZERO);
+                peer.stored = false;
             }
-            if member.name.hash() != cx.local.hash {
-                self.peer_cache.remember(member, cx.now);
+            if member != cx.local.hash {
+                self.peer_cache.remember(peer, cx.now);
             }
         }
+
         self.restore_renames();
         self.prune_cache(cx);
 
@@ -64,14 +66,15 @@ impl Lifecycle {
         peers.retain(|peer| !self.peer_cache.was_renamed(peer.name.hash()));
         self.expect_peers(cx, &peers);
         self.note_shared_ids(cx, &peers);
-        self.time_saved_peers(cx, &peers);
+        self.start_saved_peer_limits(cx, &peers);
+
         if !self.peer_cache.is_empty() {
             cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
     }
 
-    /// Whether `responder` is a present or former member that was not forgotten. An address outlives
-    /// its member, and may pass to another cluster, with a host name that is derived from it.
+    /// Whether `responder` is a present or former member that was not forgotten. The reply of any other
+    /// proves nothing, because an address may pass to another cluster, along with a host name derived from it.
     pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
         match cx.table.get(responder) {
             Some(entry) => !entry.is_forgotten(),
@@ -83,17 +86,18 @@ impl Lifecycle {
     }
 
     /// The members of an earlier run that may still be running, although the table does not list
-    /// them. A node gives up on them after [`RETURN_PATIENCE`], but only if it has found another
+    /// them. A node gives up on them after [`RETURN_TIMEOUT`], but only if it has found another
     /// member of that run and is not alone.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
         // Neither time nor a new member shows that the former peers are gone. A key rotation
         // without them would split the cluster.
         let is_back = self.peer_cache.has_met_stored() && !cx.table.active().is_empty();
-        if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_PATIENCE) {
+        if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_TIMEOUT) {
             return Vec::new();
         }
-        let stored = self.remembered(cx, cx.now).filter(|it| it.stored);
-        stored.map(|it| it.name).collect()
+
+        let stored = self.remembered(cx, cx.now).filter(|peer| peer.stored);
+        stored.map(|peer| peer.name).collect()
     }
 
     /// The cached former members that the table does not list, ordered by name hash. Those that
@@ -112,10 +116,10 @@ impl Lifecycle {
 
     /// The last record of `member`, if it is shown only because an earlier run knew it.
     pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
-        let former = self.peer_cache.get(member);
-        let former =
-            former.filter(|it| (it.stored || self.expects(member)) && is_missing(cx, member))?;
-        Some(Record {
+        let former = self.peer_cache.get(member)?;
+        let is_shown = (former.stored || self.expects(member)) && is_missing(cx, member);
+
+        is_shown.then(|| Record {
             name: former.name.clone(),
             standing: Standing::alive(former.generation, former.node_id),
             metadata: None,
@@ -136,9 +140,12 @@ impl Lifecycle {
         if self.peer_cache.is_empty() || cx.life == Life::Leaving {
             return;
         }
+
+        // This node's share of the cluster's probes is rounded at random, which keeps its mean.
         let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
-        let extra = cx.rngs.remembered.random::<f64>() < share.fract();
-        let contacts = share as usize + usize::from(extra);
+        let rounds_up = cx.rngs.remembered.random::<f64>() < share.fract();
+        let contacts = share as usize + usize::from(rounds_up);
+
         let due = self.peer_cache.due(cx.now);
         for member in favour_latest(&due, contacts, &mut cx.rngs.remembered) {
             self.ping_cached_peer(cx, prober, member);
@@ -149,7 +156,7 @@ impl Lifecycle {
     fn cache_expiring_members(&mut self, cx: &Context) {
         for &member in cx.table.dead() {
             let entry = cx.table.get(member);
-            if entry.is_some_and(|it| cx.now.since(it.since) >= cx.table.retention()) {
+            if entry.is_some_and(|entry| cx.now.since(entry.since) >= cx.table.retention()) {
                 self.cache_dead_member(cx, member);
             }
         }
@@ -158,7 +165,8 @@ impl Lifecycle {
     /// Keeps the address of a dead member that this node is about to forget, if the node may be on
     /// the smaller side of a partition. Two sides that forget each other would never meet otherwise.
     pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
-        if cx.table.iter().count() >= 2 * cx.table.size() {
+        let is_half_gone = cx.table.iter().count() >= 2 * cx.table.size();
+        if is_half_gone {
             self.cache_dead_member(cx, member);
         }
     }
@@ -167,32 +175,45 @@ impl Lifecycle {
     fn cache_dead_member(&mut self, cx: &Context, member: NameHash) {
         if let Some(entry) = cx.table.get(member)
             && entry.record.standing.status == Status::Dead
-            && let Some(peer) = peer(cx, member, cx.now.since(entry.since), false)
+            && let Some(peer) = cache_entry(cx, member, cx.now.since(entry.since))
         {
             self.peer_cache.remember(peer, cx.now);
         }
     }
 
+    /// Drops the cached peers for which the table has taken over, and those beyond the cache's limit.
     fn prune_cache(&mut self, cx: &mut Context) {
         if self.peer_cache.is_empty() {
             return;
         }
-        let (table, retention, now) = (&cx.table, cx.table.retention(), cx.now);
-        self.peer_cache.note_active(|it| table.is_active(it));
+
+        let table = &cx.table;
+        let retention = table.retention();
+        let now = cx.now;
+        self.peer_cache
+            .note_active(|member| table.is_active(member));
+
         let is_replaced = |member, is_stored| {
-            let about_to_go = |since| now.since(since) >= retention;
-            table.get(member).is_some_and(|entry| {
-                let active = entry.record.standing.status.is_active();
-                if entry.is_forgotten() {
-                    return is_stored || !entry.listed;
-                }
-                entry.listed && (active || !about_to_go(entry.since))
-            })
+            let Some(entry) = table.get(member) else {
+                return false;
+            };
+            // An address that `before_forgetting` has cached outlives a listed tombstone.
+            if entry.is_forgotten() {
+                return is_stored || !entry.listed;
+            }
+
+            let is_active = entry.record.standing.status.is_active();
+            let is_expiring = now.since(entry.since) >= retention;
+            entry.listed && (is_active || !is_expiring)
         };
-        let dropped = self.peer_cache.tidy(now, retention, is_replaced);
-        (0..dropped).for_each(|_| cx.count_dropped(Queue::Remembered));
+
+        let dropped = self.peer_cache.prune(now, retention, is_replaced);
+        for _ in 0..dropped {
+            cx.count_dropped(Queue::Remembered);
+        }
     }
 
+    /// Sends an empty ping to the cached address of `member`, unless it is active there.
     pub(super) fn ping_cached_peer(
         &mut self,
         cx: &mut Context,
@@ -202,11 +223,13 @@ impl Lifecycle {
         let Some(former) = self.peer_cache.get(member) else {
             return;
         };
-        let (address, generation) = (former.address, former.generation);
+        let address = former.address;
+        let generation = former.generation;
         if cx.has_active_at(address, member) {
             return;
         }
-        self.peer_cache.asked(member, cx.now);
+
+        self.peer_cache.note_probed(member, cx.now);
         let target = Target { member, generation };
         let purpose = Purpose::Remembered { address };
 
@@ -238,8 +261,11 @@ impl Lifecycle {
         address: SocketAddr,
     ) {
         self.expect_cluster(cx);
-        if cx.now >= self.conflict.return_at && self.seeds.discover(address, cx.now, false) {
-            self.peer_cache.answered(member, cx.now);
+
+        if cx.now >= self.conflict.rejoin_at
+            && self.seeds.discover(address, cx.now, Attempt::UnlessKnown)
+        {
+            self.peer_cache.note_answered(member, cx.now);
             self.try_seeds(cx);
         }
     }
@@ -247,25 +273,24 @@ impl Lifecycle {
 
 /// Whether the table neither lists `member` nor has its tombstone.
 pub(super) fn is_missing(cx: &Context, member: NameHash) -> bool {
-    let held = cx.table.get(member);
-    held.is_none_or(|held| !held.listed && !held.is_forgotten())
+    let entry = cx.table.get(member);
+    entry.is_none_or(|entry| !entry.listed && !entry.is_forgotten())
 }
 
 /// The active members, as peers that were last seen `silence` ago.
 pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
     let active = cx.table.active().iter();
     active
-        .filter_map(|&member| peer(cx, member, silence, true))
+        .filter_map(|&member| cache_entry(cx, member, silence))
+        .map(|peer| Remembered {
+            stored: true,
+            ..peer
+        })
         .collect()
 }
 
-/// The cache entry for a listed member.
-pub(super) fn peer(
-    cx: &Context,
-    member: NameHash,
-    silence: Duration,
-    stored: bool,
-) -> Option<Remembered> {
+/// The cache entry for a listed member that was last seen `silence` ago. It is not shown to readers.
+pub(super) fn cache_entry(cx: &Context, member: NameHash, silence: Duration) -> Option<Remembered> {
     let record = &cx.table.get(member)?.record;
     Some(Remembered {
         name: record.name.clone(),
@@ -273,6 +298,6 @@ pub(super) fn peer(
         node_id: record.standing.node_id,
         generation: record.standing.generation,
         silence,
-        stored,
+        stored: false,
     })
 }

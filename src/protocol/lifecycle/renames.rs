@@ -4,7 +4,7 @@
 //! no longer shown, in later runs either. It is still probed, because the member may instead be a renamed clone
 //! whose original is out of reach.
 //!
-//! An id that two names held at the end of the last run identifies neither. Hosts that were made from one image
+//! An id that two names had at the end of the last run identifies neither. Hosts that were made from one image
 //! with a data directory all have the same id, and each of them is awaited.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ impl Lifecycle {
         }
     }
 
-    /// Finds the ids that several names held at once. The search for the saved `peers` must have begun.
+    /// Finds the ids that several names had at once. The search for the saved `peers` must have begun.
     pub(super) fn note_shared_ids(&mut self, cx: &Context, peers: &[Remembered]) {
         let expected = peers.iter().filter(|peer| self.expects(peer.name.hash()));
         let last_active = Vec::from_iter(expected.chain(&self.left_together.peers));
@@ -32,7 +32,8 @@ impl Lifecycle {
         let mut holders = BTreeMap::from([(cx.local.node_id, cx.local.hash)]);
         for peer in last_active {
             let member = peer.name.hash();
-            if *holders.entry(peer.node_id).or_insert(member) != member {
+            let first_holder = *holders.entry(peer.node_id).or_insert(member);
+            if first_holder != member {
                 self.shared_ids.insert(peer.node_id);
             }
         }
@@ -70,6 +71,7 @@ impl Lifecycle {
         }
         self.left_together.peers.retain(|peer| peer.name != *name);
 
+        // A peer that is active under its new name counts as met again. This node itself is no such peer.
         if successor != cx.local.hash {
             self.peer_cache.note_active(|member| member == former);
         }

@@ -2,7 +2,8 @@
 //!
 //! Agents that restart together lose their tables together, so none of them lists a slower one. They
 //! need not even have heard its announcement. A peer that was running a moment ago therefore gets the
-//! grace period of a restart, in which this node denies nothing. Nodes that join through it do the same.
+//! grace period of a restart, in which this node does not claim that anything is absent.
+//! Nodes that join through it do the same.
 //!
 //! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
 //! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
@@ -25,31 +26,40 @@ use crate::wire::{Extension, Gossip};
 #[derive(Clone, Debug, Default)]
 pub(super) struct SavedPeers {
     restored_at: Instant,
-    /// The peers that may be restarting. The last one has not returned.
+    /// The peers that may be restarting. Those that have returned are dropped only from the end, so the list is
+    /// empty exactly when none is awaited.
     restarting: Vec<NameHash>,
     grace_ends_at: Instant,
     /// The retention of each ephemeral peer.
     ephemeral: BTreeMap<NameHash, Duration>,
-    /// The end of each maintenance window, and the peer's silence at that time.
-    windows: BTreeMap<NameHash, (Instant, Duration)>,
+    windows: BTreeMap<NameHash, MaintenanceWindow>,
+}
+
+/// The maintenance window that a peer had in the last run.
+#[derive(Clone, Copy, Debug)]
+struct MaintenanceWindow {
+    ends_at: Instant,
+    /// The time for which the peer will have been silent by then. This is what is saved.
+    silence_at_end: Duration,
 }
 
 impl Lifecycle {
     /// Starts the time limits of the `peers` of the last run, once the search for them has begun.
-    pub(super) fn time_saved_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
+    pub(super) fn start_saved_peer_limits(&mut self, cx: &mut Context, peers: &[Remembered]) {
         let Some(last) = &self.last_view else {
             return;
         };
+
         let announced = by_member(&last.restarting);
         let mut restarting = Vec::new();
         for peer in peers {
             let member = peer.name.hash();
-            if let Some(left) = announced
-                .get(&member)
-                .and_then(|it| it.checked_sub(peer.silence))
+            if let Some(grace) = announced.get(&member)
+                && let Some(remaining) = grace.checked_sub(peer.silence)
             {
-                cx.restore_restart(member, (peer.generation, peer.node_id), left);
+                cx.restore_restart(member, (peer.generation, peer.node_id), remaining);
             }
+
             // A crash leaves stale last-seen times, which must not cancel the wait.
             if last.peers == Peers::Running
                 && self.expects(member)
@@ -62,9 +72,15 @@ impl Lifecycle {
         let in_maintenance = by_member(&last.in_maintenance);
         let windows = peers.iter().filter_map(|peer| {
             let member = peer.name.hash();
-            let limit = *in_maintenance.get(&member)?;
-            let ends_at = cx.now + limit.checked_sub(peer.silence)?;
-            Some((member, (ends_at, limit)))
+            let silence_at_end = *in_maintenance.get(&member)?;
+            let ends_at = cx.now + silence_at_end.checked_sub(peer.silence)?;
+            Some((
+                member,
+                MaintenanceWindow {
+                    ends_at,
+                    silence_at_end,
+                },
+            ))
         });
 
         self.saved_peers = SavedPeers {
@@ -83,7 +99,7 @@ impl Lifecycle {
             let announced = by_member(&last.restarting);
             self.saved_peers
                 .restarting
-                .retain(|it| announced.contains_key(it));
+                .retain(|member| announced.contains_key(member));
         }
     }
 
@@ -99,10 +115,9 @@ impl Lifecycle {
             .filter(|&member| is_missing(cx, member) && !self.peer_cache.was_renamed(member))
             .peekable();
         missing.peek()?;
-        Some(Extension::awaited(
-            missing,
-            self.saved_peers.grace_ends_at.since(cx.now),
-        ))
+
+        let remaining = self.saved_peers.grace_ends_at.since(cx.now);
+        Some(Extension::awaited(missing, remaining))
     }
 
     /// Adopts the [`awaited_restarts`](Self::awaited_restarts) of a seed, unless this node has its own
@@ -110,11 +125,12 @@ impl Lifecycle {
     pub fn adopt_awaited_restarts(&mut self, cx: &Context, gossip: &Gossip) {
         if !self.has_table
             && !self.awaits_restarts()
-            && let Some((members, left)) = gossip.extensions.iter().find_map(Extension::as_awaited)
+            && let Some((members, remaining)) =
+                gossip.extensions.iter().find_map(Extension::as_awaited)
         {
             situation::note("joiner-awaits-a-restart");
             self.saved_peers.restarting = members;
-            self.saved_peers.grace_ends_at = cx.now + left.min(cx.restart_grace());
+            self.saved_peers.grace_ends_at = cx.now + remaining.min(cx.restart_grace());
         }
     }
 
@@ -123,18 +139,18 @@ impl Lifecycle {
         if !self.awaits_restarts() {
             return;
         }
+
         let is_in_time = cx.now < self.saved_peers.grace_ends_at;
         let is_awaited = |member| {
             is_in_time
                 && !self.peer_cache.was_renamed(member)
                 && (is_missing(cx, member) || cx.lacks_metadata(member))
         };
-        while self
-            .saved_peers
-            .restarting
-            .pop_if(|it| !is_awaited(*it))
-            .is_some()
-        {}
+        let restarting = &mut self.saved_peers.restarting;
+        while restarting.last().is_some_and(|&member| !is_awaited(member)) {
+            restarting.pop();
+        }
+
         if !self.awaits_restarts() {
             cx.table.note_seen_change();
         }
@@ -148,23 +164,25 @@ impl Lifecycle {
 
     /// Drops the ephemeral peers that have been missing for their retention, if another member is alive.
     fn expire_ephemeral_peers(&mut self, cx: &mut Context) {
-        let is_alive = |&it: &NameHash| {
-            cx.table
-                .get(it)
-                .is_some_and(|it| it.shown_status() == Status::Alive)
+        let is_alive = |&member: &NameHash| {
+            let entry = cx.table.get(member);
+            entry.is_some_and(|entry| entry.shown_status() == Status::Alive)
         };
         if self.saved_peers.ephemeral.is_empty() || !cx.table.active().iter().any(is_alive) {
             return;
         }
+
         let waited = cx.now.since(self.saved_peers.restored_at);
-        let missing = std::mem::take(&mut self.saved_peers.ephemeral).into_iter();
-        let (expired, awaited): (BTreeMap<_, _>, _) = missing
+        let ephemeral = std::mem::take(&mut self.saved_peers.ephemeral);
+        let (expired, awaited): (BTreeMap<_, _>, _) = ephemeral
+            .into_iter()
             .filter(|&(member, _)| is_missing(cx, member))
             .partition(|&(_, retention)| waited >= retention);
         self.saved_peers.ephemeral = awaited;
         self.saved_peers
             .restarting
-            .retain(|it| !expired.contains_key(it));
+            .retain(|member| !expired.contains_key(member));
+
         for member in expired.into_keys() {
             situation::note("saved-ephemeral-peer-expires");
             self.peer_cache.forget(member);
@@ -175,15 +193,14 @@ impl Lifecycle {
 
     /// The end of the maintenance window that `member` had in the last run.
     pub fn saved_window_end(&self, member: NameHash) -> Option<Instant> {
-        let &(ends_at, _) = self.saved_peers.windows.get(&member)?;
-        Some(ends_at)
+        Some(self.saved_peers.windows.get(&member)?.ends_at)
     }
 
     /// Drops the saved maintenance windows that have ended, or whose member is listed again.
     pub(super) fn expire_saved_windows(&mut self, cx: &mut Context) {
         let windows = &mut self.saved_peers.windows;
         let before = windows.len();
-        windows.retain(|&member, (ends_at, _)| cx.now < *ends_at && is_missing(cx, member));
+        windows.retain(|&member, window| cx.now < window.ends_at && is_missing(cx, member));
         if windows.len() < before {
             cx.table.note_seen_change();
         }
@@ -194,6 +211,7 @@ impl Lifecycle {
         let mut ephemeral = Vec::new();
         let mut restarting = Vec::new();
         let mut in_maintenance = Vec::new();
+
         for &member in cx.table.active().iter().chain(cx.table.dead()) {
             let Some(entry) = cx.table.get(member) else {
                 continue;
@@ -201,11 +219,8 @@ impl Lifecycle {
             let named = |limit| (entry.record.name.clone(), limit);
             let metadata = entry.record.current_metadata();
 
-            ephemeral.extend(
-                metadata
-                    .and_then(|metadata| metadata.ephemeral_retention())
-                    .map(named),
-            );
+            let retention = metadata.and_then(|metadata| metadata.ephemeral_retention());
+            ephemeral.extend(retention.map(named));
             restarting.extend(cx.restart_grace_left(member).map(named));
             if entry.shown_status() == Status::Suspect
                 && let Some(ends_at) = cx.lease_end(member, cx.now)
@@ -214,6 +229,7 @@ impl Lifecycle {
             }
         }
 
+        // Peers that are still missing keep the limits of the previous run.
         let if_missing = |member, limit| {
             let peer = self.peer_cache.get(member)?;
             is_missing(cx, member).then(|| (peer.name.clone(), limit))
@@ -221,8 +237,8 @@ impl Lifecycle {
         for (&member, &retention) in &self.saved_peers.ephemeral {
             ephemeral.extend(if_missing(member, retention));
         }
-        for (&member, &(_, limit)) in &self.saved_peers.windows {
-            in_maintenance.extend(if_missing(member, limit));
+        for (&member, window) in &self.saved_peers.windows {
+            in_maintenance.extend(if_missing(member, window.silence_at_end));
         }
 
         LastView {

@@ -10,10 +10,11 @@ use super::Lifecycle;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 
-/// The time for which such a member is listed as dead. It ends within ten minutes of the announcement.
+/// The time for which a member that has not returned is listed as dead. It ends within ten minutes of the announcement.
 const DEAD_FOR: Duration = Duration::from_secs(480);
 
 impl Lifecycle {
+    /// Makes members that never return from an announced restart count as having left.
     pub fn expect_scale_downs(&mut self) {
         self.expects_scale_downs = true;
     }
@@ -25,15 +26,14 @@ impl Lifecycle {
 
     /// The dead members that now count as having left.
     pub fn scaled_down(&self, cx: &Context) -> Vec<NameHash> {
-        let is_old = |member| {
-            cx.table
-                .get(member)
-                .is_some_and(|it| cx.now.since(it.since) >= DEAD_FOR)
+        let is_long_dead = |member| {
+            let entry = cx.table.get(member);
+            entry.is_some_and(|entry| cx.now.since(entry.since) >= DEAD_FOR)
         };
+
         let dead = cx.table.dead().iter().copied();
-        dead.filter(|&it| {
-            self.may_be_scaled_down(cx, it) && (is_old(it) || self.has_left_earlier(it))
-        })
-        .collect()
+        dead.filter(|&member| self.may_be_scaled_down(cx, member))
+            .filter(|&member| is_long_dead(member) || self.has_left_earlier(member))
+            .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Searches for a cluster that the table does not list yet.
+//! Decides for how long a node searches for a cluster that its table does not list yet, as after a restart.
 //!
 //! Gossip brings members one by one, so only the table from a join is known to be whole. If its source
 //! is searching too, as when a whole cluster restarts, the node waits a moment longer for its former
@@ -24,7 +24,9 @@ use crate::wire::{Extension, Gossip, Ping};
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// The time after which nodes that reach each other stop waiting for the rest of their cluster, as
 /// one side of a partition does.
-pub(super) const RETURN_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The probe periods for which a node that has a usable table still waits for its missing peers.
+const SETTLE_PERIODS: f64 = 1.5;
 /// Peers last seen within this time of each other were lost together.
 const LOST_TOGETHER: Duration = Duration::from_secs(1);
 /// The longest pause within a series of contacts. It is twice the slowest probe interval for a lost member.
@@ -40,9 +42,9 @@ pub(super) struct ContactSeries {
 impl ContactSeries {
     /// Extends `series` by a contact, or starts a new one after a long pause.
     fn extend(series: Option<Self>, now: Instant) -> Self {
-        let current = series.filter(|it| now.since(it.latest) <= CONTACT_PAUSE_MAX);
+        let current = series.filter(|series| now.since(series.latest) <= CONTACT_PAUSE_MAX);
         ContactSeries {
-            first: current.map_or(now, |it| it.first),
+            first: current.map_or(now, |series| series.first),
             latest: now,
         }
     }
@@ -63,13 +65,15 @@ pub(super) struct Search {
     former: SortedSet<NameHash>,
     /// Whether a cluster has contacted this node or sent it a table.
     is_contacted: bool,
-    /// The time of the last deadline or table. Other input ends no wait.
+    /// The search's own clock. Only deadlines and tables advance it, so other input ends no wait.
     now: Instant,
+    /// The time at which a node that has found nobody considers itself alone.
     overdue_at: Instant,
     /// The start of the current contact with any member.
     in_contact_since: Option<Instant>,
     /// The time at which the missing peers count as down, once a usable table has arrived.
     settles_at: Option<Instant>,
+    /// Whether the latest table came from a node that lacks members itself.
     has_partial_table: bool,
 }
 
@@ -93,13 +97,18 @@ impl Search {
         self.former.insert(successor);
     }
 
+    /// Whether any member that this node knew before is active.
     fn has_met_peer(&self, cx: &Context) -> bool {
-        cx.table.active().iter().any(|it| self.former.contains(it))
+        cx.table
+            .active()
+            .iter()
+            .any(|member| self.former.contains(member))
     }
 
+    /// Whether the table does not list some expected peer.
     fn misses_peers(&self, cx: &Context) -> bool {
         let mut expected = self.expected.iter();
-        expected.any(|&member| cx.table.get(member).is_none_or(|it| !it.listed))
+        expected.any(|&member| cx.table.get(member).is_none_or(|entry| !entry.listed))
     }
 }
 
@@ -113,10 +122,10 @@ impl Lifecycle {
     pub(super) fn expects(&self, member: NameHash) -> bool {
         self.search
             .as_ref()
-            .is_some_and(|it| it.expected.contains(&member))
+            .is_some_and(|search| search.expected.contains(&member))
     }
 
-    /// Lets time pass for the search. Runs after every deadline.
+    /// Advances the search's clock. Runs after every deadline.
     pub fn on_deadline(&mut self, cx: &Context) {
         if let Some(search) = &mut self.search {
             search.now = cx.now;
@@ -133,11 +142,21 @@ impl Lifecycle {
         let Some(search) = &mut self.search else {
             return;
         };
+
         let is_in_contact = cx.life == Life::Ready
             && cx.now.since(membership.last_contact()) <= cx.config.pause_tolerance
-            && cx.table.active().iter().any(|&it| !cx.lacks_metadata(it));
+            && cx
+                .table
+                .active()
+                .iter()
+                .any(|&member| !cx.lacks_metadata(member));
         search.in_contact_since = is_in_contact.then(|| search.in_contact_since.unwrap_or(cx.now));
-        if self.search.as_ref().is_some_and(|it| self.is_over(cx, it)) {
+
+        if self
+            .search
+            .as_ref()
+            .is_some_and(|search| self.is_over(cx, search))
+        {
             if !self.is_outsider(cx) {
                 become_ready(cx, events);
             }
@@ -148,16 +167,26 @@ impl Lifecycle {
 
     fn is_over(&self, cx: &Context, search: &Search) -> bool {
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
-            && !cx.announced.members().any(|it| cx.lacks_metadata(it));
-        let has_waited = |since| search.now.since(since) >= RETURN_PATIENCE;
-        let mut expected = search.expected.iter();
-        let are_removed = !search.expected.is_empty()
+            && !cx
+                .announced
+                .members()
+                .any(|member| cx.lacks_metadata(member));
+
+        let all_expected_are_removed = !search.expected.is_empty()
             && !search.has_partial_table
-            && expected.all(|&it| self.is_removed(cx, it));
+            && search
+                .expected
+                .iter()
+                .all(|&member| self.is_removed(cx, member));
+
+        let has_timed_out = search
+            .in_contact_since
+            .is_some_and(|since| search.now.since(since) >= RETURN_TIMEOUT);
+
         has_settled
-            || are_removed
-            || search.in_contact_since.is_some_and(has_waited)
-            || (cx.table.active().is_empty() && self.stands_alone(cx, search))
+            || all_expected_are_removed
+            || has_timed_out
+            || (cx.table.active().is_empty() && self.is_cluster_of_one(cx, search))
     }
 
     /// Whether `member` has left or was forgotten.
@@ -169,14 +198,22 @@ impl Lifecycle {
     }
 
     /// Whether a node that has found nobody is a cluster of one.
-    fn stands_alone(&self, cx: &Context, search: &Search) -> bool {
-        let (expects_peers, has_silent_seeds) =
-            (!search.expected.is_empty(), cx.life == Life::Joining);
+    fn is_cluster_of_one(&self, cx: &Context, search: &Search) -> bool {
+        let expects_peers = !search.expected.is_empty();
+        let has_silent_seeds = cx.life == Life::Joining;
+        let has_left = |&member: &NameHash| self.has_left_earlier(member);
         let is_ongoing = |series: ContactSeries| series.is_ongoing(search.now);
 
-        match self.last_view.as_ref().map_or(Peers::None, |it| it.peers) {
-            Peers::Running if !search.expected.iter().all(|&it| self.has_left_earlier(it)) => false,
+        match self
+            .last_view
+            .as_ref()
+            .map_or(Peers::None, |view| view.peers)
+        {
+            // Peers that were running may only be out of reach, however long that lasts.
+            Peers::Running if !search.expected.iter().all(has_left) => false,
+            // The cluster that this node belonged to may be running behind the seeds.
             Peers::Running | Peers::Departed if has_silent_seeds => false,
+            // A cluster keeps contacting this node.
             _ if self.contact_series.is_some_and(is_ongoing) => false,
             _ if expects_peers || has_silent_seeds || search.is_contacted => search.is_overdue(),
             _ => true,
@@ -185,7 +222,9 @@ impl Lifecycle {
 
     /// Ends a search that waits only for the seeds, because an operator has declared them gone.
     pub(super) fn give_up_seeds(&mut self) {
-        if let Some(search) = self.search.as_mut().filter(|it| it.expected.is_empty()) {
+        if let Some(search) = &mut self.search
+            && search.expected.is_empty()
+        {
             search.settles_at = Some(search.now);
         }
     }
@@ -205,9 +244,10 @@ impl Lifecycle {
     /// Whether this node should ask a member for its table. One that awaits former peers does not ask
     /// newcomers, which may know only what it has told them.
     pub(super) fn needs_table(&self, cx: &Context) -> bool {
-        let is_waiting = |it: &Search| {
-            it.settles_at.is_none() && (it.expected.is_empty() || it.has_met_peer(cx))
+        let is_waiting = |search: &Search| {
+            search.settles_at.is_none() && (search.expected.is_empty() || search.has_met_peer(cx))
         };
+
         matches!(cx.life, Life::Joining | Life::Silent)
             || (cx.life == Life::Ready && self.search.as_ref().is_some_and(is_waiting))
     }
@@ -221,13 +261,21 @@ impl Lifecycle {
         let Some(last) = &self.last_view else {
             return;
         };
-        let latest = peers.iter().map(|it| it.silence).min().unwrap_or_default();
-        let expected = peers.iter().filter(|it| {
-            it.silence - latest <= LOST_TOGETHER && (last.peers == Peers::Running || is_recent(it))
+
+        // Only the peers that were seen last are expected. The others were gone before this node stopped.
+        let shortest_silence = peers
+            .iter()
+            .map(|peer| peer.silence)
+            .min()
+            .unwrap_or_default();
+        let expected = peers.iter().filter(|peer| {
+            let was_seen_last = peer.silence - shortest_silence <= LOST_TOGETHER;
+            was_seen_last && (last.peers == Peers::Running || is_recent(peer))
         });
-        let former = peers.iter().map(|it| &it.name).chain(&last.left);
+        let former = peers.iter().map(|peer| &peer.name).chain(&last.left);
+
         self.search = Some(Search {
-            expected: expected.map(|it| it.name.hash()).collect(),
+            expected: expected.map(|peer| peer.name.hash()).collect(),
             former: former.map(NodeName::hash).collect(),
             ..Search::until(cx.now + SEARCH_TIME)
         });
@@ -239,6 +287,7 @@ impl Lifecycle {
         for &member in members {
             situation::note("isolation-outlasts-the-records");
             self.presume_running_peers();
+
             let search = self.search.get_or_insert_with(|| Search::until(cx.now));
             search.expected.insert(member);
             search.former.insert(member);
@@ -289,6 +338,7 @@ impl Lifecycle {
         if self.has_table && self.search.is_none() {
             return;
         }
+
         self.review_saved_peers(cx);
         let is_outsider = self.is_outsider(cx);
         let search = self.search.get_or_insert_default();
@@ -297,15 +347,17 @@ impl Lifecycle {
             search.overdue_at = cx.now + SEARCH_TIME;
         }
         if search.expected.is_empty() && !search.has_partial_table {
-            // A node that gave up before its source would pass the partial table back as whole.
+            // Restart the timeout. A node that gave up before the sender would pass the partial table back as whole.
             search.in_contact_since = None;
         }
-        (search.is_contacted, search.has_partial_table) = (true, is_partial);
+        search.is_contacted = true;
+        search.has_partial_table = is_partial;
+
         if !is_partial && !search.misses_peers(cx) {
             search.settles_at = Some(cx.now);
         } else if !is_partial || search.has_met_peer(cx) {
             // The silence of former peers means something once another of them has answered.
-            let wait = cx.config.probe_period.mul_f64(1.5);
+            let wait = cx.config.probe_period.mul_f64(SETTLE_PERIODS);
             search.settles_at = Some(cx.now + wait);
             cx.timers.set(Timer::Return, cx.now, wait);
         }

@@ -1,4 +1,7 @@
 //! The seed addresses to join through, and their retry schedule.
+//!
+//! A seed is configured, or *discovered*: the address of a member, which is tried only once. A configured seed may
+//! be a load balancer, which leads to a different node each time, and possibly to this one.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,10 +16,11 @@ use crate::time::{Instant, doubled};
 
 /// The maximum number of seeds.
 pub const JOIN_ADDRESSES_MAX: usize = 256;
-/// The maximum retry interval during the first ten minutes, and afterwards.
+/// The maximum retry interval at first.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The maximum retry interval after [`SLOW_RETRIES_AFTER`].
 const PAUSE_MAX_LATER: Duration = Duration::from_secs(30);
-const PATIENCE: Duration = Duration::from_secs(600);
+const SLOW_RETRIES_AFTER: Duration = Duration::from_secs(600);
 
 /// The maximum number of seeds learned from source addresses, which can be forged.
 const DISCOVERED_MAX: usize = 4;
@@ -43,6 +47,20 @@ pub enum Concurrency {
     Parallel,
 }
 
+/// Whether an attempt is made if a known member already has the seed's address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Attempt {
+    Forced,
+    UnlessKnown,
+}
+
+/// A seed whose attempt is due.
+#[derive(Clone, Copy, Debug)]
+pub struct DueSeed {
+    pub address: SocketAddr,
+    pub attempt: Attempt,
+}
+
 /// The state of a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JoinState {
@@ -65,10 +83,12 @@ pub struct Contact {
 }
 
 #[derive(Clone, Debug)]
-struct JoinAddress {
+struct Seed {
     state: JoinState,
-    tries: u32,
-    silent_since: Instant,
+    /// The failed attempts since the backoff was last reset.
+    failures: u32,
+    /// The time at which the seed was added.
+    added_at: Instant,
     /// Whether the seed is dropped after one attempt.
     is_discovered: bool,
     /// Whether the next attempt is made even if a known member has the address.
@@ -83,9 +103,10 @@ struct JoinAddress {
     self_answers: u8,
     /// The admissions since the seed was last settled.
     admissions: u8,
+    /// The time at which a balancer is joined through again.
     recheck_at: Option<Instant>,
     /// The remaining redirect targets.
-    others: Vec<SocketAddr>,
+    redirect_targets: Vec<SocketAddr>,
     /// The number of redirects followed in this attempt.
     redirects: u8,
 }
@@ -102,10 +123,10 @@ pub enum Origin {
 }
 
 /// All seeds. They are retried until the caller withdraws them, so that separate groups find each
-/// other. At the limit, the seed that has failed for longest is dropped.
+/// other. At the limit, the oldest of the failing seeds is dropped.
 #[derive(Clone, Debug, Default)]
 pub struct Seeds {
-    addresses: SortedMap<SocketAddr, JoinAddress>,
+    addresses: SortedMap<SocketAddr, Seed>,
     first_pause: Duration,
 }
 
@@ -121,62 +142,66 @@ impl Seeds {
 
     /// Schedules `address` immediately. Returns `false` if there is no room.
     pub fn add(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            let old = std::mem::replace(held, JoinAddress::new(now, origin));
+        if let Some(seed) = self.addresses.get_mut(&address) {
+            let old = std::mem::replace(seed, Seed::new(now, origin));
+            // A request that is still open is not sent again.
             if matches!(old.state, JoinState::Asking(_)) {
-                (held.state, held.checks_name_until) = (old.state, old.checks_name_until);
+                seed.state = old.state;
+                seed.checks_name_until = old.checks_name_until;
             }
             return true;
         }
+
         // A DNS name whose addresses keep changing would otherwise fill the set for good.
         if self.addresses.len() >= JOIN_ADDRESSES_MAX && !self.make_room() {
             return false;
         }
-        self.addresses
-            .insert(address, JoinAddress::new(now, origin));
+        self.addresses.insert(address, Seed::new(now, origin));
         true
     }
 
     /// Schedules one immediate attempt at the address of a member. Returns whether it did.
-    pub fn discover(&mut self, address: SocketAddr, now: Instant, is_forced: bool) -> bool {
-        let discovered = self.addresses.values().filter(|it| it.is_discovered);
+    pub fn discover(&mut self, address: SocketAddr, now: Instant, attempt: Attempt) -> bool {
+        let discovered = self.addresses.values().filter(|seed| seed.is_discovered);
         let has_room =
             discovered.count() < DISCOVERED_MAX && self.addresses.len() < JOIN_ADDRESSES_MAX;
         if !has_room && !self.addresses.contains_key(&address) {
             return false;
         }
-        let fresh = || JoinAddress::new(now, Origin::Discovered);
-        let held = self.addresses.get_or_insert_with(address, fresh);
-        if matches!(held.state, JoinState::Asking(_) | JoinState::Itself) {
+
+        let fresh = || Seed::new(now, Origin::Discovered);
+        let seed = self.addresses.get_or_insert_with(address, fresh);
+        if matches!(seed.state, JoinState::Asking(_) | JoinState::Itself) {
             return false;
         }
-        held.state = JoinState::Waiting(now);
-        held.is_forced |= is_forced;
+
+        seed.state = JoinState::Waiting(now);
+        seed.is_forced |= attempt == Attempt::Forced;
         true
     }
 
-    /// Drops the given seeds that are not among `addresses`.
+    /// Drops the configured seeds that are not among `addresses`.
     pub fn retain(&mut self, addresses: &[SocketAddr]) {
         self.addresses
-            .retain(|address, held| held.is_discovered || addresses.contains(address));
+            .retain(|address, seed| seed.is_discovered || addresses.contains(address));
     }
 
-    /// Drops the seed that has been failing for longest, if any.
+    /// Drops the oldest of the failing seeds. Returns whether there was one.
     fn make_room(&mut self) -> bool {
-        let in_vain =
-            |held: &JoinAddress| held.tries > 0 && matches!(held.state, JoinState::Waiting(_));
+        let is_failing =
+            |seed: &Seed| seed.failures > 0 && matches!(seed.state, JoinState::Waiting(_));
         let oldest = self
             .addresses
             .iter()
-            .filter(|(_, held)| in_vain(held))
-            .min_by_key(|(_, held)| held.silent_since)
+            .filter(|(_, seed)| is_failing(seed))
+            .min_by_key(|(_, seed)| seed.added_at)
             .map(|(&address, _)| address);
         oldest.is_some_and(|address| self.addresses.remove(&address).is_some())
     }
 
     /// The earliest time at which another attempt may start.
     fn not_before(&self, concurrency: Concurrency) -> Option<Instant> {
-        let asked = self.addresses.values().filter_map(|held| match held.state {
+        let asked = self.addresses.values().filter_map(|seed| match seed.state {
             JoinState::Asking(until) if concurrency == Concurrency::Sequential => Some(until),
             _ => None,
         });
@@ -186,7 +211,7 @@ impl Seeds {
     /// The time of the next attempt.
     #[must_use]
     pub fn next_due(&self, concurrency: Concurrency) -> Option<Instant> {
-        let due = |address: &JoinAddress| match address.state {
+        let due = |seed: &Seed| match seed.state {
             JoinState::Waiting(at) => Some(at),
             _ => None,
         };
@@ -194,26 +219,33 @@ impl Seeds {
         Some(first.max(self.not_before(concurrency).unwrap_or(first)))
     }
 
-    /// Takes a due seed, marks it as in flight and returns whether it is forced. Members come first,
-    /// because they have shown signs of life. The choice is random, because a fleet shares one list.
+    /// Takes a due seed and marks it as in flight. Discovered and forced seeds come first, because members have
+    /// shown signs of life. The choice is otherwise random, because a fleet shares one list.
     pub fn take_due(
         &mut self,
         now: Instant,
         concurrency: Concurrency,
         rng: &mut Xoshiro256PlusPlus,
-    ) -> Option<(SocketAddr, bool)> {
+    ) -> Option<DueSeed> {
         if self.not_before(concurrency).is_some_and(|at| now < at) {
             return None;
         }
-        let is_due = |held: &JoinAddress| matches!(held.state, JoinState::Waiting(at) if at <= now);
-        let rank = |held: &JoinAddress| (is_due(held), held.is_discovered || held.is_forced);
+
+        let is_due = |seed: &Seed| matches!(seed.state, JoinState::Waiting(at) if at <= now);
+        let rank = |seed: &Seed| (is_due(seed), seed.is_discovered || seed.is_forced);
         let best = self.addresses.values().map(rank).max()?;
         let due = self.addresses.iter_mut();
-        let due = due.filter(|(_, held)| is_due(held) && rank(held) == best);
-        let (&address, held) = due.choose(rng)?;
-        held.state = JoinState::Asking(now + self.first_pause);
-        held.checks_name_until = None;
-        Some((address, std::mem::take(&mut held.is_forced)))
+        let due = due.filter(|(_, seed)| is_due(seed) && rank(seed) == best);
+        let (&address, seed) = due.choose(rng)?;
+
+        seed.state = JoinState::Asking(now + self.first_pause);
+        seed.checks_name_until = None;
+        let attempt = if std::mem::take(&mut seed.is_forced) {
+            Attempt::Forced
+        } else {
+            Attempt::UnlessKnown
+        };
+        Some(DueSeed { address, attempt })
     }
 
     /// Stores the redirect targets of a busy seed and returns the first to try.
@@ -223,28 +255,28 @@ impl Seeds {
         others: Vec<SocketAddr>,
         now: Instant,
     ) -> Option<SocketAddr> {
-        self.addresses.get_mut(&address)?.others = others;
+        self.addresses.get_mut(&address)?.redirect_targets = others;
         self.next_redirect(address, now)
     }
 
     /// Takes the next redirect target of `address`.
     pub fn next_redirect(&mut self, address: SocketAddr, now: Instant) -> Option<SocketAddr> {
-        let held = self.addresses.get_mut(&address)?;
-        let other = held.others.pop()?;
-        held.redirects += 1;
-        held.state = JoinState::Asking(now + self.first_pause);
-        (held.redirects <= REDIRECTS_MAX).then_some(other)
+        let seed = self.addresses.get_mut(&address)?;
+        let other = seed.redirect_targets.pop()?;
+        seed.redirects += 1;
+        seed.state = JoinState::Asking(now + self.first_pause);
+        (seed.redirects <= REDIRECTS_MAX).then_some(other)
     }
 
     /// Sets the state of `address` and resets its backoff. A discovered seed is dropped.
     pub fn settle(&mut self, address: SocketAddr, state: JoinState) {
-        if let Some(held) = self.permanent(address) {
-            held.settle(state);
+        if let Some(seed) = self.end_attempt(address) {
+            seed.settle(state);
         }
     }
 
-    /// The seed `address`, unless it is a discovered one, whose only attempt ends here.
-    fn permanent(&mut self, address: SocketAddr) -> Option<&mut JoinAddress> {
+    /// Returns the seed whose attempt has ended. A discovered seed is dropped instead, because it gets only one.
+    fn end_attempt(&mut self, address: SocketAddr) -> Option<&mut Seed> {
         if self.addresses.get(&address)?.is_discovered {
             self.addresses.remove(&address);
         }
@@ -253,8 +285,9 @@ impl Seeds {
 
     /// Makes the current attempt again, immediately.
     pub fn repeat(&mut self, address: SocketAddr, now: Instant) {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            (held.state, held.is_forced) = (JoinState::Waiting(now), true);
+        if let Some(seed) = self.addresses.get_mut(&address) {
+            seed.state = JoinState::Waiting(now);
+            seed.is_forced = true;
         }
     }
 
@@ -266,31 +299,35 @@ impl Seeds {
         now: Instant,
         rng: &mut Xoshiro256PlusPlus,
     ) -> bool {
-        let Some(held) = self.permanent(address) else {
+        let Some(seed) = self.end_attempt(address) else {
             return true;
         };
-        let (admissions, is_direct) = (held.admissions + 1, contact.address == address);
-        held.settle(JoinState::Joined(contact));
+        let admissions = seed.admissions + 1;
+        seed.settle(JoinState::Joined(contact));
+
+        // An address that is not the member's own may be a balancer. See `INDIRECT_ADMISSIONS`.
+        let is_direct = contact.address == address;
         if !is_direct && admissions < INDIRECT_ADMISSIONS {
-            held.admissions = admissions;
-            held.state = JoinState::Waiting(now + ADMISSION_JITTER.mul_f64(rng.random()));
+            seed.admissions = admissions;
+            seed.state = JoinState::Waiting(now + ADMISSION_JITTER.mul_f64(rng.random()));
         } else if !is_direct {
-            held.recheck_at = Some(now + now.since(held.silent_since).max(RECHECK_MIN));
+            seed.recheck_at = Some(now + now.since(seed.added_at).max(RECHECK_MIN));
         }
+
         admissions == 1
     }
 
     /// A settled balancer that should be joined through again.
     pub fn due_recheck(&self, now: Instant) -> Option<SocketAddr> {
-        let is_due = |held: &JoinAddress| held.recheck_at.is_some_and(|at| at <= now);
-        let mut due = self.addresses.iter().filter(|(_, held)| is_due(held));
+        let is_due = |seed: &Seed| seed.recheck_at.is_some_and(|at| at <= now);
+        let mut due = self.addresses.iter().filter(|(_, seed)| is_due(seed));
         due.next().map(|(&address, _)| address)
     }
 
     /// Delays the retries of failed seeds until `until`.
     pub fn postpone_retries(&mut self, until: Instant) {
-        for held in self.addresses.values_mut().filter(|held| held.tries > 0) {
-            if let JoinState::Waiting(at) = &mut held.state {
+        for seed in self.addresses.values_mut().filter(|seed| seed.failures > 0) {
+            if let JoinState::Waiting(at) = &mut seed.state {
                 *at = until.max(*at);
             }
         }
@@ -305,15 +342,16 @@ impl Seeds {
         now: Instant,
         rng: &mut Xoshiro256PlusPlus,
     ) -> bool {
-        let Some(held) = self.permanent(address) else {
+        let Some(seed) = self.end_attempt(address) else {
             return false;
         };
         if is_own {
-            held.state = JoinState::Itself;
+            seed.state = JoinState::Itself;
             return true;
         }
-        held.self_answers = held.self_answers.saturating_add(1);
-        let answers = held.self_answers;
+
+        seed.self_answers = seed.self_answers.saturating_add(1);
+        let answers = seed.self_answers;
         if answers < SELF_ANSWERS {
             self.repeat(address, now);
         } else {
@@ -325,20 +363,22 @@ impl Seeds {
     /// Schedules a retry with backoff, and with jitter so that a fleet does not retry in step.
     pub fn retry(&mut self, address: SocketAddr, now: Instant, rng: &mut Xoshiro256PlusPlus) {
         let first_pause = self.first_pause;
-        if let Some(held) = self.permanent(address) {
-            let patient = now.since(held.silent_since) >= PATIENCE;
-            let max = if patient { PAUSE_MAX_LATER } else { PAUSE_MAX };
-            let pause = doubled(first_pause, held.tries, max);
-            held.tries += 1;
-            held.redirects = 0;
-            held.others.clear();
-            held.state = JoinState::Waiting(now + pause.mul_f64(rng.random_range(0.75..1.25)));
+        if let Some(seed) = self.end_attempt(address) {
+            let is_old = now.since(seed.added_at) >= SLOW_RETRIES_AFTER;
+            let max = if is_old { PAUSE_MAX_LATER } else { PAUSE_MAX };
+            let pause = doubled(first_pause, seed.failures, max);
+
+            seed.failures += 1;
+            seed.redirects = 0;
+            seed.redirect_targets.clear();
+            seed.state = JoinState::Waiting(now + pause.mul_f64(rng.random_range(0.75..1.25)));
         }
     }
 
-    pub fn note_refusal(&mut self, address: SocketAddr, has_refused: bool) {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            held.has_refused = has_refused;
+    /// Records whether the last attempt at `address` was refused for a lasting reason.
+    pub fn set_refusing(&mut self, address: SocketAddr, has_refused: bool) {
+        if let Some(seed) = self.addresses.get_mut(&address) {
+            seed.has_refused = has_refused;
         }
     }
 
@@ -346,51 +386,55 @@ impl Seeds {
         self.addresses.is_empty()
     }
 
+    /// Records that the seed `address` has itself asked to join this node.
     pub fn note_joiner(&mut self, address: SocketAddr) {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            held.is_joiner = true;
+        if let Some(seed) = self.addresses.get_mut(&address) {
+            seed.is_joiner = true;
         }
     }
 
+    /// Records that the seed `address` is probing the holder of this node's name, and will have finished by `until`.
     pub fn note_name_check(&mut self, address: SocketAddr, until: Instant) {
-        if let Some(held) = self.addresses.get_mut(&address) {
-            held.checks_name_until = Some(until);
+        if let Some(seed) = self.addresses.get_mut(&address) {
+            seed.checks_name_until = Some(until);
         }
     }
 
     pub fn is_checking_name(&self, address: SocketAddr) -> bool {
         self.addresses
             .get(&address)
-            .is_some_and(|it| it.checks_name_until.is_some())
+            .is_some_and(|seed| seed.checks_name_until.is_some())
     }
 
     /// The time until which an open request may still lead to a cluster. A seed that has failed before, or
     /// is joining itself, counts only while it checks the name.
     pub fn awaited_until(&self) -> Option<Instant> {
-        let awaited = |held: &JoinAddress| match held.state {
+        let awaited = |seed: &Seed| match seed.state {
             JoinState::Asking(until) => {
-                let is_unknown = held.tries == 0 && !held.is_joiner;
-                held.checks_name_until.or(is_unknown.then_some(until))
+                let is_promising = seed.failures == 0 && !seed.is_joiner;
+                seed.checks_name_until.or(is_promising.then_some(until))
             }
             _ => None,
         };
         self.addresses.values().filter_map(awaited).max()
     }
 
-    /// Whether all seeds answer, but do not accept this node. One alone may have a new owner.
+    /// Whether there are configured seeds other than this node, and all of them refuse it. One refusal is not
+    /// enough, because that address may have a new owner.
     pub fn all_refuse(&self) -> bool {
-        let others = self
+        let mut others = self
             .addresses
             .values()
-            .filter(|it| it.state != JoinState::Itself && !it.is_discovered);
-        others.map(|it| it.has_refused).min().unwrap_or(false)
+            .filter(|seed| seed.state != JoinState::Itself && !seed.is_discovered)
+            .peekable();
+        others.peek().is_some() && others.all(|seed| seed.has_refused)
     }
 
     /// Whether any configured seed is still being tried. Its address may lead to any process.
     pub fn is_trying_any(&self) -> bool {
-        self.addresses.values().any(|held| {
-            !held.is_discovered
-                && matches!(held.state, JoinState::Waiting(_) | JoinState::Asking(_))
+        self.addresses.values().any(|seed| {
+            !seed.is_discovered
+                && matches!(seed.state, JoinState::Waiting(_) | JoinState::Asking(_))
         })
     }
 
@@ -398,7 +442,7 @@ impl Seeds {
     pub fn joined(&self) -> impl Iterator<Item = (SocketAddr, Contact)> {
         self.addresses
             .iter()
-            .filter_map(|(&address, held)| match held.state {
+            .filter_map(|(&address, seed)| match seed.state {
                 JoinState::Joined(contact) => Some((address, contact)),
                 _ => None,
             })
@@ -406,19 +450,19 @@ impl Seeds {
 
     /// The seeds that have admitted this node, or are being asked to, or will be again.
     pub fn responsive(&self) -> impl Iterator<Item = SocketAddr> {
-        let is_responsive = |held: &JoinAddress| {
-            held.admissions > 0 || matches!(held.state, JoinState::Joined(_) | JoinState::Asking(_))
+        let is_responsive = |seed: &Seed| {
+            seed.admissions > 0 || matches!(seed.state, JoinState::Joined(_) | JoinState::Asking(_))
         };
         let seeds = self.addresses.iter();
-        seeds.filter_map(move |(&address, held)| is_responsive(held).then_some(address))
+        seeds.filter_map(move |(&address, seed)| is_responsive(seed).then_some(address))
     }
 
     /// Schedules every seed other than this node immediately.
     pub fn resume(&mut self, now: Instant) {
-        for held in self.addresses.values_mut() {
-            if held.state != JoinState::Itself {
-                held.state = JoinState::Waiting(now);
-                held.tries = 0;
+        for seed in self.addresses.values_mut() {
+            if seed.state != JoinState::Itself {
+                seed.state = JoinState::Waiting(now);
+                seed.failures = 0;
             }
         }
     }
@@ -426,26 +470,26 @@ impl Seeds {
     /// Whether there are seeds, and all of them lead to this node.
     #[must_use]
     pub fn lead_only_here(&self) -> bool {
-        let leads_here = |held: &JoinAddress| {
-            held.state == JoinState::Itself || held.self_answers >= SELF_ANSWERS
-        };
+        let leads_here =
+            |seed: &Seed| seed.state == JoinState::Itself || seed.self_answers >= SELF_ANSWERS;
         !self.addresses.is_empty() && self.addresses.values().all(leads_here)
     }
 }
 
-impl JoinAddress {
+impl Seed {
+    /// Enters `state`, and forgets all earlier attempts.
     fn settle(&mut self, state: JoinState) {
-        *self = JoinAddress {
+        *self = Seed {
             state,
-            ..JoinAddress::new(self.silent_since, Origin::Listed)
+            ..Seed::new(self.added_at, Origin::Listed)
         };
     }
 
     fn new(now: Instant, origin: Origin) -> Self {
-        JoinAddress {
+        Seed {
             state: JoinState::Waiting(now),
-            tries: 0,
-            silent_since: now,
+            failures: 0,
+            added_at: now,
             is_discovered: origin == Origin::Discovered,
             is_forced: origin == Origin::Requested,
             has_refused: false,
@@ -454,7 +498,7 @@ impl JoinAddress {
             self_answers: 0,
             admissions: 0,
             recheck_at: None,
-            others: Vec::new(),
+            redirect_targets: Vec::new(),
             redirects: 0,
         }
     }

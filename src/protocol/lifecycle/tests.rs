@@ -15,14 +15,18 @@ const STREAM: StreamId = StreamId(1);
 
 /// Starts the admission of another process under the name of member 1.
 fn contested(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
-    let (mut lifecycle, mut piggyback, mut prober) =
-        (Lifecycle::new(cx), Piggyback::new(cx), Prober::new(cx));
+    let mut lifecycle = Lifecycle::new(cx);
+    let mut piggyback = Piggyback::new(cx);
+    let mut prober = Prober::new(cx);
+
     let mut rival = identity(1);
-    (rival.generation, rival.node_id) = (Generation(2), NodeId(99));
+    rival.generation = Generation(2);
+    rival.node_id = NodeId(99);
     let request = Join {
         record: rival.record().unwrap(),
         extensions: Default::default(),
     };
+
     let admitted = lifecycle.on_join_request(cx, &mut piggyback, &mut prober, STREAM, request);
     assert!(admitted.is_none());
     assert!(matches!(
@@ -54,10 +58,14 @@ fn a_reset_answers_a_waiting_joiner() {
 #[test]
 fn a_leave_completes_with_the_last_ack() {
     let cx = &mut context(0, 3);
-    let (mut lifecycle, mut piggyback, mut prober) =
-        (Lifecycle::new(cx), Piggyback::new(cx), Prober::new(cx));
+    let mut lifecycle = Lifecycle::new(cx);
+    let mut piggyback = Piggyback::new(cx);
+    let mut prober = Prober::new(cx);
+
     let timeout = cx.config.pause_tolerance;
     lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+
+    // The repeated ack must not count twice.
     for peer in [1, 1, 2] {
         assert!(cx.take_events().is_empty());
         lifecycle.on_leave_ack(
@@ -68,6 +76,7 @@ fn a_leave_completes_with_the_last_ack() {
             Departure::Leave,
         );
     }
+
     let completed = Event::LeaveCompleted {
         acknowledged: 2,
         expected: 2,
@@ -79,8 +88,10 @@ fn a_leave_completes_with_the_last_ack() {
 fn only_the_holder_of_a_name_announces_a_leave() {
     for (life, pings) in [(Life::Ready, 2), (Life::Silent, 0)] {
         let cx = &mut context(0, 3);
-        let (mut piggyback, mut prober) = (Piggyback::new(cx), Prober::new(cx));
+        let mut piggyback = Piggyback::new(cx);
+        let mut prober = Prober::new(cx);
         cx.life = life;
+
         let timeout = cx.config.pause_tolerance;
         Lifecycle::new(cx).depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
         assert_eq!(cx.take_messages().len(), pings);
@@ -91,8 +102,11 @@ fn only_the_holder_of_a_name_announces_a_leave() {
 #[test]
 fn a_handover_ends_at_its_timeout_without_any_input() {
     let cx = &mut context(0, 2);
-    let (mut lifecycle, mut events) = (Lifecycle::new(cx), Piggyback::new(cx).events);
-    let (began, timeout) = (cx.now, Duration::from_millis(250));
+    let mut lifecycle = Lifecycle::new(cx);
+    let mut events = Piggyback::new(cx).events;
+    let began = cx.now;
+    let timeout = Duration::from_millis(250);
+
     events.expect_events(1);
     lifecycle.begin_handover(cx, Departure::Leave, timeout);
     while lifecycle.end_handover(cx, &mut events).is_none() {
@@ -111,6 +125,8 @@ fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
         };
         wire::encode(seed.cluster, &Message::Table(table))
     });
+
+    // Handles `input` at a time in tenths of a second, and returns the joins that the node opens.
     let joins_after = |node: &mut Node, tenths: u32, input: Input<'_>| {
         let mut outbox = Outbox::new();
         node.handle(
@@ -118,29 +134,37 @@ fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
             input,
             &mut outbox,
         );
-        let is_join = |it: &[u8]| wire::peek_kind(seed.cluster, it) == Some(MessageKind::Join);
-        Vec::from_iter(outbox.transmits.into_iter().filter_map(|it| match it {
+
+        let is_join =
+            |frame: &[u8]| wire::peek_kind(seed.cluster, frame) == Some(MessageKind::Join);
+        let transmits = outbox.transmits.into_iter();
+        Vec::from_iter(transmits.filter_map(|transmit| match transmit {
             Transmit::Open {
                 exchange, frames, ..
             } if is_join(&frames[0]) => Some(exchange),
             _ => None,
         }))
     };
+
     let node = &mut Node::new(identity(20), Config::lan(), Bootstrap::Join, 1, seed.now).unwrap();
-    let addresses = &[1, 2, 3].map(|it| identity(it).address);
+    let addresses = &[1, 2, 3].map(|index| identity(index).address);
     let exchange = joins_after(node, 0, Input::Join { addresses })[0];
     let reply = |frame| Input::Reply { exchange, frame };
+
+    // A part of the table arrives every second.
     for tenths in 0..40 {
         if tenths % 10 == 0 {
             assert_eq!(joins_after(node, tenths, reply(part)), []);
         }
         assert_eq!(joins_after(node, tenths, Input::Deadline), []);
     }
+
     let stalled = &mut node.clone();
     // The driver ends an exchange that makes no progress.
     let mut joins = joins_after(stalled, 40, Input::ExchangeEnded { exchange });
     joins.extend((40..=50).flat_map(|tenths| joins_after(stalled, tenths, Input::Deadline)));
     assert_ne!(joins, []);
+
     assert_eq!(joins_after(node, 40, reply(end)), []);
     assert!(node.state().ready);
 }

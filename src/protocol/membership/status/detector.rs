@@ -1,5 +1,5 @@
-//! Takes a suspicion from the first missed probe to a verdict, or closes it. The [`membership`](crate::protocol::membership)
-//! module states the rule.
+//! Takes a suspicion from the first missed probe to a verdict, or closes it.
+//! The [`membership`](crate::protocol::membership) module states the rule.
 
 use std::time::Duration;
 
